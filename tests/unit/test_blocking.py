@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import inspect
 import sys
 import threading
 import traceback
+import weakref
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
@@ -516,3 +518,48 @@ def test_ctrl_c_at_any_moment_leaves_nobody_waiting(tmp_path: Path) -> None:
         if left > 0:
             assert moment > 100
             break
+
+
+def test_a_caller_runs_no_finalizer_in_which_python_would_ignore_ctrl_c() -> None:
+    """Freeing a task runs a callback of asyncio's `WeakSet`, and Python only prints an exception that is raised there."""
+    files: set[str] = set()
+    with durable.open("memory:") as orders:
+        gc.disable()
+        sys.setprofile(lambda frame, *_: files.add(frame.f_code.co_filename))
+        try:
+            for number in range(50):
+                orders.submit(doubling, number).result()
+        finally:
+            sys.setprofile(None)
+            gc.enable()
+    assert inspect.getfile(BlockingHandle) in files
+    assert inspect.getfile(weakref.WeakSet) not in files
+
+
+def test_a_signal_that_another_thread_receives_interrupts_a_caller() -> None:
+    """The system may give a signal to any thread, and Python runs the handler only when its main thread wakes up."""
+    program = """
+        import asyncio, signal, sys, threading, durable
+
+        @durable.function
+        async def interrupt() -> None:
+            while not is_waiting or "timeout_s" not in sys._current_frames()[threading.main_thread().ident].f_locals:
+                await asyncio.sleep(0.01)
+            signal.pthread_kill(threading.get_ident(), signal.SIGINT)
+
+        @durable.workflow
+        async def endless(ctx: durable.Context) -> None:
+            await ctx.call(interrupt)
+            await ctx.receive("never")
+
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        is_waiting = False
+        with durable.open("memory:") as orders:
+            handle = orders.submit(endless)
+            try:
+                is_waiting = True
+                handle.result()
+            except KeyboardInterrupt:
+                print("interrupted")
+    """
+    assert output_of(program) == "interrupted\n"
