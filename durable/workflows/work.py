@@ -21,6 +21,8 @@ class CallWork(msgspec.Struct, frozen=True, gc=False):
     function: Any
     retry: RetryPolicy
     timeout_s: float | None
+    positional: int | None = None
+    """How many arguments were given by position, if that is known. It saves reading their JSON twice."""
 
 
 class SideEffectWork(msgspec.Struct, frozen=True, gc=False):
