@@ -1,7 +1,4 @@
-"""Traces: what is looked into, not timed. One row a trace; each adds its part to a result file, and is named like a workload.
-
-A profiler or a note at every turn makes everything slower: these runs say where the time goes, and never how much it is.
-"""
+"""Traces say where the time goes. Each adds its part to a result file, and is named on the command line like a workload."""
 
 from __future__ import annotations
 
@@ -9,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from bench import commit, profile
+from bench import commit, floor, profile
 
-TRACES: dict[str, Callable[[dict[str, Any], Path], None]] = {"PROFILE": profile.add, "COMMIT": commit.add}
+TRACES: dict[str, Callable[[dict[str, Any], Path], None]] = {"PROFILE": profile.add, "COMMIT": commit.add, "FLOOR": floor.add}
 """By name: given the document, and a folder that is on a real disk."""

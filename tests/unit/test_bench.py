@@ -335,7 +335,7 @@ def test_with_nothing_named_all_is_measured_that_the_page_shows() -> None:
     assert curves == list(CURVES)
     text = (Path(__file__).resolve().parents[2] / page.PAGE).read_text()
     assert {f"(measured-{name.lower()})=" for name in workloads} == {line for line in text.split("\n") if "(measured-" in line[:10]}
-    assert of_studies == ["W10", "W11", "W11P"] and of_traces == ["PROFILE", "COMMIT"]
+    assert of_studies == ["W10", "W11", "W11P"] and of_traces == ["PROFILE", "COMMIT", "FLOOR"]
 
 
 def test_what_is_named_is_measured_and_nothing_else() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 from importlib.util import find_spec
@@ -9,12 +10,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from bench import cluster_page, goals, page
+from bench import cluster_page, floor, goals, page
 from bench.__main__ import _options
 from bench.stats import summarise
 from bench.studies import read_studies
 from bench.workload_page import RESULT
 from bench.workloads import PEERS, WORKLOADS, at_least, at_most, never
+
+from durable.storage import open_store
 
 ROOT = Path(__file__).resolve().parents[2]
 PUBLISHED = ROOT / "book" / "measures" / "bench.json"
@@ -79,8 +82,8 @@ def test_every_workload_of_the_designs_table_has_its_goal_and_the_result_file_ha
 def test_a_goal_is_told_with_what_came_of_it() -> None:
     seen = [*runs("W2", steps_per_s=22_222.0), *runs("W2", "restate", steps_per_s=2_000.0)]
     assert goals.said(WORKLOADS["W2"], summarise(seen)) == (
-        "Goal: at least 30,000 steps/s (**missed**: 22,200 of 30,000); at least 20 times Restate's steps/s (**missed**: 22,200 of "
-        "40,000 steps/s)."
+        "Goal: at least 160 times DBOS (SQLite)'s steps/s (not measured); at least 20 times Restate's steps/s (**missed**: "
+        "22,200 of 40,000 steps/s)."
     )
     seen = runs("W1", steps_per_s=2_000.0, p99_ms=2.0)
     assert goals.said(WORKLOADS["W1"], summarise(seen)) == (
@@ -88,16 +91,16 @@ def test_a_goal_is_told_with_what_came_of_it() -> None:
         "steps/s (not measured); p99 at most 3 times the probe's p99 (reached: 2 of 3 ms)."
     )
     assert goals.said(WORKLOADS["W6"], summarise(runs("W6", recovery_s=0.6, recorded_ran_again=0.0))) == (
-        "Goal: recovery at most 0.5 s (**missed**: 0.6 of 0.5); recorded ran again: never (reached)."
+        "Goal: recovery at most 0.03 times Restate's recovery (not measured); recorded ran again: never (reached)."
     )
     assert goals.said(WORKLOADS["W6"], summarise(runs("W6", recovery_s=0.5, recorded_ran_again=2.0))) == (
-        "Goal: recovery at most 0.5 s (reached: 0.5 of 0.5); recorded ran again: never (**missed**: 2)."
+        "Goal: recovery at most 0.03 times Restate's recovery (not measured); recorded ran again: never (**missed**: 2)."
     )
     assert goals.said(WORKLOADS["BUSY"], {}) == ""
 
 
 def test_what_misses_by_little_does_not_look_like_the_bound() -> None:
-    assert "(**missed**: 1.1004 of 1.1)" in goals.said(WORKLOADS["W4"], summarise(runs("W4", total_s=1.1004)))
+    assert "(**missed**: 500.04 of 500)" in goals.said(WORKLOADS["W5L"], summarise(runs("W5L", memory_mb=500.04)))
 
 
 @pytest.mark.parametrize(
@@ -112,14 +115,15 @@ def test_a_metric_is_shown_with_its_unit_behind_its_value(metric: str, value: fl
 
 
 def test_the_table_marks_who_has_a_goal_and_the_page_counts_them() -> None:
-    text = page.page(result(runs("W3", p50_ms=0.5, p99_ms=6.0), runs("W7", rows_per_s=200_000.0)), {})
+    peer = runs("W3", "restate", p50_ms=5.0, p99_ms=10.0)
+    text = page.page(result(runs("W3", p50_ms=0.5, p99_ms=6.0), peer, runs("W7", rows_per_s=200_000.0)), {})
     assert "**0.5** ms (one run), *1 of 2 goals missed* |" in text
     assert "**200,000** rows/s (one run), *goal reached* |" in text
     counted = "Goals reached: W7. Missed, at least one: W3. Not measured, at least one: W1, W2, W2L, W4, W5, W5L, W6, W8, W9, W9D."
     assert counted in text
-    text = page.page(result(runs("W8", steps_per_s=9.0), runs("W8", "durable_cluster", steps_per_s=9.0, commit_over_floor=4.0)), {})
+    text = page.page(result(runs("W8", steps_per_s=9.0), runs("W8", "durable_cluster", steps_per_s=3.0, commit_over_floor=4.0)), {})
     [row] = [line for line in text.splitlines() if line.startswith("| [W8]")]
-    assert row.endswith("**9** steps/s (one run) | **9** steps/s (one run), *goals missed* |")
+    assert row.endswith("**9** steps/s (one run) | **3** steps/s (one run), *goals missed* |")
 
 
 def test_a_workload_that_was_not_measured_stands_there_with_its_goal() -> None:
@@ -135,15 +139,16 @@ def test_a_cell_says_whether_a_workload_is_for_that_engine_and_what_became_of_it
     error = "waiting ended with 1: Traceback | File 1\nits log"
     failed = [{**run, "metrics": {}, "error": error} for run in runs("W5", "dbos", rounds=2)]
     text = page.page(result(runs("W5", start_s=1.0, memory_mb=9.0, rounds=2), failed), {})
-    assert "| **1** s (1 to 1), *goals reached* | no figure: waiting ended with 1: Traceback |" in text
+    assert "| **1** s (1 to 1) | no figure: waiting ended with 1: Traceback |" in text
     assert "workflows of 10 steps, all at once | not measured | \N{EN DASH} |" in text, "W2L is for durable alone"
 
 
 def test_where_a_goal_of_profiled_work_is_missed_the_page_leads_to_the_profile() -> None:
     told = "[where the time of a step goes](#step-time)"
     profile = {"profile": [["asyncio", 0.5]]}
+    others = [*runs("W2", "restate", steps_per_s=1_500.0), *runs("W4", total_s=9.0), *runs("W4", "restate", total_s=2.0)]
     for steps_per_s, also, there in ((29_000.0, profile, True), (29_000.0, {}, False), (31_000.0, profile, False)):
-        text = page.page(result(runs("W2", steps_per_s=steps_per_s), runs("W4", total_s=9.0), **also), {})
+        text = page.page(result(runs("W2", steps_per_s=steps_per_s), others, **also), {})
         assert (told in text) is there
         assert told not in text.partition("(measured-w4)=")[2].partition("\n### ")[0], "it is no profile of sleeps"
         assert ("(step-time)=\n## Where the time of a step goes" in text) is ("profile" in also)
@@ -253,3 +258,15 @@ def test_the_profile_says_when_it_was_taken_if_that_is_known() -> None:
     assert f"`PYTHONPATH=tests python -m bench.profile {RESULT}`)" in page.page(document, {})
     document["profile_created"] = "2026-02-03T00:00:00Z"
     assert f"`PYTHONPATH=tests python -m bench.profile {RESULT}`, 2026-02-03)" in page.page(document, {})
+
+
+@pytest.mark.parametrize("engine", floor.ENGINES)
+def test_a_stripped_down_engine_writes_both_rows_of_every_step(engine: str) -> None:
+    store = open_store("memory:")
+    asyncio.run(floor.ENGINES[engine](store, ["a", "b", "c"]))
+    assert len(list(store.scan(b""))) == 3 * 2 * floor.SIZE.steps
+
+
+def test_the_page_says_how_much_of_a_step_is_spent_on_tasks() -> None:
+    us = {"rows": 8.0, "workflow_tasks": 10.0, "body_tasks": 15.0, "durable": 50.0}
+    assert "Tasks account for 7 of the 42 µs" in page.page(result(runs("W7", rows_per_s=1.0), floor=us), {})
