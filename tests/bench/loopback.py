@@ -21,6 +21,8 @@ class LoopbackClient:
 
     async def request(self, method: str, path: str, body: bytes = b"") -> tuple[int, bytes]:
         """Status and body. Raises `OSError` or `asyncio.IncompleteReadError` when the server goes away."""
+        while self._idle and self._idle[-1][0].at_eof():  # the server has closed it for being idle
+            self._idle.pop()[1].close()
         connection = (
             self._idle.pop() if self._idle else await asyncio.open_connection("127.0.0.1", self._port)
         )
