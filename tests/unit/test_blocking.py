@@ -552,7 +552,6 @@ def test_a_signal_that_another_thread_receives_interrupts_a_caller() -> None:
             await ctx.call(interrupt)
             await ctx.receive("never")
 
-        signal.signal(signal.SIGINT, signal.default_int_handler)
         is_waiting = False
         with durable.open("memory:") as orders:
             handle = orders.submit(endless)
