@@ -1,8 +1,8 @@
 """Which notebooks there are: discovery, numbers, and what each says about itself.
 
-A demo is a file `NN-slug.ipynb` in the folder of notebooks; the number in front is what a marker asks for. Files are
-read once, here, and everything wrong with them is reported together.
-Read next: `digest`, then `execute`.
+A demo is a file `NN-slug.ipynb` in the folder of notebooks, or the same as text in a format of Jupytext. The number in front is
+what a marker asks for. Files are read once, here, and everything wrong with them is reported together.
+Read next: `pages`.
 """
 
 from __future__ import annotations
@@ -14,10 +14,21 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from bookstitch.files import files
+from bookstitch.options import is_number
 from bookstitch.problems import BookError
 from bookstitch.settings import Settings
 
-FILE_NAME = re.compile(r"0*([1-9][0-9]*)[-_].+\.ipynb")
+FILE_NAME = re.compile(r"([0-9]+)(?:[-_ .].*)?\.\w+", re.DOTALL)
+SWITCHES = ("alone", "unused", "saved")
+
+# What tells a notebook from a chapter or a script with the same suffix: Jupytext's header, or the mark of a cell.
+HEADER = r"^(?:# )?---\n(?:(?!(?:# )?---).*\n)*?(?:# )?(?:jupyter|jupytext|kernelspec):"
+SIGNS = {
+    **dict.fromkeys((".md", ".myst"), re.compile(HEADER)),
+    **dict.fromkeys((".Rmd", ".qmd"), re.compile(r"^```\{", re.MULTILINE)),
+    **dict.fromkeys((".py", ".R", ".r", ".jl", ".sh"), re.compile(rf"{HEADER}|^# ?%%", re.MULTILINE)),
+}
 
 
 @dataclass(frozen=True)
@@ -26,55 +37,102 @@ class Demo:
 
     number: int
     path: Path
-    content: dict[str, Any]  # the parsed .ipynb
+    content: dict[str, Any]  # as in an .ipynb
+    alone: bool = False  # runs beside no other, because it starts processes or measures time
+    unused: bool = False  # no page needs to show it
+    saved: bool = False  # is never executed: the book shows the outputs in its file
+    timeout: float | None = None  # seconds, in place of the book's
 
     @property
-    def alone(self) -> bool:
-        """Runs beside no other: it starts processes of its own, or measures time."""
-        return bool(self._says("alone"))
-
-    @property
-    def unused(self) -> bool:
-        """No page needs to show it."""
-        return bool(self._says("unused"))
-
-    def _says(self, key: str) -> Any:
-        return self.content.get("metadata", {}).get("bookstitch", {}).get(key)
+    def code(self) -> list[dict[str, Any]]:
+        """Its code cells."""
+        return [cell for cell in self.content["cells"] if cell["cell_type"] == "code"]
 
 
 def discover(settings: Settings) -> dict[int, Demo]:
-    """All demos by number, in order. Raises BookError for names, numbers and files that cannot be used."""
+    """Return all demos by number, in order. Raises `BookError` for names, numbers and files that cannot be used."""
     demos: dict[int, Demo] = {}
     problems: list[str] = []
-    for path in sorted(settings.notebooks.glob("*.ipynb")):
-        match = FILE_NAME.fullmatch(path.name)
-        name = settings.name(path)
-        if match is None:
-            problems.append(f"{name}: a demo's file name starts with its number: NN-slug.ipynb")
-            continue
-        number = int(match[1])
-        if number in demos:
-            problems.append(f"{name}: demo number {number} is already taken by {demos[number].path.name}")
-            continue
+    for path in sorted(set(settings.notebooks.glob("[!.]*")) - settings.pages, key=lambda path: (path.suffix != ".ipynb", path)):
         try:
-            demos[number] = Demo(number, path, load(path))
+            if is_numbered_notebook(path):
+                demo = read_demo(settings, path)
+                check_pair(demos.setdefault(demo.number, demo), demo)
+            elif path.suffix == ".ipynb" and not settings.pages:
+                raise ValueError("a demo's file name starts with its number: NN-slug.ipynb")
         except ValueError as error:
-            problems.append(f"{name}: not a notebook: {error}")
-    if problems:
+            problems.append(f"{settings.name(path)}: {error}")
+    if problems := problems or [f"bookstitch_saved: {unknown_demo(settings, n, demos)}" for n in settings.saved if n not in demos]:
         raise BookError(problems)
     return dict(sorted(demos.items()))
 
 
+def number_of(path: Path) -> int | None:
+    match = FILE_NAME.fullmatch(path.name)
+    return int(match[1]) if match else None
+
+
+def is_numbered_notebook(path: Path) -> bool:
+    if number_of(path) is None or path.is_dir():
+        return False
+    if path.suffix in SIGNS:
+        return path.is_file() and bool(SIGNS[path.suffix].search(path.read_text("utf-8-sig", "replace")))
+    return path.suffix == ".ipynb"
+
+
+def read_demo(settings: Settings, path: Path) -> Demo:
+    """Read a notebook and its options. Raises `ValueError`."""
+    if not (number := number_of(path)):
+        raise ValueError("demo numbers begin at 1, not at 0; give this notebook another number")
+    try:
+        content = load(path)
+    except (OSError, ValueError) as error:
+        raise ValueError(f"not a notebook: {error}") from error
+    options = dict(content.setdefault("metadata", {}).get("bookstitch", {}))
+    for key, value in options.items():
+        if key not in (*SWITCHES, "timeout"):
+            raise ValueError(f"metadata: bookstitch has no option {key!r}; there are {', '.join(SWITCHES)} and timeout")
+        if key == "timeout" and not (is_number(value) and value > 0):
+            raise ValueError(f"metadata: timeout: {value!r} is not a number of seconds above 0")
+        if key == "saved" and not isinstance(value, bool):
+            raise ValueError(f"metadata: saved: {value!r} is not true or false")
+    if number in settings.saved:
+        options["saved"] = True
+    return Demo(number, path, content, **options)
+
+
+def check_pair(first: Demo, second: Demo) -> None:
+    """Two files may share a number only if they are one notebook in two formats. Raises `ValueError` otherwise."""
+    if first.path.stem != second.path.stem:
+        raise ValueError(f"demo number {first.number} is already taken by {first.path.name}")
+    one, other = ([word for cell in demo.content["cells"] for word in cell["source"].split()] for demo in (first, second))
+    if one != other:
+        raise ValueError(f"differs from its pair {first.path.name}; run `jupytext --sync` on it, or remove one of them")
+
+
+def from_text(text: str, suffix: str) -> Any:
+    """Convert a notebook in a format of Jupytext to the data of an .ipynb. Raises `ValueError`."""
+    import jupytext
+
+    try:
+        notebook = jupytext.reads(text, "md:myst" if "```{code-cell}" in text and suffix == ".md" else {"extension": suffix})
+    except Exception as error:  # each format's parser has errors of its own
+        raise ValueError(" ".join(str(error).split())) from error
+    return json.loads(json.dumps(notebook, default=str))
+
+
 def load(path: Path) -> dict[str, Any]:
-    """A notebook of format 4 as plain data, every source one string. Raises ValueError for anything else."""
-    content = json.loads(path.read_text("utf8"))
+    """Return a notebook of format 4 as plain data, every source one string. Raises `ValueError` for anything else."""
+    text = path.read_text("utf-8-sig")
+    content = json.loads(text) if path.suffix == ".ipynb" else from_text(text, path.suffix)
     if not isinstance(content, dict) or content.get("nbformat") != 4 or not isinstance(content.get("cells"), list):
         raise ValueError("expected a JSON object of nbformat 4 with a list of cells")
-    if not is_metadata(content) or not isinstance(content.get("metadata", {}).get("bookstitch", {}), dict):
-        raise ValueError("its metadata, or what they say of bookstitch, is no JSON object")
+    parts = ("bookstitch", "kernelspec", "language_info", "jupytext")
+    if not is_metadata(content) or not all(isinstance(content.get("metadata", {}).get(part, {}), dict) for part in parts):
+        raise ValueError(f"its metadata, and {', '.join(parts)} in it, must be JSON objects")
     for number, cell in enumerate(content["cells"], 1):
         if not is_cell(cell):
-            raise ValueError(f"cell {number} is no cell: it needs a cell_type, a source of text, and an object as metadata")
+            raise ValueError(f"cell {number} needs a cell_type, a source of text, and an object as metadata")
         cell["source"] = joined(cell["source"])
     return content
 
@@ -96,6 +154,14 @@ def unknown_demo(settings: Settings, number: int, known: Iterable[int]) -> str:
     """What to say of a marker whose notebook is not there."""
     if not settings.notebooks.is_dir():
         return f"unknown demo number {number}; there is no folder {settings.name(settings.notebooks)} (bookstitch_notebooks)"
+    for path in files(settings.notebooks):
+        if number_of(path) != number:
+            continue
+        if is_numbered_notebook(path):
+            why = "is a page in _toc.yml" if path.parent == settings.notebooks else "is in a subfolder"
+            return f"unknown demo number {number}; {settings.name(path)} {why}, so it is not a demo"
+        if path.suffix in SIGNS and path not in settings.pages:
+            return f"unknown demo number {number}; {settings.name(path)} has no Jupytext header, so it is not a notebook"
     return f"unknown demo number {number}; there are: {', '.join(map(str, known)) or 'none'}"
 
 

@@ -9,7 +9,6 @@ A page that says "captured from actual execution" must say of what. In MyST:
 prints a short list. The date is the day of the build in UTC, or that of `SOURCE_DATE_EPOCH`, so that a reproducible
 build stays one. `extension` reads the page again when anything of it has changed.
 Limit: outside a git checkout there is no commit, and it says so.
-Read next: `check`.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from docutils.parsers.rst import directives
 from sphinx.util.docutils import SphinxDirective
 
 from bookstitch.problems import BookError
-from bookstitch.render import page_of
+from bookstitch.state import page_of
 
 PACKAGES = ("jupyter-book", "myst-nb", "papermill", "ipykernel")
 
@@ -85,7 +84,7 @@ def day() -> str:
     try:
         moment = datetime.fromtimestamp(int(epoch), UTC) if epoch else datetime.now(UTC)
     except (ValueError, OverflowError, OSError) as error:
-        raise BookError([f"SOURCE_DATE_EPOCH={epoch}: is no number of seconds since 1970"]) from error
+        raise BookError([f"SOURCE_DATE_EPOCH={epoch}: is not a number of seconds since 1970"]) from error
     return moment.strftime("%Y-%m-%d")
 
 

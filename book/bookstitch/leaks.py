@@ -1,14 +1,13 @@
 """Outputs that give away the machine: addresses, temporary paths, process ids.
 
-A book is built again and again; what differs from run to run without a meaning is noise in every comparison and a
-puzzle to every reader. So an output that shows `<Thing at 0x7f3a…>`, a path below the temporary folder, the builder's
-home, the Python that builds or the book's own folder, or a process id fails the build, and the author gives the thing a
-better `repr`.
+Output that differs from run to run without a meaning is noise in every comparison, and a puzzle to every reader. A book can forbid
+it with `bookstitch_leaks`: `addresses` such as `<Thing at 0x7f3a…>`; `paths` below the temporary folder, the builder's home, this
+Python or the book; `pids`; and any `/regular expression/`, for example the shape of a secret.
 
-A hash of 16 hexadecimal digits is no address: on 64-bit machines addresses have at most 12 significant digits.
+A hash of 16 hexadecimal digits or a checksum of 8 is not an address: on 64-bit machines, addresses have 9 to 12.
 Limits: a process id is recognised by what stands in front of it (`pid 47`, `process id 471`, `process (471)`); as a bare number
 it is not. Cells whose output no page shows are not looked at.
-Read next: `render`.
+Read next: `state`.
 """
 
 from __future__ import annotations
@@ -17,15 +16,17 @@ import json
 import re
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 from bookstitch.demos import joined
+from bookstitch.options import LEAKS
 
-ADDRESS = re.compile(r"\bat 0x[0-9a-fA-F]{4,}|\b0x(?:0000)?[0-9a-fA-F]{8,12}\b")
-PROCESS_ID = re.compile(r"\bpid\b\W{0,4}\d+|\bprocess(?:[ -]id\W{1,3}|=| ?[(\[#])\d{3,}\b", re.IGNORECASE)
+ADDRESS = re.compile(r"\bat 0x[0-9a-fA-F]{4,}|\b0x(?:0000)?[0-9a-fA-F]{9,12}\b")
+PROCESS_ID = re.compile(r"\bpid\b\W{0,4}\d+|\bprocess(?:[ -]id\W{1,3}|=| ?[(\[#](?!(?:19|20)\d\d\b))\d{3,}\b", re.IGNORECASE)
+COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 TEXTUAL = re.compile(r"text/.+|image/svg\+xml")
 DATA = re.compile(r"application/(?:json|.+\+json)")
 EVERYWHERE = {"/", "/usr", "/usr/local"}  # no particular machine's
@@ -34,7 +35,7 @@ UNSEEN_TAGS = frozenset({"remove-output", "remove_output", "remove-cell", "remov
 UNSEEN_STDERR_TAGS = frozenset({"remove-stderr", "remove_stderr"})
 
 
-def find_leak(text: str, root: Path | None = None) -> str | None:
+def find_leak(text: str, root: Path | None = None, kinds: Sequence[str] = LEAKS) -> str | None:
     """What the text gives away, in words; None when it is clean. `root` is the book's folder.
 
     >>> find_leak("<Ring at 0x7f3a5c0b2d90>")
@@ -42,13 +43,18 @@ def find_leak(text: str, root: Path | None = None) -> str | None:
     >>> find_leak("hash of workflow-123: 0x853457d5a5d2d1c3") is None
     True
     """
-    for what, pattern in (
-        ("a memory address", ADDRESS),
-        ("a path of this machine", machine_paths(root)),
-        ("a process id", PROCESS_ID),
-    ):
-        if match := pattern.search(text):
-            return f"{what}: {match[0]!r}"
+    known = {
+        "addresses": ("a memory address", ADDRESS),
+        "paths": ("a path of this machine", machine_paths(root)),
+        "pids": ("a process id", PROCESS_ID),
+    }
+    for kind in kinds:
+        if kind in known:
+            what, pattern = known[kind]
+            if match := pattern.search(text):
+                return f"{what}: {match[0]!r}"
+        elif re.search(kind[1:-1], text):
+            return f"text that matches {kind}"  # not quoted: it may be a secret
     return None
 
 
@@ -63,19 +69,26 @@ def machine_paths(root: Path | None) -> re.Pattern[str]:
     return re.compile(rf"(?<![\w.])(?:{'|'.join(found)})")
 
 
-def notebook_leaks(content: dict[str, Any], root: Path | None = None) -> Iterator[tuple[int | None, str]]:
+def notebook_leaks(
+    content: dict[str, Any], root: Path | None = None, kinds: Sequence[str] = LEAKS
+) -> Iterator[tuple[int | None, str]]:
     """Yield (index of the cell, what leaks); the index is None for the state of a widget."""
     for index, cell in enumerate(content["cells"]):
         tags = set(cell.get("metadata", {}).get("tags", []))
         if cell["cell_type"] != "code" or tags & UNSEEN_TAGS:
             continue
         unseen = {"stderr"} if tags & UNSEEN_STDERR_TAGS else set()
-        found = (find_leak(text, root) for text in cell_texts(cell.get("outputs", []), unseen))
+        found = (find_leak(text, root, kinds) for text in cell_texts(cell.get("outputs", []), unseen))
         yield from ((index, leak) for leak in dict.fromkeys(found) if leak)
-    state = content.get("metadata", {}).get("widgets", {}).get(WIDGET_STATE, {}).get("state", {})
-    for model in state.values():
-        found = (find_leak(text, root) for text in data_texts(model.get("state", {})))
+    for model in widget_models(content).values():
+        found = (find_leak(text, root, kinds) for text in data_texts(model.get("state", {})))
         yield from ((None, leak) for leak in dict.fromkeys(found) if leak)
+
+
+def widget_models(content: dict[str, Any]) -> dict[str, Any]:
+    """Return the widgets of a notebook by id. Colab saves them without the level `state` that Jupyter puts around them."""
+    saved = content.get("metadata", {}).get("widgets", {}).get(WIDGET_STATE, {})
+    return dict(saved.get("state", saved))
 
 
 def cell_texts(outputs: list[dict[str, Any]], unseen: set[str]) -> Iterator[str]:
@@ -91,7 +104,7 @@ def cell_texts(outputs: list[dict[str, Any]], unseen: set[str]) -> Iterator[str]
             elif DATA.fullmatch(mime):
                 yield from data_texts(data)
         if "evalue" in output:
-            yield str(output["evalue"])
+            yield COLOUR.sub("", "\n".join([str(output["evalue"]), *output.get("traceback", [])]))
     yield from (text for name, text in streams.items() if name not in unseen)
 
 

@@ -16,3 +16,14 @@ class BookError(Exception):
     def __init__(self, problems: Iterable[str]) -> None:
         self.problems = tuple(problems)
         super().__init__("\n".join(self.problems))
+
+
+class BuildStopped(SystemExit):
+    """Ends Sphinx with status 1 and each problem printed once.
+
+    Sphinx and Jupyter Book treat an ordinary exception as a crash: they repeat it between tracebacks, and ask for a bug report.
+    """
+
+    def __init__(self, error: BookError) -> None:
+        self.error = error
+        super().__init__("\n  ".join([f"\nbookstitch: {len(error.problems)} problem(s)", *error.problems]))

@@ -1,15 +1,12 @@
 """Run one notebook: papermill, and what its ends mean.
 
-The notebook runs in the folder of the notebooks, so that it finds the modules beside it, and all notebooks share that folder: a
-demo that writes files makes a temporary folder of its own. It has its time from its first cell on; a kernel that something keeps
-busy after the last cell has the same time again to answer, and is an error if it does not.
+A notebook runs in the folder of notebooks, so that it finds the modules and data beside it. Its time counts from its first cell. A
+kernel that is still busy after the last cell gets the same time again to answer.
 
-A result is good when every cell ran and no output gives away the machine (`leaks`). A notebook that ends otherwise is kept as far
-as it came, as `failed/NAME.ipynb` in the folder of results, with the traceback that a message has no room for.
-
-Limits: papermill ignores the tag `raises-exception`; a demo catches what it expects. `sys.exit()` is an error: the cells behind
-it did not run.
-Read next: `leaks`, then `render`.
+A result is good if every cell ran, only cells tagged `raises-exception` raised, and no output is forbidden (`leaks`).
+A notebook that ends otherwise is kept, with its traceback, as `failed/NAME.ipynb` in the folder of results. `sys.exit()` is an
+error, because the cells after it did not run.
+Read next: `leaks`.
 """
 
 from __future__ import annotations
@@ -17,21 +14,27 @@ from __future__ import annotations
 import json
 import math
 import tempfile
+import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import nbformat
+
+from bookstitch import inputs, kernel
 from bookstitch.demos import Demo
+from bookstitch.digest import digest
+from bookstitch.files import modified, replace
 from bookstitch.leaks import notebook_leaks
 from bookstitch.settings import Settings
 
 START_TIMEOUT_S = 60  # a kernel on two busy cores, first import of everything
+STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
 OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output has come
-INSERTED_TAGS = {"injected-parameters", "papermill-error-cell-tag"}  # cells that papermill adds
+NUMBER = "bookstitch_number"  # in a cell's metadata: its position in the source, from 1; the cell of parameters has none
 GONE = "DeadKernelError"
+CANCELLED = threading.Event()  # set while a build kills its kernels, which must not be started again
 
 
 @dataclass(frozen=True)
@@ -39,7 +42,19 @@ class Result:
     """Where the executed notebook of a demo is, or will be."""
 
     demo: Demo
-    path: Path
+    path: Path  # the demo's own file, if its outputs are saved there
+    kernel: dict[str, Any] | None = None  # see `kernel.choose`
+
+    @property
+    def record(self) -> Path:
+        """The file that lists the `inputs` of the run."""
+        return self.path.with_suffix(".inputs")
+
+    @property
+    def stamp(self) -> str:
+        """A text that changes whenever a page that shows this result must be read again."""
+        cells = [{**cell, "id": None} for cell in self.demo.content["cells"]]  # Jupytext draws ids at random
+        return digest(self.demo.path.name, cells, self.demo.content["metadata"], self.path.name, modified(self.path))
 
 
 class TimeIsUp(Exception):
@@ -63,111 +78,135 @@ class Deadline:
         return math.ceil(self.end - now)
 
 
+def prepared(settings: Settings, demo: Demo) -> Any:
+    """Return a copy of the notebook that is ready to run: numbered cells, the book's parameters, and no old outputs."""
+    cells = [{"metadata": {}, "id": f"cell-{at}", **cell} for at, cell in enumerate(demo.content["cells"], 1)]
+    notebook = nbformat.v4.to_notebook({**demo.content, "cells": cells, "nbformat_minor": 5})
+    for number, cell in enumerate(notebook.cells, 1):
+        cell.metadata.update({"tags": cell.metadata.get("tags", []), NUMBER: number})
+        if cell.cell_type == "code":
+            cell.outputs = cell.get("outputs", []) if demo.saved else []
+    name, language = kernel.asked_for(demo)
+    notebook.metadata.setdefault("language_info", {}).setdefault("name", language or "python")
+    if demo.saved:
+        return notebook
+    notebook.metadata.pop("widgets", None)
+    notebook.metadata.papermill = {}
+    if settings.parameters:
+        from papermill.parameterize import parameterize_notebook
+
+        return parameterize_notebook(notebook, dict(settings.parameters), kernel_name=name or "-", language=language or "python")
+    return notebook
+
+
+def with_outputs(settings: Settings, result: Result) -> Any:
+    """Return the notebook that a page shows: the prose as it is now, and the outputs of the result."""
+    notebook = prepared(settings, result.demo)
+    if not result.demo.saved:
+        ran = nbformat.v4.to_notebook(json.loads(result.path.read_text("utf8")))
+        code = ([cell for cell in each.cells if cell.cell_type == "code"] for each in (notebook, ran))
+        for cell, done in zip(*code, strict=True):
+            cell.update(outputs=done.outputs, execution_count=done.execution_count)
+        notebook.metadata.update({key: ran.metadata[key] for key in ("language_info", "widgets") if key in ran.metadata})
+    return notebook
+
+
 def run(settings: Settings, result: Result) -> list[str]:
-    """Execute one notebook and keep its result if it is good; otherwise say what is wrong with it, and where."""
-    name = settings.name(result.demo.path)
-    failed = settings.cache / "failed" / result.demo.path.name
+    """Execute one notebook, and keep its result if it is good. Otherwise return what is wrong with it, and where."""
+    demo = result.demo
+    failed = settings.cache / "failed" / f"{demo.path.stem}.ipynb"
     failed.unlink(missing_ok=True)
-    with place(settings) as partial:
-        try:
-            papermill_run(settings, result.demo.path, partial)
-            content = json.loads(partial.read_text("utf8"))
-            problems = [f"{name}: {problem}" for problem in problems_of(content, settings.root)]
-        except Exception as error:
-            problems = [f"{name}: {where_it_stopped(partial)}: {reason(error, settings.timeout_s)}"]
-        if not problems:
-            partial.write_text(json.dumps(without_traces(content), ensure_ascii=False, indent=1) + "\n", "utf8")
-            partial.replace(result.path)
-        elif partial.exists():
+    result.path.unlink(missing_ok=True)
+    (settings.cache / "running").mkdir(parents=True, exist_ok=True)
+    notebook = prepared(settings, demo)
+    with tempfile.TemporaryDirectory(dir=settings.cache / "running") as folder:
+        problems = run_cells(settings, result, notebook, Path(folder)) or problems_of(settings, notebook)
+        if problems:
             failed.parent.mkdir(exist_ok=True)
-            partial.replace(failed)
             problems[-1] += f" (as far as it came: {settings.name(failed)})"
-    return problems
+        else:
+            replace(result.record, json.dumps(inputs.observed(settings, demo, Path(folder) / "witness")))
+    replace(failed if problems else result.path, json.dumps(notebook, indent=1, default=str))
+    return [f"{settings.name(demo.path)}: {problem}" for problem in problems]
 
 
-@contextmanager
-def place(settings: Settings) -> Iterator[Path]:
-    """Where papermill writes while the notebook runs: a folder of this run, on the disk of the results."""
-    running = settings.cache / "running"
-    running.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=running) as folder:
-        yield Path(folder) / "notebook.ipynb"
+def run_cells(settings: Settings, result: Result, notebook: Any, work: Path) -> list[str]:
+    """Fill the notebook with its outputs. Returns a problem if the kernel failed; a cell's exception is left in its outputs."""
+    from papermill.engines import NBClientEngine
+
+    timeout_s = result.demo.timeout or settings.timeout_s
+    begun: list[Any] = []
+    for _ in range(STARTS_MAX):
+        try:
+            NBClientEngine.execute_notebook(
+                notebook,
+                "python3",  # the manager ignores the name
+                kernel_manager_class=kernel.manager(settings, result.kernel, work),
+                progress_bar=False,
+                start_timeout=START_TIMEOUT_S,
+                resources={"metadata": {"path": str(result.demo.path.parent)}},
+                on_cell_execute=lambda cell, **_: begun.append(cell),
+                timeout_func=Deadline(timeout_s).left,
+                execution_timeout=math.ceil(timeout_s),  # for the kernel's last answer, after all cells
+                shell_timeout_interval=1,  # how often that is looked at
+                iopub_timeout=OUTPUT_TIMEOUT_S,
+            )
+            return []
+        except Exception as error:
+            why = reason(error, timeout_s)
+        if begun:
+            return [f"{cell_name(begun[-1])}: {why}"]
+        if CANCELLED.is_set():
+            break
+    said = (work / "console").read_text("utf8", "replace").strip().rpartition("\n")[2]
+    return [f"the kernel did not start in {STARTS_MAX} attempts: {said or why}"]
 
 
-def papermill_run(settings: Settings, notebook: Path, partial: Path) -> None:
-    """Execute with the book's own kernel; raises what papermill raises."""
-    import papermill
-
-    from bookstitch import kernel
-
-    papermill.execute_notebook(
-        str(notebook),
-        str(partial),
-        parameters=dict(settings.parameters),
-        kernel_name=kernel.NAME,
-        language="python",
-        progress_bar=False,
-        start_timeout=START_TIMEOUT_S,
-        # papermill's own `cwd` changes the folder of the whole process, which threads share
-        resources={"metadata": {"path": str(notebook.parent)}},
-        kernel_manager_class=kernel.own_kernel(settings),
-        timeout_func=Deadline(settings.timeout_s).left,
-        execution_timeout=math.ceil(settings.timeout_s),  # for the kernel's last answer, after all cells
-        shell_timeout_interval=1,  # how often that is looked at
-        iopub_timeout=OUTPUT_TIMEOUT_S,
-    )
+def problems_of(settings: Settings, notebook: Any) -> list[str]:
+    """Return what is wrong with a notebook's outputs: the first unexpected exception, or else every leak."""
+    for cell in notebook.cells:
+        errors = [output for output in cell.get("outputs", []) if output.get("output_type") == "error"]
+        if "raises-exception" in cell.metadata.tags:
+            continue
+        if errors:
+            kind, value = errors[0].get("ename"), errors[0].get("evalue", "")
+            said = "the cell ended the notebook; those after it did not run" if kind == "SystemExit" else " ".join(value.split())
+            return [f"{cell_name(cell)}: {kind}: {said}".removesuffix(": ")]
+        if cell.metadata.get("papermill", {}).get("exception"):
+            return [f"{cell_name(cell)}: failed without a traceback"]
+    return [
+        f"{'a widget' if index is None else cell_name(notebook.cells[index])}: output shows {leak}"
+        for index, leak in notebook_leaks(notebook, settings.root, settings.leaks)
+    ]
 
 
-def problems_of(content: dict[str, Any], root: Path) -> list[str]:
-    """What is wrong with a notebook that papermill takes for good: it ended itself, or it shows the machine."""
-    for index, cell in enumerate(content["cells"]):
-        exits = any(output.get("ename") == "SystemExit" for output in cell.get("outputs", []))
-        if exits or cell["metadata"].get("papermill", {}).get("exception"):
-            return [f"{cell_name(content, index)}: SystemExit: the cell ended the notebook; those behind it did not run"]
-    return [f"{cell_name(content, index)}: output shows {leak}" for index, leak in notebook_leaks(content, root)]
+def problems_of_saved(settings: Settings, demo: Demo) -> list[str]:
+    """Return the reasons why the outputs in a notebook's file cannot stand in for a run."""
+    notebook = prepared(settings, demo)
+    code = [c for c in notebook.cells if c.cell_type == "code" and c.source.strip() and "skip-execution" not in c.metadata.tags]
+    skipped = [cell for cell in code if not cell.outputs and not cell.get("execution_count")]
+    if code and len(skipped) == len(code):
+        return ["has no saved outputs; run all its cells, and save it as .ipynb"]
+    if problems := problems_of(settings, notebook):
+        return problems
+    if skipped and any(cell.get("execution_count") for cell in code):  # Colab may save no counts at all
+        return [f"{cell_name(skipped[0])}: was not run before the notebook was saved; run all cells, and save it again"]
+    return []
 
 
-def without_traces(content: dict[str, Any]) -> dict[str, Any]:
-    """Drop what papermill writes about this run (times, paths): a result holds what the page shows."""
-    content["metadata"].pop("papermill", None)
-    for cell in content["cells"]:
-        cell["metadata"].pop("papermill", None)
-        cell["metadata"].pop("execution", None)
-    return content
-
-
-def cell_name(content: dict[str, Any], index: int | None) -> str:
-    """`cell 4`, counted as in the source, where papermill's own cells do not exist."""
-    if index is None:
-        return "a widget"
-    inserted = [bool(INSERTED_TAGS & set(c["metadata"].get("tags", []))) for c in content["cells"]]
-    return "injected parameters" if inserted[index] else f"cell {index + 1 - sum(inserted[:index])}"
-
-
-def where_it_stopped(partial: Path) -> str:
-    """The cell that was running, from the notebook that papermill saves while it goes."""
-    try:
-        content = json.loads(partial.read_text("utf8"))
-    except (OSError, ValueError):
-        return "before the first cell"
-    for index, cell in enumerate(content["cells"]):
-        state = cell["metadata"].get("papermill", {})
-        if state.get("exception") or state.get("status") in ("running", "failed"):
-            return cell_name(content, index)
-    ran = [i for i, cell in enumerate(content["cells"]) if cell["metadata"].get("papermill", {}).get("start_time")]
-    return cell_name(content, ran[-1]) if ran else "before the first cell"
+def cell_name(cell: Any) -> str:
+    """Return `cell 4`, counted as in the source."""
+    return f"cell {cell.metadata[NUMBER]}" if NUMBER in cell.metadata else "injected parameters"
 
 
 def reason(error: Exception, timeout_s: float) -> str:
     """One line for the message: what happened, not how papermill says it."""
     kind = type(error).__name__
-    if kind == "PapermillExecutionError":
-        return f"{getattr(error, 'ename', kind)}: {getattr(error, 'evalue', '')}".strip().removesuffix(":")
     if kind == "CellTimeoutError" and "IOPub" in str(error):
         return f"the cell ended, but the end of its output did not come within {OUTPUT_TIMEOUT_S} s"
     if kind in ("CellTimeoutError", "TimeIsUp"):
         return f"timeout: the notebook was not done after {timeout_s:g} s (bookstitch_timeout)"
-    if kind == "AssertionError":  # nbclient's own, where a reply is overdue and no cell is to blame; a cell's is the first kind
+    if kind == "AssertionError":  # nbclient's own, where a reply is overdue and no cell is to blame
         return f"timeout: the kernel was still busy {timeout_s:g} s after the last cell (bookstitch_timeout)"
     if kind == GONE:
         return "the kernel died (killed, out of memory, or os._exit)"

@@ -1,7 +1,7 @@
 """Long lines of source and transcripts, wrapped under themselves.
 
-A page is narrower than a source file, and text that is scrolled away is not read. So each line of a block of source, of a
-terminal or of plain text becomes an element of its own that wraps, the rest of a long line standing four columns further in than
+A page is narrower than a source file, and text that is scrolled away is not read. So in the languages that `bookstitch_wrap` lists,
+each line of a block becomes an element of its own that wraps. The rest of a long line stands four columns further in than
 its beginning. What a reader copies is unchanged: every line keeps its own line's end.
 
 Pygments closes its elements at the end of each line, some of them (a line that is emphasised) just behind it; cutting there,
@@ -17,18 +17,16 @@ from typing import Any
 
 from sphinx.application import Sphinx
 
-LANGUAGES = "python|ipython3|default|console|text"
-BLOCK = re.compile(
-    rf'(<div class="(?:[^"]*\s)?highlight-(?:{LANGUAGES})\b[^"]*"><div class="highlight"><pre>)(.*?)(</pre>)', re.DOTALL
-)
+BLOCK = r'(?s)(<div class="(?:[^"]*\s)?highlight-(?:{})(?:\s[^"]*)?"[^>]*><div class="highlight"><pre>)(.*?)(</pre>)'
 LINE = re.compile(r"[^\n]*\n(?:</\w+>)*|[^\n]+")
 MARKUP = re.compile(r"<[^>]*>")
 
 
-def on_page(_app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+def on_page(app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
     """Wrap the blocks of a page that is about to be written."""
-    if "body" in context:
-        context["body"] = BLOCK.sub(lambda found: found[1] + wrapped(found[2]) + found[3], context["body"])
+    if "body" in context and (languages := app.config.bookstitch_wrap):
+        block = re.compile(BLOCK.format("|".join(map(re.escape, languages))))
+        context["body"] = block.sub(lambda found: found[1] + wrapped(found[2]) + found[3], context["body"])
 
 
 def wrapped(html: str) -> str:

@@ -29,7 +29,7 @@ def must_fail(book: Book, *expected: str) -> None:
         built = book.build()
         assert built.status != 0, f"the {attempt} build passed"
         for text in expected:
-            assert text in built.text, f"{attempt} build: no {text!r} in\n{built.text[-3000:]}"
+            assert built.text.count(text) == 1, f"{attempt} build: not one {text!r} in\n{built.text[-3000:]}"
 
 
 def test_a_page_with_thirteen_demos(book: Book) -> None:
@@ -246,17 +246,12 @@ FAULTS: dict[str, tuple[Callable[[Book], object], list[str]]] = {
         lambda b: b.notebook("01-a", code("1"), code("import os; os._exit(1)")),
         ["demos/01-a.ipynb: cell 2: the kernel died"],
     ),
-    "leaked address": (
-        lambda b: b.notebook("01-a", code("1"), code("object()")),
-        ["demos/01-a.ipynb: cell 2: output shows a memory address: 'at 0x"],
-    ),
-    "leaked path": (
-        lambda b: b.notebook("01-a", code("import tempfile; print(tempfile.mkstemp(prefix='leak')[1])")),
-        ["demos/01-a.ipynb: cell 1: output shows a path of this machine"],
-    ),
-    "leaked process id": (
-        lambda b: b.notebook("01-a", code("import os; print('pid', os.getpid())")),
-        ["demos/01-a.ipynb: cell 1: output shows a process id"],
+    "leaks": (
+        lambda b: (
+            b.configure(leaks=["addresses", "paths", "pids"]),
+            b.notebook("01-a", code("object()"), code("import os; os.getcwd()"), code("print('pid', os.getpid())")),
+        ),
+        ["cell 1: output shows a memory address: 'at 0x", "cell 2: output shows a path of", "cell 3: output shows a process id"],
     ),
 }
 
@@ -330,4 +325,4 @@ def test_the_edition_names_the_build(book: Book, monkeypatch: pytest.MonkeyPatch
     assert book.build("-W").status == 0
     assert "7.1" in book.html(), "a version changed and the page did not"
     monkeypatch.setenv("SOURCE_DATE_EPOCH", "1.5")  # for "yesterday" Sphinx itself cannot be imported
-    assert "SOURCE_DATE_EPOCH=1.5: is no number of seconds" in book.build("-W").text
+    assert "SOURCE_DATE_EPOCH=1.5: is not a number of seconds" in book.build("-W").text

@@ -8,6 +8,7 @@ import signal
 import sys
 import threading
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -167,7 +168,8 @@ def test_every_wrapped_line_is_whole_also_an_emphasised_one() -> None:
 @pytest.mark.parametrize(("language", "wraps"), [("default", True), ("ipython3", True), ("text", True), ("myst-ansi", False)])
 def test_source_and_transcripts_are_wrapped_and_what_a_cell_printed_is_not(language: str, wraps: bool) -> None:
     page = {"body": f'<div class="highlight-{language} notranslate"><div class="highlight"><pre>long\n</pre></div></div>'}
-    on_page(None, "", "", page, None)  # type: ignore[arg-type]
+    app = SimpleNamespace(config=SimpleNamespace(bookstitch_wrap=["default", "ipython3", "text", "myst"]))
+    on_page(app, "", "", page, None)  # type: ignore[arg-type]
     assert ("bookstitch-line" in page["body"]) is wraps
 
 

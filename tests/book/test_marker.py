@@ -52,8 +52,36 @@ def test_every_positive_number_is_read(number: int) -> None:
     ],
 )
 def test_what_resembles_a_marker_is_a_fault(text: str) -> None:
-    with pytest.raises(MalformedMarker, match=r'write <!-- @demo:num="N" --> alone'):
+    with pytest.raises(MalformedMarker, match="malformed demo marker"):
         parse_comment(text)
+    assert parse_comment(text, "none") is None
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("<!-- @demo:num='3' -->", "double quotes"),
+        ('<!-- @demo:num="03" -->', "leading zeros"),
+        ('<!-- @de\u200bmo:num="3" -->', "ZERO WIDTH SPACE"),
+        ('<!-- @demo:num="3" --> and more', "shares its line"),
+        ('<!--@demo:num="3"-->', "one space on each side"),
+        ('<!-- @demo:num="3" cell="2" -->', "directive"),
+        ('<!-- @dmeo:num="3" -->', "misspelt"),
+    ],
+)
+def test_a_message_names_the_cause(text: str, cause: str) -> None:
+    with pytest.raises(MalformedMarker, match=cause):
+        parse_comment(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["<!-- demo numpy -->", "<!-- enum: 0 -->", '<a href="mailto:a@demo.example">', "<p>Demo number 3</p>", "<!-- @demo team: -->"],
+)
+def test_only_the_broad_rule_suspects_ordinary_html(text: str) -> None:
+    assert parse_comment(text) is None
+    with pytest.raises(MalformedMarker):
+        parse_comment(text, "broad")
 
 
 @st.composite
@@ -71,10 +99,10 @@ def damaged_markers(draw: st.DrawFn) -> str:
     return marker[:place] + marker[place].upper() + marker[place + 1 :]
 
 
-@given(damaged_markers())
-def test_a_damaged_marker_is_never_taken_for_a_comment(text: str) -> None:
+@given(damaged_markers(), st.sampled_from(["close", "broad"]))
+def test_a_damaged_marker_is_never_taken_for_a_comment(text: str, rules: str) -> None:
     try:
-        number = parse_comment(text)
+        number = parse_comment(text, rules)
     except MalformedMarker:
         return
     assert number is not None, "a demo would vanish without a word"

@@ -1,0 +1,104 @@
+"""The data that a result depends on. Two records cover each other's blind spots.
+
+- The *neighbours* are the files in the folder of notebooks. They count for every notebook, in any language and however it reads
+  them. Changes that the notebooks make there themselves do not count, or a notebook that saves a plot would never be up to date.
+- The *inputs* are the files that one notebook was seen to use (`witness`), wherever they are, and those that its code names
+  as `../something`.
+
+Limits: the network and the environment are not seen. An edit made to a neighbour while notebooks run is taken for their work,
+unless the file is also an input.
+Read next: `witness`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from bookstitch.demos import Demo, is_numbered_notebook
+from bookstitch.files import PAGE_SUFFIXES, files, fingerprint, modified, replace
+from bookstitch.settings import Settings
+
+WRITTEN = "written"  # in place of a fingerprint: the notebook made this file, which only has to exist
+OVERTAKEN = "overtaken"  # matches no fingerprint: the file changed after the notebook had read it
+NOT_DATA = re.compile(r"_config\.yml|_toc\.yml|conf\.py|(.*\.)?log|\.(?!env$).*|.*~|#.*#")  # and what editors leave behind
+UPWARDS = re.compile(r"""(?<=["'])\.\./[^"'\n]+|\.\./[^\s"']+""")
+SYSTEM = ("/proc/", "/sys/", "/dev/", "/etc/", "/usr/", "/run/", f"{sys.prefix}/", f"{sys.base_prefix}/", f"{Path.home()}/.")
+
+
+def neighbours(settings: Settings) -> dict[str, str]:
+    """Return the fingerprints of the neighbours by name, as they would be if no notebook had written to them."""
+    found = on_disk(settings)
+    for name, (before, after) in read(settings.cache / "written.json").items():
+        if found.get(name, "") == after:
+            found[name] = before
+    return {name: mark for name, mark in found.items() if mark}
+
+
+def on_disk(settings: Settings) -> dict[str, str]:
+    return {
+        settings.name(path): fingerprint(path)
+        for path in files(settings.notebooks)
+        if not (settings.pages and path.suffix in PAGE_SUFFIXES) and path.suffix != ".ipynb"
+        if not NOT_DATA.fullmatch(path.name) and not is_numbered_notebook(path)
+    }
+
+
+@contextlib.contextmanager
+def discounting_writes(settings: Settings) -> Iterator[None]:
+    """Remember how the neighbours change within this block, so that `neighbours` can leave it out."""
+    before = neighbours(settings)
+    try:
+        yield
+    finally:
+        after = on_disk(settings)
+        changed = {name: (before.get(name, ""), after.get(name, "")) for name, _ in before.items() ^ after.items()}
+        replace(settings.cache / "written.json", json.dumps(changed))
+
+
+def observed(settings: Settings, demo: Demo, log: Path) -> dict[str, str]:
+    """Return the inputs of a notebook that has just run, from the log of its `witness` if it had one."""
+    lines = log.read_text("utf8").splitlines() if log.exists() else []
+    uses = [(Path(name), written, time) for name, written, time in map(json.loads, lines) if is_authors(settings, name)]
+    own = {path for path, written, _ in uses if written}
+    found: dict[Path, str] = {}
+    for path, written, time in uses:
+        if path.parent.name == "__pycache__":  # an import opens the compiled file alone
+            source = path.parent.with_name(f"{path.name.partition('.')[0]}.py")
+            found[source] = fingerprint(source)
+        elif written:
+            found.setdefault(path, WRITTEN if path.is_file() else "")
+        elif path.is_file() and path not in own and modified(path) != time:
+            found[path] = OVERTAKEN
+        elif path != settings.notebooks.resolve():
+            found.setdefault(path, fingerprint(path))
+    for name in UPWARDS.findall("\n".join(cell["source"] for cell in demo.code)):
+        path = settings.notebooks / name
+        if modified(path) and path.is_file():
+            found.setdefault(path, fingerprint(path))
+    return {settings.name(path): mark for path, mark in found.items() if mark or path not in own}
+
+
+def is_authors(settings: Settings, name: str) -> bool:
+    """Whether a path may be the author's data. The system and caches are not, and the sources are in the key already."""
+    if any(map(Path(name).is_relative_to, (settings.cache, *settings.sources))):
+        return False
+    return name.startswith(f"{settings.root}/") or not f"{name}/".startswith(SYSTEM)
+
+
+def unchanged(settings: Settings, record: Path) -> bool:
+    """Whether all the inputs in a record are as they were."""
+    return all(
+        (settings.root / name).exists() if mark == WRITTEN else fingerprint(settings.root / name) == mark
+        for name, mark in read(record).items()
+    )
+
+
+def read(record: Path) -> dict[str, Any]:
+    """Return a record by the names of its files; a missing record is empty."""
+    return json.loads(record.read_text("utf8")) if record.exists() else {}

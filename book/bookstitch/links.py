@@ -1,0 +1,163 @@
+"""A path in a notebook means what it means in Jupyter, whichever page shows the notebook.
+
+Sphinx resolves paths from the page. `Links` resolves them from the notebook: in links, images, attachments, directives that read a
+file, and raw HTML. The files are copied into the site, and a missing one is a warning, as on any page.
+Read next: `extension`.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import html
+import mimetypes
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, unquote
+
+from docutils import nodes
+from sphinx import addnodes
+from sphinx.application import Sphinx
+from sphinx.util import logging
+from sphinx.util.nodes import make_refnode
+
+from bookstitch.demos import Demo, joined
+from bookstitch.files import PAGE_SUFFIXES, modified
+from bookstitch.state import build_of
+
+log = logging.getLogger(__name__)
+
+DOWNLOADS = "bookstitch-downloads:"  # stands for the way from the page to `_downloads`, which depends on the builder
+NOT_RELATIVE = re.compile(r"$|/|[a-z][a-z0-9+.-]*:", re.IGNORECASE)
+IN_THE_SITE = re.compile(r"_static/|_images/|\.html$|/$")
+TAG = re.compile(r"(?P<tag><[a-z][^<>]*>)|<!--.*?-->", re.IGNORECASE | re.DOTALL)
+ADDRESS = re.compile(r"""(\s(?:src|href|poster|data)\s*=\s*["']?)((?<=")[^"#?]*|(?<=')[^'#?]*|[^\s>#?]*)""", re.IGNORECASE)
+
+
+class Links:
+    """The paths of one notebook on the page that is being read."""
+
+    def __init__(self, document: nodes.document, demo: Demo) -> None:
+        self.document = document
+        self.demo = demo
+        self.env = document.settings.env
+        self.build = build_of(self.env)
+
+    def locate(self, name: str) -> Path:
+        """Return the file that a name in the notebook stands for.
+
+        A name that only makes sense from the page is taken from there, except a bare `data.csv`: that would be a namesake.
+        """
+        if name.startswith("/"):
+            return self.build.settings.root / name.lstrip("/")
+        folders = [self.demo.path.parent]
+        if "/" in name.removeprefix("./") or name.endswith(PAGE_SUFFIXES):
+            folders.append(Path(self.env.doc2path(self.env.docname)).parent)
+        paths = [Path(os.path.normpath(folder / spelling)) for folder in folders for spelling in (unquote(name), name)]
+        return next(filter(modified, paths), paths[0])
+
+    def rooted(self, name: str) -> str:
+        """Return a name in the form that Sphinx resolves from the book's folder."""
+        return name if NOT_RELATIVE.match(name) else f"/{self.build.settings.name(self.locate(name))}"
+
+    def is_page(self, path: Path) -> bool:
+        docname = self.env.path2doc(str(path))
+        return docname in self.env.found_docs and Path(self.env.doc2path(docname)) == path
+
+    @contextmanager
+    def as_source(self) -> Iterator[None]:
+        """Within the block, directives read their files from the notebook's folder, and messages name the notebook."""
+        document, resolve = self.document, self.env.relfn2path
+        before = document["source"], document.current_source, document.reporter.source
+        document["source"] = document.current_source = document.reporter.source = str(self.demo.path)
+        self.env.relfn2path = lambda name, docname=None: resolve(self.rooted(str(name)), docname)
+        try:
+            yield
+        finally:
+            del self.env.relfn2path
+            document["source"], document.current_source, document.reporter.source = before
+
+    def unpack_attachments(self, cell: Any, folder: Path) -> None:
+        """Turn the images that were pasted into a cell into files of that folder."""
+        for name, bundle in sorted(cell.get("attachments", {}).items(), reverse=True):  # `a.png2` before `a.png`
+            for mime, data in bundle.items():
+                text = joined(data)
+                content = text.encode() if "<" in text else base64.b64decode(text)
+                path = folder / f"{hashlib.sha256(content).hexdigest()}{mimetypes.guess_extension(mime) or ''}"
+                if not path.exists():
+                    folder.mkdir(parents=True, exist_ok=True)
+                    path.write_bytes(content)
+                for spelling in (name, quote(name)):
+                    cell.source = cell.source.replace(f"attachment:{spelling}", quote(os.path.relpath(path, self.demo.path.parent)))
+
+    def adopt(self, box: nodes.Element) -> None:
+        """Rewrite the paths that Sphinx resolves later, when it no longer knows that they came from a notebook."""
+        demos = {result.demo.path: number for number, result in self.build.results.items()}
+        headings = {slug(each.astext()): each["ids"][0] for each in reversed(list(box.findall(nodes.rubric))) if each["ids"]}
+        for node in list(box.findall(nodes.Element)):
+            if isinstance(node, nodes.image):
+                node["uri"] = self.rooted(node["uri"])
+            elif isinstance(node, addnodes.download_reference):
+                node["reftarget"] = self.rooted(node["reftarget"])
+                if node.get("reftype") == "myst":  # a plain link, as opposed to the role `download`
+                    node["demo"] = demos.get(self.locate(node["reftarget"]))
+            elif isinstance(node, addnodes.pending_xref) and node["reftype"] == "doc":
+                if (target := self.rooted(node["reftarget"]))[1:] in self.env.found_docs:
+                    node["reftarget"] = target
+            elif node.get("id_link") and node.children and slug(node["refuri"]) in headings:
+                node.replace_self(nodes.reference("", "", *node.children, refid=headings[slug(node["refuri"])]))
+            elif isinstance(node, nodes.raw) and node.get("format") == "html":
+                self.adopt_html(node)
+
+    def adopt_html(self, node: nodes.raw) -> None:
+        """Copy the files that raw HTML refers to into the site, and point the HTML at the copies."""
+
+        def address(found: re.Match[str]) -> str:
+            name = html.unescape(found[2])
+            if NOT_RELATIVE.match(name):
+                return found[0]
+            path = self.locate(name)
+            if modified(path) and path.is_file():
+                self.env.note_dependency(str(path))
+                copy = self.env.dlfiles.add_file(self.env.docname, self.build.settings.name(path))
+                return f"{found[1]}{DOWNLOADS}/{quote(str(copy))}"
+            if not is_output(node) and not IN_THE_SITE.search(name):
+                self.env.note_reread()
+                log.warning("file not found: %s", self.build.settings.name(path), location=node, type="bookstitch", subtype="file")
+            return found[0]
+
+        node[:] = [nodes.Text(TAG.sub(lambda found: ADDRESS.sub(address, found[0]) if found["tag"] else found[0], node.astext()))]
+
+
+def on_resolved(app: Sphinx, doctree: nodes.document, docname: str) -> None:
+    """Point a link to another notebook at its place in the book. If no page shows it whole, the link stays a download."""
+    for link in list(doctree.findall(addnodes.download_reference)):
+        if target := app.env.domaindata["std"]["anonlabels"].get(f"demo-{link.get('demo')}"):
+            link.replace_self(make_refnode(app.builder, docname, target[0], target[1], link.children[0].children))
+
+
+def on_page(_app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+    """Complete the addresses that `adopt_html` began."""
+    if DOWNLOADS in context.get("body", ""):
+        context["body"] = context["body"].replace(DOWNLOADS, context["pathto"]("_downloads", True))
+
+
+def slug(heading: str) -> str:
+    """Reduce a heading or a link to it to what the anchors of Jupyter and MyST have in common."""
+    return re.sub(r"\W", "", heading.casefold())
+
+
+def ancestors(node: nodes.Element | None) -> Iterator[nodes.Element]:
+    """Yield a node, then its parent, and so on."""
+    while node is not None:
+        yield node
+        node = node.parent
+
+
+def is_output(node: nodes.Element) -> bool:
+    """Whether a cell produced this node."""
+    return any("cell_output" in each["classes"] for each in ancestors(node))
