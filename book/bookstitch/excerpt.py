@@ -51,7 +51,7 @@ class Excerpt(SphinxDirective):
         if "cell" not in self.options:
             return [request]
         kind = nodes.figure if self.content else nodes.container
-        box = kind("", request, classes=["bookstitch-excerpt", *self.options.get("class", [])])
+        box: nodes.Element = kind("", request, classes=["bookstitch-excerpt", *self.options.get("class", [])])
         self.set_source_info(box)
         self.add_name(box)
         legend = nodes.legend()

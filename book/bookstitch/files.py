@@ -20,7 +20,7 @@ def files(place: Path) -> Iterator[Path]:
     """Yield the files below a folder in order, without caches, builds and hidden folders. A file yields itself."""
     if place.is_file():
         yield place
-    visited = set()  # links may form a cycle
+    visited: set[Path] = set()  # links may form a cycle
     for folder, inner, names in os.walk(place, followlinks=True):
         real = Path(folder).resolve()
         if real in visited or (visited and SIGNS_OF_GENERATED.intersection(names + inner)):

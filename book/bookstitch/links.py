@@ -97,7 +97,7 @@ class Links:
     def adopt(self, box: nodes.Element) -> None:
         """Rewrite the paths that Sphinx resolves later, when it no longer knows that they came from a notebook."""
         demos = {result.demo.path: number for number, result in self.build.results.items()}
-        headings = {slug(each.astext()): each["ids"][0] for each in reversed(list(box.findall(nodes.rubric))) if each["ids"]}
+        headings = {slug(wording(each)): each["ids"][0] for each in reversed(list(box.findall(nodes.rubric))) if each["ids"]}
         for node in list(box.findall(nodes.Element)):
             if isinstance(node, nodes.image):
                 node["uri"] = self.rooted(node["uri"])
@@ -137,13 +137,18 @@ def on_resolved(app: Sphinx, doctree: nodes.document, docname: str) -> None:
     """Point a link to another notebook at its place in the book. If no page shows it whole, the link stays a download."""
     for link in list(doctree.findall(addnodes.download_reference)):
         if target := app.env.domaindata["std"]["anonlabels"].get(f"demo-{link.get('demo')}"):
-            link.replace_self(make_refnode(app.builder, docname, target[0], target[1], link.children[0].children))
+            link.replace_self(make_refnode(app.builder, docname, target[0], target[1], list(link.children[0].children)))
 
 
 def on_page(_app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
     """Complete the addresses that `adopt_html` began."""
     if DOWNLOADS in context.get("body", ""):
         context["body"] = context["body"].replace(DOWNLOADS, context["pathto"]("_downloads", True))
+
+
+def wording(heading: nodes.Element) -> str:
+    """Return a heading's text, without the remark that docutils puts into it when a page has the heading twice."""
+    return "".join(child.astext() for child in heading.children if not isinstance(child, nodes.system_message))
 
 
 def slug(heading: str) -> str:

@@ -72,6 +72,7 @@ def opened(root: Path, output: Path, *, needs_pages: bool = True, **options: Any
     """Yield a Sphinx that writes to `html` in ``output``; ``options`` go to it. Every fault comes out as `BookError`."""
     plain = configuration_file(root) == "conf.py"
     confdir, overrides = (str(root), {}) if plain else (None, jupyter_book_options(root, needs_pages))
+    options.setdefault("warning", sys.stderr)
     try:
         with patch_docutils(confdir), docutils_namespace():
             app = Sphinx(root, confdir, output / "html", output / ".doctrees", "html", overrides, **options)
@@ -113,7 +114,10 @@ def jupyter_book_options(root: Path, needs_pages: bool) -> dict[str, Any]:
         except MalformedError as error:
             raise BookError([f"_toc.yml: {error}"]) from error
     given = {"external_toc_path": toc.as_posix(), "latex_individualpages": False}
-    options, _ = get_final_config(user_yaml=root / "_config.yml", cli_config=given, sourcedir=root, use_external_toc=has_toc)
+    try:
+        options, _ = get_final_config(user_yaml=root / "_config.yml", cli_config=given, sourcedir=root, use_external_toc=has_toc)
+    except (AttributeError, TypeError, ValueError) as error:  # a section that is empty, or of another kind
+        raise BookError([f"_config.yml: Jupyter Book cannot use it: {error}"]) from error
     if not needs_pages:  # notebooks can be executed before there is a book around them
         options["extensions"].append("bookstitch")
     return dict(options)
