@@ -114,8 +114,11 @@ def from_text(text: str, suffix: str) -> Any:
     """Convert a notebook in a format of Jupytext to the data of an .ipynb. Raises `ValueError`."""
     import jupytext
 
+    if re.search(r"^:::+\{code-cell\}", text, re.MULTILINE):
+        raise ValueError("Jupytext reads a {code-cell} only between backticks, not between colons")
+    is_myst = suffix == ".md" and re.search(r"^(kernelspec:|```\{code-cell\})", text, re.MULTILINE)
     try:
-        notebook = jupytext.reads(text, "md:myst" if "```{code-cell}" in text and suffix == ".md" else {"extension": suffix})
+        notebook = jupytext.reads(text, "md:myst" if is_myst else {"extension": suffix})
     except Exception as error:  # each format's parser has errors of its own
         raise ValueError(" ".join(str(error).split())) from error
     return json.loads(json.dumps(notebook, default=str))

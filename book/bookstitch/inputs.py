@@ -45,6 +45,7 @@ def on_disk(settings: Settings) -> dict[str, str]:
         settings.name(path): fingerprint(path)
         for path in files(settings.notebooks)
         if not (settings.pages and path.suffix in PAGE_SUFFIXES) and path.suffix != ".ipynb"
+        if not settings.name(path).startswith(("_static/", "_templates/"))
         if not NOT_DATA.fullmatch(path.name) and not is_numbered_notebook(path)
     }
 

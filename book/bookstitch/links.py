@@ -94,10 +94,12 @@ class Links:
                 for spelling in (name, quote(name)):
                     cell.source = cell.source.replace(f"attachment:{spelling}", quote(os.path.relpath(path, self.demo.path.parent)))
 
-    def adopt(self, box: nodes.Element) -> None:
+    def adopt(self, box: nodes.Element, title: nodes.Element | None) -> None:
         """Rewrite the paths that Sphinx resolves later, when it no longer knows that they came from a notebook."""
         demos = {result.demo.path: number for number, result in self.build.results.items()}
         headings = {slug(wording(each)): each["ids"][0] for each in reversed(list(box.findall(nodes.rubric))) if each["ids"]}
+        if title is not None:
+            headings[slug(title.astext())] = box["ids"][0]
         for node in list(box.findall(nodes.Element)):
             if isinstance(node, nodes.image):
                 node["uri"] = self.rooted(node["uri"])

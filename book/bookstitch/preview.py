@@ -30,7 +30,7 @@ from bookstitch.files import PAGE_SUFFIXES, files, modified
 from bookstitch.leaks import COLOUR
 from bookstitch.problems import BookError
 from bookstitch.project import configuration_file, opened
-from bookstitch.state import build_of
+from bookstitch.state import BUILDS
 
 POLL_S = 0.2
 STATUS = "/_bookstitch/status"
@@ -113,17 +113,24 @@ def build(root: Path, changed: set[Path], answer: Connection) -> None:
     warnings = io.StringIO()
     try:
         with opened(root, root / "_build", status=None, warning=warnings) as app:
-            env, book = app.env, build_of(app.env)
+            env = app.env
             # Sphinx misses an edit that was saved while it was reading the page.
             app.connect("env-get-outdated", lambda *_: [name for name in env.found_docs if Path(env.doc2path(name)) in changed])
             app.build()
     except BookError as error:
-        answer.send((False, str(error), set()))
-        return
-    records = [*env.dependencies.values(), *(inputs.read(result.record) for result in book.results.values())]
-    used = {(root / name).resolve() for name in set().union(*records)}
-    places = {book.settings.notebooks, *book.settings.sources, *filter(Path.is_file, used)}
-    answer.send((True, COLOUR.sub("", warnings.getvalue()).strip(), {path for path in places if not path.is_relative_to(root)}))
+        answer.send((False, str(error), used_outside(root)))
+    else:
+        answer.send((True, COLOUR.sub("", warnings.getvalue()).strip(), used_outside(root)))
+
+
+def used_outside(root: Path) -> set[Path]:
+    """Return the files and folders outside the book that this process's build has used, however far it came."""
+    places: set[Path] = set()
+    for env, book in BUILDS.items():
+        records = [*env.dependencies.values(), *(inputs.read(result.record) for result in book.results.values())]
+        used = {(root / name).resolve() for name in set().union(*records)}
+        places |= {book.settings.notebooks, *book.settings.sources, *filter(Path.is_file, used)}
+    return {path for path in places if not path.is_relative_to(root)}
 
 
 def say(text: str) -> None:

@@ -50,6 +50,8 @@ def watch(log: int) -> None:
 
 
 def main() -> None:
+    if not sys.flags.safe_path:
+        del sys.path[0]  # this folder, whose modules would hide the author's
     from ipykernel.kernelapp import IPKernelApp
 
     app: Any = IPKernelApp.instance()
