@@ -85,7 +85,7 @@ def test_every_reference_is_cited_and_every_citation_has_its_reference() -> None
     assert cited == there
 
 
-MARKER = re.compile(r'^<!-- @demo:num="(\d+)" -->$', re.MULTILINE)
+MARKER = re.compile(r'^<!-- @demo:num="(\d+)" -->$(?!\n```$)', re.MULTILINE)  # not one that a page quotes
 
 
 def test_each_demonstration_stands_in_one_chapter_in_order_and_chapter_seven_leads_to_all() -> None:
