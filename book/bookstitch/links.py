@@ -26,7 +26,9 @@ from sphinx.util import logging
 from sphinx.util.nodes import make_refnode
 
 from bookstitch.demos import Demo, joined
+from bookstitch.excerpt import BadRequest
 from bookstitch.files import PAGE_SUFFIXES, modified
+from bookstitch.running import cell_name
 from bookstitch.state import build_of
 
 log = logging.getLogger(__name__)
@@ -35,6 +37,7 @@ DOWNLOADS = "bookstitch-downloads:"  # stands for the way from the page to `_dow
 NOT_RELATIVE = re.compile(r"$|/|[a-z][a-z0-9+.-]*:", re.IGNORECASE)
 IN_THE_SITE = re.compile(r"_static/|_images/|\.html$|/$")
 TAG = re.compile(r"(?P<tag><[a-z][^<>]*>)|<!--.*?-->", re.IGNORECASE | re.DOTALL)
+ANCHOR = re.compile(r"""<(?:a|div|span|h\d)\b[^<>]*?\s(?:id|name)=["']?([^\s"'>]+)""")
 ADDRESS = re.compile(r"""(\s(?:src|href|poster|data)\s*=\s*["']?)((?<=")[^"#?]*|(?<=')[^'#?]*|[^\s>#?]*)""", re.IGNORECASE)
 
 
@@ -86,7 +89,11 @@ class Links:
         for name, bundle in sorted(cell.get("attachments", {}).items(), reverse=True):  # `a.png2` before `a.png`
             for mime, data in bundle.items():
                 text = joined(data)
-                content = text.encode() if "<" in text else base64.b64decode(text)
+                try:
+                    content = text.encode() if "<" in text else base64.b64decode(text)
+                except ValueError as error:
+                    where = f"{self.build.settings.name(self.demo.path)}: {cell_name(cell)}"
+                    raise BadRequest(f"{where}: the attachment {name!r} is damaged") from error
                 path = folder / f"{hashlib.sha256(content).hexdigest()}{mimetypes.guess_extension(mime) or ''}"
                 if not path.exists():
                     folder.mkdir(parents=True, exist_ok=True)
@@ -97,9 +104,10 @@ class Links:
     def adopt(self, box: nodes.Element, title: nodes.Element | None) -> None:
         """Rewrite the paths that Sphinx resolves later, when it no longer knows that they came from a notebook."""
         demos = {result.demo.path: number for number, result in self.build.results.items()}
-        headings = {slug(wording(each)): each["ids"][0] for each in reversed(list(box.findall(nodes.rubric))) if each["ids"]}
+        anchors = {slug(wording(each)): each["ids"][0] for each in reversed(list(box.findall(nodes.rubric))) if each["ids"]}
+        anchors |= {slug(name): name for raw in box.findall(nodes.raw) for name in ANCHOR.findall(raw.astext())}
         if title is not None:
-            headings[slug(title.astext())] = box["ids"][0]
+            anchors[slug(title.astext())] = box["ids"][0]
         for node in list(box.findall(nodes.Element)):
             if isinstance(node, nodes.image):
                 node["uri"] = self.rooted(node["uri"])
@@ -110,8 +118,8 @@ class Links:
             elif isinstance(node, addnodes.pending_xref) and node["reftype"] == "doc":
                 if (target := self.rooted(node["reftarget"]))[1:] in self.env.found_docs:
                     node["reftarget"] = target
-            elif node.get("id_link") and node.children and slug(node["refuri"]) in headings:
-                node.replace_self(nodes.reference("", "", *node.children, refid=headings[slug(node["refuri"])]))
+            elif node.get("id_link") and node.children and slug(node["refuri"]) in anchors:
+                node.replace_self(nodes.reference("", "", *node.children, refid=anchors[slug(node["refuri"])]))
             elif isinstance(node, nodes.raw) and node.get("format") == "html":
                 self.adopt_html(node)
 

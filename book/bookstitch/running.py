@@ -33,6 +33,7 @@ START_TIMEOUT_S = 60  # a kernel on two busy cores, first import of everything
 STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
 OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output has come
 NUMBER = "bookstitch_number"  # in a cell's metadata: its position in the source, from 1; the cell of parameters has none
+FIELDS = {"stream": {"name", "text"}, "error": {"traceback"}}  # what a page needs of an output; all other kinds need `data`
 GONE = "DeadKernelError"
 CANCELLED = threading.Event()  # set while a build kills its kernels, which must not be started again
 
@@ -88,6 +89,8 @@ def prepared(settings: Settings, demo: Demo) -> Any:
             cell.outputs = cell.get("outputs", []) if demo.saved else []
     name, language = kernel.asked_for(demo)
     notebook.metadata.setdefault("language_info", {}).setdefault("name", language or "python")
+    if notebook.metadata.language_info["name"] == "python":  # Colab names no lexer, and Python's own rejects `!pip`
+        notebook.metadata.language_info.setdefault("pygments_lexer", "ipython3")
     if demo.saved:
         return notebook
     notebook.metadata.pop("widgets", None)
@@ -158,7 +161,7 @@ def run_cells(settings: Settings, result: Result, notebook: Any, work: Path) -> 
             return [f"{cell_name(begun[-1])}: {why}"]
         if CANCELLED.is_set():
             break
-    said = (work / "console").read_text("utf8", "replace").strip().rpartition("\n")[2]
+    said = last_line((work / "console").read_text("utf8", "replace"))
     return [f"the kernel did not start in {STARTS_MAX} attempts: {said or why}"]
 
 
@@ -173,7 +176,8 @@ def problems_of(settings: Settings, notebook: Any) -> list[str]:
             said = "the cell ended the notebook; those after it did not run" if kind == "SystemExit" else " ".join(value.split())
             return [f"{cell_name(cell)}: {kind}: {said}".removesuffix(": ")]
         if cell.metadata.get("papermill", {}).get("exception"):
-            return [f"{cell_name(cell)}: failed without a traceback"]
+            said = "".join(output.text for output in cell.outputs if output.get("name") == "stderr")  # as for a wrong magic
+            return [f"{cell_name(cell)}: {last_line(said) or 'failed without a traceback'}"]
     return [
         f"{'a widget' if index is None else cell_name(notebook.cells[index])}: output shows {leak}"
         for index, leak in notebook_leaks(notebook, settings.root, settings.leaks)
@@ -184,6 +188,9 @@ def problems_of_saved(settings: Settings, demo: Demo) -> list[str]:
     """Return the reasons why the outputs in a notebook's file cannot stand in for a run."""
     notebook = prepared(settings, demo)
     code = [c for c in notebook.cells if c.cell_type == "code" and c.source.strip() and "skip-execution" not in c.metadata.tags]
+    for cell in code:
+        if not all(FIELDS.get(output.get("output_type"), {"data"}) | {"output_type"} <= set(output) for output in cell.outputs):
+            return [f"{cell_name(cell)}: has a damaged output; run it, and save the notebook again"]
     skipped = [cell for cell in code if not cell.outputs and not cell.get("execution_count")]
     if code and len(skipped) == len(code):
         return ["has no saved outputs; run all its cells, and save it as .ipynb"]
@@ -192,6 +199,10 @@ def problems_of_saved(settings: Settings, demo: Demo) -> list[str]:
     if skipped and any(cell.get("execution_count") for cell in code):  # Colab may save no counts at all
         return [f"{cell_name(skipped[0])}: was not run before the notebook was saved; run all cells, and save it again"]
     return []
+
+
+def last_line(text: str) -> str:
+    return text.strip().rpartition("\n")[2]
 
 
 def cell_name(cell: Any) -> str:

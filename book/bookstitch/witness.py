@@ -12,6 +12,7 @@ import contextlib
 import json
 import os
 import sys
+import traceback
 from pathlib import Path
 from typing import Any
 
@@ -55,7 +56,11 @@ def main() -> None:
     from ipykernel.kernelapp import IPKernelApp
 
     app: Any = IPKernelApp.instance()
-    app.initialize()
+    try:
+        app.initialize()
+    except Exception:  # for example, a port is taken
+        traceback.print_exc()
+        os._exit(1)  # an ordinary exit can hang on the sockets that are open already
     watch(os.open(os.environ.pop(VARIABLE), os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600))
     app.start()
 
