@@ -38,7 +38,7 @@ class Demo:
     number: int
     path: Path
     content: dict[str, Any]  # as in an .ipynb
-    alone: bool = False  # runs beside no other, because it starts processes or measures time
+    alone: bool = False  # runs on its own, because it starts processes or measures time
     unused: bool = False  # no page needs to show it
     saved: bool = False  # is never executed: the book shows the outputs in its file
     timeout: float | None = None  # seconds, in place of the book's
@@ -105,9 +105,12 @@ def check_pair(first: Demo, second: Demo) -> None:
     """Two files may share a number only if they are one notebook in two formats. Raises `ValueError` otherwise."""
     if first.path.stem != second.path.stem:
         raise ValueError(f"demo number {first.number} is already taken by {first.path.name}")
-    one, other = ([word for cell in demo.content["cells"] for word in cell["source"].split()] for demo in (first, second))
-    if one != other:
+    if lines(first) != lines(second):
         raise ValueError(f"differs from its pair {first.path.name}; run `jupytext --sync` on it, or remove one of them")
+
+
+def lines(demo: Demo) -> list[str]:
+    return [line.rstrip() for cell in demo.content["cells"] for line in cell["source"].splitlines() if line.strip()]
 
 
 def from_text(text: str, suffix: str) -> Any:
@@ -137,6 +140,8 @@ def load(path: Path) -> dict[str, Any]:
         if not is_cell(cell):
             raise ValueError(f"cell {number} needs a cell_type, a source of text, and an object as metadata")
         cell["source"] = joined(cell["source"])
+        if path.suffix != ".ipynb" and "load" in cell["metadata"]:  # MyST-NB's option of a {code-cell}
+            cell["source"] = (path.parent / str(cell["metadata"]["load"])).read_text("utf8")
     return content
 
 
@@ -161,11 +166,11 @@ def unknown_demo(settings: Settings, number: int, known: Iterable[int]) -> str:
         if number_of(path) != number:
             continue
         if is_numbered_notebook(path):
-            why = "is a page in _toc.yml" if path.parent == settings.notebooks else "is in a subfolder"
+            why = "is in the table of contents" if path.parent == settings.notebooks else "is in a subfolder"
             return f"unknown demo number {number}; {settings.name(path)} {why}, so it is not a demo"
         if path.suffix in SIGNS and path not in settings.pages:
             return f"unknown demo number {number}; {settings.name(path)} has no Jupytext header, so it is not a notebook"
-    return f"unknown demo number {number}; there are: {', '.join(map(str, known)) or 'none'}"
+    return f"unknown demo number {number}; available demos: {', '.join(map(str, known)) or 'none'}"
 
 
 def joined(text: str | list[str]) -> str:

@@ -15,12 +15,11 @@ import hashlib
 import importlib.metadata
 import json
 import sys
-from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
 from bookstitch.demos import Demo
-from bookstitch.files import fingerprint
+from bookstitch.files import files, fingerprint
 from bookstitch.inputs import neighbours
 from bookstitch.settings import Settings
 
@@ -34,7 +33,7 @@ def digest(*parts: object) -> str:
 def common_digest(settings: Settings) -> str:
     """The part of the key that all notebooks of a book share."""
     generator = {path.name: fingerprint(path) for path in Path(__file__).parent.glob("*.py")}
-    sources = {settings.name(path): fingerprint(path) for path in source_files(settings)}
+    sources = {settings.name(path): fingerprint(path) for source in settings.sources for path in files(source)}
     return digest(generator, sources, neighbours(settings), settings.parameters, settings.leaks, versions(settings.root))
 
 
@@ -46,15 +45,6 @@ def demo_digest(demo: Demo, common: str, kernel: object = None) -> str:
 def variant(settings: Settings) -> str:
     """What tells apart the sites that are built from one folder, so that none of them deletes another's results."""
     return digest(settings.name(settings.notebooks), settings.parameters, settings.leaks, sys.prefix)[:8]
-
-
-def source_files(settings: Settings) -> Iterator[Path]:
-    """The files of `bookstitch_sources`, in a fixed order."""
-    for source in settings.sources:
-        if source.is_file():
-            yield source
-        else:
-            yield from sorted(p for p in source.rglob("*") if p.is_file() and "__pycache__" not in p.parts)
 
 
 @cache

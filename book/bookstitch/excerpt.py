@@ -14,14 +14,22 @@ Read next: `render`.
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from typing import Any, ClassVar
 
 from docutils import nodes
 from docutils.parsers.rst import directives
+from myst_nb.core.utils import coalesce_streams
 from sphinx.util.docutils import SphinxDirective
 
+from bookstitch.leaks import UNSEEN_STDERR_TAGS
 from bookstitch.running import NUMBER
 
+OPTIONS: dict[str, Any] = {
+    **dict.fromkeys(("cell", "show", "output", "name", "alt"), directives.unchanged),
+    "width": directives.length_or_percentage_or_unitless,
+    "class": directives.class_option,
+}
 TAGS_TO_SHOW = {"output": ["remove-input"], "code": ["remove-output"], "both": []}
 HIDING = re.compile(r"(remove|hide)[-_](cell|input|output)")
 
@@ -31,24 +39,29 @@ class BadRequest(ValueError):
 
 
 class Request(nodes.General, nodes.Element):
-    """The place of a `demo` directive, with its `number` and its `options`."""
+    """The place of a `demo` directive, with its `number`, its `options`, and a `problem` if it has one."""
 
 
 class Excerpt(SphinxDirective):
     """The `demo` directive."""
 
-    required_arguments = 1
+    optional_arguments = 1
+    final_argument_whitespace = True
     has_content = True
-    option_spec: ClassVar[dict[str, Any] | None] = {
-        **dict.fromkeys(("cell", "show", "output", "name", "alt"), directives.unchanged),
-        "width": directives.length_or_percentage_or_unitless,
-        "class": directives.class_option,
-    }
+    # Anything is accepted here and judged in `run`: Sphinx would only warn, and build the page without the figure.
+    option_spec: ClassVar[dict[str, Any] | None] = defaultdict(lambda: directives.unchanged, cell=directives.unchanged)
 
     def run(self) -> list[nodes.Node]:
-        request = Request(number=self.arguments[0], options=self.options | ({"caption": True} if self.content else {}))
+        request = Request(number="".join(self.arguments), options=self.options | ({"caption": True} if self.content else {}))
         self.set_source_info(request)
-        if "cell" not in self.options:
+        for name, value in self.options.items():
+            try:
+                self.options[name] = OPTIONS[name](value)
+            except KeyError:
+                request["problem"] = f"the demo directive has no option :{name}:; it has {', '.join(OPTIONS)}, then the caption"
+            except ValueError:
+                request["problem"] = f":{name}: cannot be {value!r}"
+        if "cell" not in self.options or "problem" in request:
             return [request]
         kind = nodes.figure if self.content else nodes.container
         box: nodes.Element = kind("", request, classes=["bookstitch-excerpt", *self.options.get("class", [])])
@@ -60,6 +73,8 @@ class Excerpt(SphinxDirective):
             legend.remove(first)
             box += nodes.caption(first.rawsource, "", *first.children)
             self.set_source_info(box[-1])
+        elif legend.children:
+            request["problem"] = "a caption must begin with a paragraph; write `1\\.` for a number that does not start a list"
         if legend.children:
             box += legend
         return [box]
@@ -72,9 +87,12 @@ def cut(cells: list[Any], options: dict[str, Any], *, executed: bool) -> Any:
     if show not in TAGS_TO_SHOW:
         raise BadRequest(f":show: is output, code or both, not {show!r}")
     cell.metadata.tags = [tag for tag in cell.metadata.tags if not HIDING.fullmatch(tag)] + TAGS_TO_SHOW[show]
-    cell.metadata.get("mystnb", {}).pop("figure", None)  # its name would be defined twice
+    cell.metadata["mystnb"] = {**cell.metadata.get("mystnb", {}), "remove_code_source": False, "remove_code_outputs": False}
+    cell.metadata["mystnb"].pop("figure", None)  # its name would be defined twice
     if cell.cell_type != "code" or show == "code" or not executed:
         return cell
+    unseen = {"stderr"} if UNSEEN_STDERR_TAGS.intersection(cell.metadata.tags) else set()
+    cell.outputs = coalesce_streams([output for output in cell.outputs if output.get("name") not in unseen])
     if any(mime.startswith("image/") for output in cell.outputs for mime in output.get("data", ())):
         cell.outputs = [output for output in cell.outputs if not is_plot_handle(output)]
     if show == "output" and not cell.outputs:

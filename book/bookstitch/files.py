@@ -12,7 +12,7 @@ from pathlib import Path
 
 PAGE_SUFFIXES = (".md", ".rst", ".ipynb")
 GENERATED = {"__pycache__", "_build", "jupyter_execute", "node_modules"}
-SIGNS_OF_GENERATED = {".buildinfo", ".doctrees", "environment.pickle", "pyvenv.cfg", "conda-meta"}  # a site, or an environment
+SIGNS_OF_GENERATED = {".buildinfo", ".doctrees", "environment.pickle", "sphinx.sty", "pyvenv.cfg", "conda-meta"}
 HASHED_BYTES_MAX = 16_000_000
 
 

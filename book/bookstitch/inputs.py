@@ -13,6 +13,7 @@ Read next: `witness`.
 from __future__ import annotations
 
 import contextlib
+import glob
 import json
 import re
 import sys
@@ -26,7 +27,8 @@ from bookstitch.settings import Settings
 
 WRITTEN = "written"  # in place of a fingerprint: the notebook made this file, which only has to exist
 OVERTAKEN = "overtaken"  # matches no fingerprint: the file changed after the notebook had read it
-NOT_DATA = re.compile(r"_config\.yml|_toc\.yml|conf\.py|(.*\.)?log|\.(?!env$).*|.*~|#.*#")  # and what editors leave behind
+LEFT_BY_EDITORS = re.compile(r"\.(?!env$).*|.*~|#.*#")
+OF_THE_BOOK = re.compile(r"_config\.yml|_toc\.yml|conf\.py|[^/]*\b(log|bib)|_(static|templates)/.*")  # from the book's folder
 UPWARDS = re.compile(r"""(?<=["'])\.\./[^"'\n]+|\.\./[^\s"']+""")
 SYSTEM = ("/proc/", "/sys/", "/dev/", "/etc/", "/usr/", "/run/", f"{sys.prefix}/", f"{sys.base_prefix}/", f"{Path.home()}/.")
 
@@ -45,8 +47,8 @@ def on_disk(settings: Settings) -> dict[str, str]:
         settings.name(path): fingerprint(path)
         for path in files(settings.notebooks)
         if not (settings.pages and path.suffix in PAGE_SUFFIXES) and path.suffix != ".ipynb"
-        if not settings.name(path).startswith(("_static/", "_templates/"))
-        if not NOT_DATA.fullmatch(path.name) and not is_numbered_notebook(path)
+        if not OF_THE_BOOK.fullmatch(settings.name(path))
+        if not LEFT_BY_EDITORS.fullmatch(path.name) and not is_numbered_notebook(path)
     }
 
 
@@ -78,11 +80,21 @@ def observed(settings: Settings, demo: Demo, log: Path) -> dict[str, str]:
             found[path] = OVERTAKEN
         elif path != settings.notebooks.resolve():
             found.setdefault(path, fingerprint(path))
-    for name in UPWARDS.findall("\n".join(cell["source"] for cell in demo.code)):
-        path = settings.notebooks / name
-        if modified(path) and path.is_file():
-            found.setdefault(path, fingerprint(path))
+    for path in named(settings, demo, own):
+        found.setdefault(path, fingerprint(path))
     return {settings.name(path): mark for path, mark in found.items() if mark or path not in own}
+
+
+def named(settings: Settings, demo: Demo, written: set[Path]) -> Iterator[Path]:
+    """Yield what the code names as `../something`: a file, the matches of a pattern, or a folder that it did not write to."""
+    busy = [path.resolve() for path in (*written, settings.notebooks, settings.cache)]  # a folder that holds these never rests
+    for name in UPWARDS.findall("\n".join(cell["source"] for cell in demo.code)):
+        for match in glob.glob(name, root_dir=settings.notebooks):  # noqa: PTH207 (Path.glob raises for some patterns)
+            path = (settings.notebooks / match).resolve()
+            if not any(each.is_relative_to(path) for each in busy):
+                yield from (path, *files(path))
+            if "*" in name and not any(each.is_relative_to(path.parent) for each in busy):
+                yield path.parent  # a new match changes its listing
 
 
 def is_authors(settings: Settings, name: str) -> bool:

@@ -45,7 +45,7 @@ def find_leak(text: str, root: Path | None = None, kinds: Sequence[str] = LEAKS)
     """
     known = {
         "addresses": ("a memory address", ADDRESS),
-        "paths": ("a path of this machine", machine_paths(root)),
+        "paths": ("a local path", machine_paths(root)),
         "pids": ("a process id", PROCESS_ID),
     }
     for kind in kinds:

@@ -22,22 +22,24 @@ from urllib.parse import quote, unquote
 from docutils import nodes
 from sphinx import addnodes
 from sphinx.application import Sphinx
-from sphinx.util import logging
+from sphinx.util import docname_join, logging
 from sphinx.util.nodes import make_refnode
 
 from bookstitch.demos import Demo, joined
 from bookstitch.excerpt import BadRequest
-from bookstitch.files import PAGE_SUFFIXES, modified
+from bookstitch.files import modified
 from bookstitch.running import cell_name
 from bookstitch.state import build_of
 
 log = logging.getLogger(__name__)
 
-DOWNLOADS = "bookstitch-downloads:"  # stands for the way from the page to `_downloads`, which depends on the builder
+# Stands for an address that only the builder knows: of a copied file, a page or a demo.
+PENDING = re.compile(r"bookstitch-(file|page|demo):([\w%/.~-]+)")
 NOT_RELATIVE = re.compile(r"$|/|[a-z][a-z0-9+.-]*:", re.IGNORECASE)
-IN_THE_SITE = re.compile(r"_static/|_images/|\.html$|/$")
-TAG = re.compile(r"(?P<tag><[a-z][^<>]*>)|<!--.*?-->", re.IGNORECASE | re.DOTALL)
+IN_THE_SITE = re.compile(r"_static/|_images/")
+TAG = re.compile(r"""(?P<tag><[a-z](?:"[^"]*"|'[^']*'|[^<>"'])*+>)|<!--.*?-->""", re.IGNORECASE | re.DOTALL)
 ANCHOR = re.compile(r"""<(?:a|div|span|h\d)\b[^<>]*?\s(?:id|name)=["']?([^\s"'>]+)""")
+SRCSET = re.compile(r"""(?<=\ssrcset=["'])(?!data:)[^"']*""", re.IGNORECASE)
 ADDRESS = re.compile(r"""(\s(?:src|href|poster|data)\s*=\s*["']?)((?<=")[^"#?]*|(?<=')[^'#?]*|[^\s>#?]*)""", re.IGNORECASE)
 
 
@@ -49,18 +51,20 @@ class Links:
         self.demo = demo
         self.env = document.settings.env
         self.build = build_of(self.env)
+        self.demos = {result.demo.path: number for number, result in self.build.results.items()}
 
     def locate(self, name: str) -> Path:
         """Return the file that a name in the notebook stands for.
 
-        A name that only makes sense from the page is taken from there, except a bare `data.csv`: that would be a namesake.
+        Another page, or a file in the folder of notebooks, may also be named as the page would name it.
         """
         if name.startswith("/"):
             return self.build.settings.root / name.lstrip("/")
-        folders = [self.demo.path.parent]
-        if "/" in name.removeprefix("./") or name.endswith(PAGE_SUFFIXES):
-            folders.append(Path(self.env.doc2path(self.env.docname)).parent)
-        paths = [Path(os.path.normpath(folder / spelling)) for folder in folders for spelling in (unquote(name), name)]
+        own, page = self.demo.path.parent, Path(self.env.doc2path(self.env.docname)).parent
+        paths = [Path(os.path.normpath(own / spelling)) for spelling in (unquote(name), name)]
+        from_page = Path(os.path.normpath(page / unquote(name)))
+        if self.is_page(from_page) or (from_page.is_relative_to(own) and not page.is_relative_to(own)):
+            paths.append(from_page)
         return next(filter(modified, paths), paths[0])
 
     def rooted(self, name: str) -> str:
@@ -103,7 +107,6 @@ class Links:
 
     def adopt(self, box: nodes.Element, title: nodes.Element | None) -> None:
         """Rewrite the paths that Sphinx resolves later, when it no longer knows that they came from a notebook."""
-        demos = {result.demo.path: number for number, result in self.build.results.items()}
         anchors = {slug(wording(each)): each["ids"][0] for each in reversed(list(box.findall(nodes.rubric))) if each["ids"]}
         anchors |= {slug(name): name for raw in box.findall(nodes.raw) for name in ANCHOR.findall(raw.astext())}
         if title is not None:
@@ -114,7 +117,7 @@ class Links:
             elif isinstance(node, addnodes.download_reference):
                 node["reftarget"] = self.rooted(node["reftarget"])
                 if node.get("reftype") == "myst":  # a plain link, as opposed to the role `download`
-                    node["demo"] = demos.get(self.locate(node["reftarget"]))
+                    node["demo"] = self.demos.get(self.locate(node["reftarget"]))
             elif isinstance(node, addnodes.pending_xref) and node["reftype"] == "doc":
                 if (target := self.rooted(node["reftarget"]))[1:] in self.env.found_docs:
                     node["reftarget"] = target
@@ -127,20 +130,34 @@ class Links:
         """Copy the files that raw HTML refers to into the site, and point the HTML at the copies."""
 
         def address(found: re.Match[str]) -> str:
-            name = html.unescape(found[2])
-            if NOT_RELATIVE.match(name):
-                return found[0]
-            path = self.locate(name)
-            if modified(path) and path.is_file():
-                self.env.note_dependency(str(path))
-                copy = self.env.dlfiles.add_file(self.env.docname, self.build.settings.name(path))
-                return f"{found[1]}{DOWNLOADS}/{quote(str(copy))}"
-            if not is_output(node) and not IN_THE_SITE.search(name):
-                self.env.note_reread()
-                log.warning("file not found: %s", self.build.settings.name(path), location=node, type="bookstitch", subtype="file")
-            return found[0]
+            return found[1] + (self.pending(html.unescape(found[2]), node) or found[2])
 
-        node[:] = [nodes.Text(TAG.sub(lambda found: ADDRESS.sub(address, found[0]) if found["tag"] else found[0], node.astext()))]
+        def tag(found: re.Match[str]) -> str:
+            if not found["tag"]:
+                return found[0]
+            return SRCSET.sub(lambda names: re.sub(r"(^\s*|,\s*)([^\s,]+)", address, names[0]), ADDRESS.sub(address, found[0]))
+
+        node[:] = [nodes.Text(TAG.sub(tag, node.astext()))]
+
+    def pending(self, name: str, node: nodes.raw) -> str | None:
+        """Return what stands for an address in raw HTML until the page is written, or None to leave the address as it is."""
+        if NOT_RELATIVE.match(name):
+            return None
+        path = self.locate(name)
+        inner = self.build.settings.name(path)
+        if self.is_page(path):
+            return f"bookstitch-page:{quote(self.env.path2doc(str(path)))}"
+        if modified(path) and path.is_file():
+            self.env.note_dependency(str(path))
+            copy = quote(str(self.env.dlfiles.add_file(self.env.docname, inner)))
+            return f"bookstitch-demo:{self.demos[path]}/{copy}" if path in self.demos else f"bookstitch-file:{copy}"
+        for docname in (inner.removesuffix(".html"), docname_join(self.env.docname, name.removesuffix(".html"))):
+            if docname in self.env.found_docs:
+                return f"bookstitch-page:{quote(docname)}"
+        if not IN_THE_SITE.search(name) and "<script" not in node.astext():  # a script may put its addresses together
+            self.env.note_reread()
+            log.warning("file not found: %s", inner, location=node, type="bookstitch", subtype="file")
+        return None
 
 
 def on_resolved(app: Sphinx, doctree: nodes.document, docname: str) -> None:
@@ -150,10 +167,21 @@ def on_resolved(app: Sphinx, doctree: nodes.document, docname: str) -> None:
             link.replace_self(make_refnode(app.builder, docname, target[0], target[1], list(link.children[0].children)))
 
 
-def on_page(_app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+def on_page(app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
     """Complete the addresses that `adopt_html` began."""
-    if DOWNLOADS in context.get("body", ""):
-        context["body"] = context["body"].replace(DOWNLOADS, context["pathto"]("_downloads", True))
+
+    def address(found: re.Match[str]) -> str:
+        kind, name = found.groups()
+        if kind == "page":
+            return str(context["pathto"](unquote(name))).removesuffix("#")
+        if kind == "demo":
+            number, _, name = name.partition("/")
+            if target := app.env.domaindata["std"]["anonlabels"].get(f"demo-{number}"):
+                return f"{context['pathto'](target[0]).partition('#')[0]}#{target[1]}"
+        return f"{context['pathto']('_downloads', True)}/{name}"
+
+    if "body" in context:
+        context["body"] = PENDING.sub(address, context["body"])
 
 
 def wording(heading: nodes.Element) -> str:

@@ -23,7 +23,7 @@ COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
 NOT_MARKUP = re.compile(r"<(script|style|textarea)\b.*?</\1>", re.DOTALL | re.IGNORECASE)
 
 # These match normalised text. Visible text may speak of demos and numbers, so only the marker's own shape counts there.
-CLOSE_COMMENT = re.compile(r"\W*(?:@demos?\W*(?:num\W|\d+\W*$|$|\w{1,6}=)|demos?\W?num=|@\w+:num=)")
+CLOSE_COMMENT = re.compile(r"\W*(?:@demos?\W*(?:num\W|\d+\W*$|$|\w{1,6}=)|demos?\W?num=|@(?:d\w{2,4}|\w?emo|edmo):num=)")
 CLOSE_TEXT = re.compile(r"(?:^|<)\W*@demos?[:=]?num[=:]")
 BROAD_HTML = re.compile(r"@demo|demos?[:=]?num")
 BROAD_COMMENT = re.compile(r"num[=:]\W?[0-9]")
@@ -71,7 +71,7 @@ def cause(text: str) -> str:
     if not (number := re.search(r'@demo:num="([^"]*)"', text)):
         return f"{'the number needs double quotes' if '@demo:num=' in text else 'it is misspelt'}; write {FORM}"
     if not re.fullmatch("[1-9][0-9]*", number[1]):
-        return f"{number[1]!r} is not a number from 1 without leading zeros"
+        return f"{number[1]!r} is not a positive integer without leading zeros"
     if re.match(r"\s*\w+=", text[number.end() :]):
         return "a marker takes only a number; the {demo} directive shows a single cell"
     return f"it needs two hyphens and one space on each side; write {FORM}"

@@ -126,9 +126,8 @@ def run(settings: Settings, result: Result) -> list[str]:
         problems = run_cells(settings, result, notebook, Path(folder)) or problems_of(settings, notebook)
         if problems:
             failed.parent.mkdir(exist_ok=True)
-            problems[-1] += f" (as far as it came: {settings.name(failed)})"
-        else:
-            replace(result.record, json.dumps(inputs.observed(settings, demo, Path(folder) / "witness")))
+            problems[-1] += f" (partial run saved in {settings.name(failed)})"
+        replace(result.record, json.dumps(inputs.observed(settings, demo, Path(folder) / "witness")))
     replace(failed if problems else result.path, json.dumps(notebook, indent=1, default=str))
     return [f"{settings.name(demo.path)}: {problem}" for problem in problems]
 
@@ -205,6 +204,15 @@ def last_line(text: str) -> str:
     return text.strip().rpartition("\n")[2]
 
 
+def secrets_in_file(settings: Settings, demo: Demo) -> list[str]:
+    """Look for the book's regular expressions in all the outputs of a notebook's file, including those that no page shows."""
+    untagged = {**demo.content, "cells": [{**cell, "metadata": {}} for cell in demo.content["cells"]]}
+    return [
+        f"{'a widget' if index is None else f'cell {index + 1}'}: a saved output shows {leak}, and readers can download this file"
+        for index, leak in notebook_leaks(untagged, kinds=[kind for kind in settings.leaks if kind.startswith("/")])
+    ]
+
+
 def cell_name(cell: Any) -> str:
     """Return `cell 4`, counted as in the source."""
     return f"cell {cell.metadata[NUMBER]}" if NUMBER in cell.metadata else "injected parameters"
@@ -216,7 +224,7 @@ def reason(error: Exception, timeout_s: float) -> str:
     if kind == "CellTimeoutError" and "IOPub" in str(error):
         return f"the cell ended, but the end of its output did not come within {OUTPUT_TIMEOUT_S} s"
     if kind in ("CellTimeoutError", "TimeIsUp"):
-        return f"timeout: the notebook was not done after {timeout_s:g} s (bookstitch_timeout)"
+        return f"timeout: the notebook did not finish within {timeout_s:g} s (bookstitch_timeout)"
     if kind == "AssertionError":  # nbclient's own, where a reply is overdue and no cell is to blame
         return f"timeout: the kernel was still busy {timeout_s:g} s after the last cell (bookstitch_timeout)"
     if kind == GONE:

@@ -67,7 +67,9 @@ class StitchDemos(SphinxTransform):
         if isinstance(node.parent, nodes.TextElement):
             place = {"title": "heading", "entry": "table"}
             inside = next((place[each.tagname] for each in ancestors(node) if each.tagname in place), "paragraph")
-            raise BadRequest(f"the demo marker stands inside a {inside}; write {FORM} alone on its line")
+            raise BadRequest(f"the demo marker is inside a {inside}; write {FORM} alone on its line")
+        if "problem" in node:
+            raise BadRequest(node["problem"])
         if not number.isdecimal():
             raise BadRequest(f"the demo directive takes a notebook's number, not {number!r}")
         if (result := results.get(int(number))) is None:
@@ -124,6 +126,6 @@ def is_marker(node: nodes.Element) -> bool:
 def prose(node: nodes.Element) -> str:
     """Return the text that the author wrote in a block, without code and outputs."""
     if isinstance(node, nodes.comment):
-        return node.astext()
+        return "" if MARKER.search(node.astext()) else node.astext()  # a whole marker was commented out on purpose
     texts = (text for text in node.findall(nodes.Text) if not any(isinstance(each, VERBATIM) for each in ancestors(text.parent)))
     return "" if is_output(node) else "".join(texts)

@@ -15,6 +15,7 @@ import sys
 import traceback
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote, urlsplit
 
 VARIABLE = "BOOKSTITCH_WITNESS"
 LISTINGS = {"os.listdir", "os.scandir"}
@@ -27,7 +28,11 @@ def uses(event: str, arguments: tuple[Any, ...]) -> list[tuple[Any, bool]]:
         return [(arguments[1], True)]
     if event in LISTINGS:
         return [] if arguments[0] in sys.path else [(arguments[0], False)]  # every import lists those
-    flags = arguments[2] if event == "open" else os.O_RDWR
+    if event == "sqlite3.connect":
+        name = os.fsdecode(arguments[0])
+        name = unquote(urlsplit(name).path) if name.startswith("file:") else name
+        return [(name, False), (name, True)] if name else []
+    flags = arguments[2]
     reads, writes = not flags & (os.O_WRONLY | os.O_TRUNC), flags & (os.O_WRONLY | os.O_RDWR)
     return [(arguments[0], written) for written, happens in ((False, reads), (True, writes)) if happens]
 

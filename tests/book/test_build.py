@@ -179,7 +179,7 @@ def test_a_check_finds_what_the_build_would_find(book: Book) -> None:
 FAULTS: dict[str, tuple[Callable[[Book], object], list[str]]] = {
     "unknown number": (
         lambda b: b.page("index", f"# Page\n\n{marker(1)}\n{marker(4)}"),
-        ["index.md:5: unknown demo number 4; there are: 1"],
+        ["index.md:5: unknown demo number 4; available demos: 1"],
     ),
     "duplicate": (
         lambda b: (b.page("index", f"# Page\n\n{marker(1)}"), b.page("other", f"# Other\n\n{marker(1)}"), b.toc("other")),
@@ -195,7 +195,7 @@ FAULTS: dict[str, tuple[Callable[[Book], object], list[str]]] = {
     ),
     "inside a paragraph": (
         lambda b: b.page("index", f"# Page\n\n{marker(1)}\nSee {marker(1)} here.\n"),
-        ["index.md:5: the demo marker stands inside a paragraph"],
+        ["index.md:5: the demo marker is inside a paragraph"],
     ),
     "visible text": (
         lambda b: b.page("index", f'# Page\n\n{marker(1)}\n<!- @demo:num="1" -->\n'),
@@ -229,7 +229,7 @@ FAULTS: dict[str, tuple[Callable[[Book], object], list[str]]] = {
             b.configure(timeout=3),
             b.notebook("01-a", code("1"), code("import threading; threading.Event().wait()")),
         ),
-        ["demos/01-a.ipynb: cell 2: timeout: the notebook was not done after 3 s"],
+        ["demos/01-a.ipynb: cell 2: timeout: the notebook did not finish within 3 s"],
     ),
     "busy after the last cell": (
         lambda b: (
@@ -251,7 +251,7 @@ FAULTS: dict[str, tuple[Callable[[Book], object], list[str]]] = {
             b.configure(leaks=["addresses", "paths", "pids"]),
             b.notebook("01-a", code("object()"), code("import os; os.getcwd()"), code("print('pid', os.getpid())")),
         ),
-        ["cell 1: output shows a memory address: 'at 0x", "cell 2: output shows a path of", "cell 3: output shows a process id"],
+        ["cell 1: output shows a memory address: 'at 0x", "cell 2: output shows a local path", "cell 3: output shows a process id"],
     ),
 }
 
@@ -270,7 +270,7 @@ def test_a_failed_notebook_is_kept_with_its_traceback_until_it_runs(book: Book) 
     book.page("index", f"# Page\n\n{marker(1)}")
     kept = book.root / "_build/.bookstitch/failed/01-a.ipynb"
     failed = book.run("bookstitch.__main__", "execute")
-    assert f"ZeroDivisionError: division by zero (as far as it came: {kept.relative_to(book.root)})" in failed.text
+    assert f"ZeroDivisionError: division by zero (partial run saved in {kept.relative_to(book.root)})" in failed.text
     assert "return" in "".join(json.loads(kept.read_text("utf8"))["cells"][-1]["outputs"][0]["traceback"])
     book.notebook("01-a", code("1"))
     assert book.run("bookstitch.__main__", "execute").status == 0
@@ -283,7 +283,7 @@ def test_a_fault_that_comes_later_is_found_and_goes_when_it_is_repaired(book: Bo
     assert book.build().status == 0
     kept = path.read_text("utf8")
     path.unlink()
-    must_fail(book, "index.md:3: unknown demo number 1; there are: none")
+    must_fail(book, "index.md:3: unknown demo number 1; available demos: none")
     path.write_text(kept, "utf8")
     assert book.build().status == 0
 

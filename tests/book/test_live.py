@@ -81,7 +81,7 @@ def test_the_folder_s_own_path_is_left_out(programs: Path) -> None:
         (["python steps.py", "@kill step 9"], "never printed 'step 9'"),
         (["no-such-program"], "cannot be run: No such file"),
         (["python -c 'print(1)"], "cannot be run: No closing quotation"),
-        (["python leaks.py"], "a path of this machine"),
+        (["python leaks.py"], "a local path"),
     ],
 )
 def test_a_session_that_goes_otherwise_is_an_error(programs: Path, lines: list[str], expected: str) -> None:
