@@ -14,10 +14,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 if TYPE_CHECKING:
+    from durable.errors import StoreError
     from durable.journal.entries import Envelope, Failure
     from durable.membership.member import NodeAddress
 
@@ -195,3 +196,32 @@ class Transport(Protocol):
 
     async def close(self) -> None:
         """Stop to listen, and let go of every connection. Closing twice is fine."""
+
+
+class Place(Protocol):
+    """Where the processes that share a store meet: a lock that ends with its holder, and a way to reach that holder."""
+
+    failure: StoreError | None
+    """Why this process could not use the store the last time it tried, unless the reason was the lock."""
+
+    def is_free(self) -> bool:
+        """Whether the store is there, and no process has it."""
+
+    def heir(self) -> str | None:
+        """What the last host passed to `leave`; None if it died."""
+
+    def take(self) -> Store:
+        """Take the lock and open the store; closing the store releases the lock. Raises `StoreLocked` if this process has to be a
+        guest, and another `StoreError` if the store cannot be opened."""
+
+    async def listen(self, greet: Callable[[], Awaitable[Receiver]]) -> None:
+        """After `take`: let guests in. They wait until ``greet`` has returned the receiver for their links."""
+
+    async def dial(self, receiver: Receiver) -> Link:
+        """Return a link to the host. Raises `Unreachable`, or `StoreLocked` if the holder does not share with this process."""
+
+    async def leave(self, heir: str) -> None:
+        """End all links. A host also stops listening, and leaves the id of its heir, which may be empty."""
+
+    def problem(self) -> str:
+        """Explain why no host answers."""

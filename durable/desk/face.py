@@ -67,7 +67,7 @@ class Face:
         try:
             definition = REGISTRY.workflow(workflow)
         except NotRegistered:
-            if self._runs_code or not isinstance(workflow, str):
+            if self._needs_code() or not isinstance(workflow, str):
                 raise
             check_text("workflow", workflow)
             name, module, version, result_type = workflow, "", None, ANY
@@ -123,6 +123,10 @@ class Face:
         """The execution's current run as JSON lines, for `durable.testing` and ``durable replay``."""
         check_id(workflow_id)
         return await self._desk.export(workflow_id)
+
+    def _needs_code(self) -> bool:
+        """Whether a workflow that is submitted by name must be registered in this process."""
+        return self._runs_code
 
     # --- behind the handles
 

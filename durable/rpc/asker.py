@@ -1,6 +1,6 @@
 """`Asker`: what a program that only asks does with its links.
 
-Read next: `durable.cluster.client`, which asks a cluster, and `durable.sharing.guest`, which asks a process on this machine.
+Read next: `durable.cluster.client`, which asks a cluster.
 """
 
 from __future__ import annotations
@@ -12,11 +12,8 @@ from durable.rpc.frames import ANSWER
 from durable.rpc.peers import Peers
 
 
-class Asker:
-    """The `durable.ports.Receiver` of whoever is asked nothing itself."""
-
-    _calls: RpcClient
-    _peers: Peers
+class LinksOnly:
+    """The part of a `durable.ports.Receiver` that is the same for all that use nothing but links."""
 
     def datagram(self, sender: NodeAddress, data: bytes) -> None:
         """Nobody sends any."""
@@ -24,6 +21,13 @@ class Asker:
     async def question(self, sender: NodeAddress, data: bytes) -> bytes | None:
         """Nobody asks."""
         return None
+
+
+class Asker(LinksOnly):
+    """The `durable.ports.Receiver` of whoever is asked nothing itself."""
+
+    _calls: RpcClient
+    _peers: Peers
 
     def frame(self, link: Link, data: bytes) -> None:
         """An answer."""

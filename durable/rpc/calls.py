@@ -99,55 +99,24 @@ class _UnderWay(dict[int, T], Generic[T]):
         return self.pop(number, None)
 
 
-class RpcClient:
-    """Asks. Frames that begin with `ANSWER` are for `frame`. ``refuses`` is why nothing is asked; empty: it is."""
+class Questions:
+    """Requests that wait for their answers, on links that the caller has. Frames that begin with `ANSWER` are for `frame`."""
 
-    def __init__(self, peers: Peers) -> None:
-        self.refuses = ""
-        self._peers = peers
-        self._dropped = peers.dropped
+    def __init__(self, dropped: Counter[str]) -> None:
+        self._dropped = dropped
         self._number = 0
         self._under_way: dict[Link, _UnderWay[tuple[type, asyncio.Future[Any]]]] = {}
 
-    async def call(self, to: NodeAddress, request: Request, within_s: float) -> Any:
-        """The answer, of the type that `ANSWERS` says. Raises what the table above says."""
-        self.check()
-        sent: tuple[Link, int] | None = None
+    async def ask(self, link: Link, request: Request, within_s: float) -> Any:
+        """Return the answer, of the type that `ANSWERS` says. Raises what the table above says."""
+        number, future = self._send(link, request)
         try:
             async with asyncio.timeout(within_s):
-                link = await self._peers.link(to)
-                self.check()  # it may have ended meanwhile
-                number, future = self._send(link, request)
-                sent = link, number
                 return await future
         except TimeoutError:
-            if sent is None:
-                raise Unreachable(f"{to} could not be called within {within_s:g} s") from None
-            raise Unanswered(f"{to} has not answered within {within_s:g} s; it may have done what it was asked") from None
+            raise Unanswered(f"{link.peer} has not answered within {within_s:g} s; it may have done what it was asked") from None
         finally:
-            if sent is not None:
-                self._forget(*sent)
-
-    def check(self) -> None:
-        """Raises `ClusterError` if nothing is asked."""
-        if self.refuses:
-            raise ClusterError(self.refuses)
-
-    def end(self, why: str) -> None:
-        """Ask nothing any more: whoever waits, or calls from now on, gets a `ClusterError` that says why."""
-        self.refuses = why
-        for waiting in self._under_way.values():
-            for _, future in waiting.values():
-                if not future.done():
-                    future.set_exception(ClusterError(why))
-
-    def gone(self, to: NodeAddress) -> None:
-        """Nobody is thought to be alive there: whoever waits for its answer gets `Unanswered` now, and can ask somebody else."""
-        for link, waiting in self._under_way.items():
-            if link.peer == to:
-                for _, future in waiting.values():
-                    if not future.done():
-                        future.set_exception(Unanswered(f"{to} seems to be dead; it may have done what it was asked"))
+            self._forget(link, number)
 
     def _send(self, link: Link, request: Request) -> tuple[int, asyncio.Future[Any]]:
         waiting = self._under_way.setdefault(link, _UnderWay())
@@ -197,6 +166,55 @@ class RpcClient:
         for _, future in self._under_way.pop(link, _UnderWay()).values():
             if not future.done():
                 future.set_exception(Unanswered(f"the link to {link.peer} was lost; it may have done what it was asked"))
+
+
+class RpcClient(Questions):
+    """Asks by address, and dials if it has to. ``refuses`` is why nothing is asked; empty: it is."""
+
+    def __init__(self, peers: Peers) -> None:
+        super().__init__(peers.dropped)
+        self.refuses = ""
+        self._peers = peers
+
+    async def call(self, to: NodeAddress, request: Request, within_s: float) -> Any:
+        """The answer, of the type that `ANSWERS` says. Raises what the table above says."""
+        self.check()
+        sent: tuple[Link, int] | None = None
+        try:
+            async with asyncio.timeout(within_s):
+                link = await self._peers.link(to)
+                self.check()  # it may have ended meanwhile
+                number, future = self._send(link, request)
+                sent = link, number
+                return await future
+        except TimeoutError:
+            if sent is None:
+                raise Unreachable(f"{to} could not be called within {within_s:g} s") from None
+            raise Unanswered(f"{to} has not answered within {within_s:g} s; it may have done what it was asked") from None
+        finally:
+            if sent is not None:
+                self._forget(*sent)
+
+    def check(self) -> None:
+        """Raises `ClusterError` if nothing is asked."""
+        if self.refuses:
+            raise ClusterError(self.refuses)
+
+    def end(self, why: str) -> None:
+        """Ask nothing any more: whoever waits, or calls from now on, gets a `ClusterError` that says why."""
+        self.refuses = why
+        for waiting in self._under_way.values():
+            for _, future in waiting.values():
+                if not future.done():
+                    future.set_exception(ClusterError(why))
+
+    def gone(self, to: NodeAddress) -> None:
+        """Nobody is thought to be alive there: whoever waits for its answer gets `Unanswered` now, and can ask somebody else."""
+        for link, waiting in self._under_way.items():
+            if link.peer == to:
+                for _, future in waiting.values():
+                    if not future.done():
+                        future.set_exception(Unanswered(f"{to} seems to be dead; it may have done what it was asked"))
 
 
 class RpcServer:

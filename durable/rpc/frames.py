@@ -8,6 +8,7 @@ stream     ``v``   what does your node see? (also from those who are no members,
                    the key)
 link       ``q``   a request (`durable.rpc.calls`)                                      a frame ``a`` on the same link
 link       ``a``   an answer
+link       ``c``   the card of a folder's guest (`durable.sharing.host`)                  one with the host's card
 link       ``r``   messages of the replication core                                       (by the core, or not)
 =========  ======  =====================================================================  ==============================
 
@@ -19,4 +20,4 @@ Read next: `durable.cluster.node`.
 from __future__ import annotations
 
 MEMBERSHIP, VIEW = b"m", b"v"
-REQUEST, ANSWER, REPLICATION = b"q", b"a", b"r"
+REQUEST, ANSWER, CARD, REPLICATION = b"q", b"a", b"c", b"r"

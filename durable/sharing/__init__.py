@@ -1,8 +1,8 @@
 """Chapter 3: any number of processes on one machine use a folder, and one of them runs its workflows.
 
-The process that opened the folder first has its lock. It is the *host*. The others are *guests*: they ask it over the loopback
-address, with the requests that the nodes of a cluster use. When the host ends, a guest takes the folder over.
+The process that has the folder's lock is the *host*. The others are *guests*: they send it the requests that the nodes of a cluster
+use. When the host ends, a guest takes the folder over.
 
-Read in this order: `durable.storage.card` (where the host can be asked), `host` (how it answers), `guest` (how it is found, asked
-and replaced).
+Read in this order: `succession` (which process should host), `seat` (how a process changes its role), `guest` and `host` (the two
+ends of a link), `folder` (the real `durable.ports.Place`; `durable.sim.places` is the simulated one).
 """

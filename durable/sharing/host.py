@@ -1,78 +1,96 @@
-"""`Host`: the process that runs a folder's workflows answers the others.
+"""`Host`: the host's end of the links to its guests.
 
-How it works: it listens from the moment it has the folder's lock, and says so in the folder (`durable.storage.card`). Until its
-executions are taken up, whoever knocks waits.
+How it works: a guest sends its card, and the host answers with a `Welcome`. All other frames are requests and their answers
+(`durable.rpc.calls`). A host that is leaving does not answer requests: its links end in a moment, and each guest asks the next
+host.
 
-Limits: a program that may not listen, because its system or a test forbids it, has its folder for itself.
-
-Read next: `guest`.
+Read next: `folder`.
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
-from typing import TYPE_CHECKING
+from collections import Counter
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
 
-from durable.storage.card import remove_card, say_busy, write_card
-from durable.storage.forks import no_fork
-from durable.transports.door import Door
+import msgspec
+
+from durable.errors import NotRegistered, StoreError
+from durable.rpc.asker import LinksOnly
+from durable.rpc.calls import RpcServer
+from durable.rpc.frames import CARD, REQUEST
+from durable.rpc.requests import Request, Submit
+from durable.sharing.succession import HostCard, better_host, heir_of
 
 if TYPE_CHECKING:
-    from durable.desk.desk import Desk
-    from durable.ports import Entropy
-    from durable.sharing.answering import Guests
-    from durable.storage.engine import DiskStore
-    from durable.transports.tcp import Streams
-
-log = logging.getLogger("durable")
-KEY_BYTES = 32
+    from durable.ports import Link
+    from durable.runtime.running import Running
 
 
-class Host:
-    """Made for a store that is open in this process."""
+class Welcome(msgspec.Struct, frozen=True):
+    host: HostCard
+    invited: bool
+    """Whether the host means to hand over because of this guest."""
 
-    def __init__(self, store: DiskStore, entropy: Entropy) -> None:
-        self._store = store
-        self._folder = store.folder
-        self._entropy = entropy
-        self._key = entropy.random_bytes(KEY_BYTES)
-        self._desk = asyncio.get_running_loop().create_future()
-        self._door = Door(self._greet)
-        self._guests: Guests | None = None
 
-    async def open(self) -> None:
-        """Listen."""
-        say_busy(self._folder)  # at once: without a card, the folder would look as if it were not shared
-        try:
-            port = await self._door.open()
-            write_card(self._folder, port, self._key)
-        except Exception as error:  # also what test tools raise that forbid sockets
-            remove_card(self._folder)
-            await self._door.close()
-            log.info("other processes cannot use %s: %s", self._folder, error)
+class Host(LinksOnly, RpcServer):
+    """Answers guests from ``running``. ``describe`` returns this process's card; ``notify`` is called when a guest sends its
+    own."""
 
-    def answer(self, desk: Desk) -> None:
-        """The executions are there."""
-        self._desk.set_result(desk)
-
-    async def close(self) -> None:
-        """Say that the folder will be free soon. Closing twice is fine."""
-        if self._store.is_at(self._folder):  # else another process may host already, and this would hide where it can be asked
-            say_busy(self._folder, self._guests.heir if self._guests is not None else "")
-        self._desk.cancel()
-        await self._door.close()
-
-    async def _greet(self) -> Streams:
-        with no_fork:
-            from durable.sharing.answering import Guests
-
-        desk = await asyncio.shield(self._desk)
-        self._guests = self._guests or Guests(desk, self._key, self._entropy)
-        return self._guests.streams
+    def __init__(self, running: Running, describe: Callable[[], HostCard], notify: Callable[[], None]) -> None:
+        super().__init__(running.desk, Counter())
+        self.guests: dict[Link, HostCard] = {}
+        self._engine = running.engine
+        self._describe = describe
+        self._notify = notify
+        self._me = describe()
 
     @property
-    def standing(self) -> str:
-        """Say which process runs the workflows."""
-        count = len(self._guests) if self._guests is not None else 0
-        return f"hosted here, {count} guest{'s' * (count != 1)}" if count else "hosted here"
+    def heir(self) -> HostCard | None:
+        return heir_of(self._me, self.guests.values())
+
+    @property
+    def should_yield(self) -> bool:
+        """Whether a guest would be a better host. After a failure of the disk, every candidate is."""
+        heir = self.heir
+        return heir is not None and (self._engine.failure is not None or better_host(self._me, heir))
+
+    def frame(self, link: Link, data: bytes) -> None:
+        if data[:1] == REQUEST:
+            super().frame(link, data[1:])
+        elif data[:1] == CARD:
+            try:
+                guest = self.guests[link] = msgspec.msgpack.decode(data[1:], type=HostCard)
+            except (msgspec.MsgspecError, UnicodeDecodeError):
+                link.abort()
+                return
+            self._me = self._describe()
+            link.send(CARD + msgspec.msgpack.encode(Welcome(self._me, better_host(self._me, guest))))
+            self._notify()
+
+    def link_lost(self, link: Link) -> None:
+        super().link_lost(link)
+        self.guests.pop(link, None)
+
+    async def _answer(self, request: Request) -> Any:
+        try:
+            if isinstance(request, Submit) and not self._me.has(request.workflow, request.version):
+                self._check_code(request)
+            return await super()._answer(request)
+        except StoreError:
+            if self._engine.closed or (self._engine.failure is not None and self.should_yield):
+                self._notify()
+                await asyncio.Future()  # the end of the link cancels this
+            raise
+
+    def _check_code(self, submit: Submit) -> None:
+        """Refuse a workflow that cannot run here. If it were accepted, it would wait in silence."""
+        self._engine.check_open()
+        me = self._me = self._describe()  # its module may have been imported by now
+        if not me.has(submit.workflow, submit.version):
+            version = f"version {submit.version} of " if submit.workflow in me.workflows else ""
+            raise NotRegistered(
+                f"{me} runs the workflows of this folder, and does not have {version}the workflow {submit.workflow!r}. Nothing was "
+                "started. Import its module there, or restart that process if its code is older."
+            )

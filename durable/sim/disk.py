@@ -163,6 +163,10 @@ class SimStore:
         """Whether a sync has failed."""
         return self._failure is not None
 
+    @property
+    def is_open(self) -> bool:
+        return self._disk is not None
+
     def get(self, key: bytes) -> bytes | None:
         self._opened()
         return self._rows.get(key)

@@ -7,9 +7,6 @@ it too, even if every store was closed before the fork.
 How it works: `keep_for_ever` keeps an object away from the garbage collector until the process is gone. `end_before_engines` ends
 the process as soon as Python has finished, before the engines' C++ code has its turn.
 
-A process that is forked while another thread imports a module would wait for that import for ever. So what is imported late, and
-perhaps in a thread, is imported under `no_fork`.
-
 Limits: `end_before_engines` needs glibc. Elsewhere, a forked process should end with ``os._exit``, as those of ``multiprocessing``
 do.
 
@@ -19,13 +16,6 @@ Read next: `durable.storage.engine`.
 from __future__ import annotations
 
 import ctypes
-import os
-import threading
-
-no_fork = threading.RLock()
-"""While a thread holds it, no other thread can fork."""
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=no_fork.acquire, after_in_parent=no_fork.release, after_in_child=no_fork.release)
 
 
 def keep_for_ever(engines: object) -> None:

@@ -1,16 +1,25 @@
-"""Any number of processes on one folder: one runs the workflows, the others ask it, and one of them takes over when it ends."""
+"""Any number of processes on one folder: one runs the workflows, the others ask it, and one of them takes over when it ends.
+
+``DURABLE_SWEEP=1`` makes the storm last a minute.
+"""
 
 from __future__ import annotations
 
+import os
+import shutil
 import signal
 import subprocess
 import sys
 import textwrap
 import time
+from collections import Counter
+from contextlib import ExitStack
+from itertools import count
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
-from children import Child, child
+from children import Child, child, output_of
 
 import durable
 from durable import StoreLocked
@@ -53,7 +62,7 @@ WORKER = """
 
     async def main() -> None:
         global orders
-        async with durable.open(folder) as orders:
+        async with durable.open(folder, host=name.startswith("told") or None) as orders:
             print("open", flush=True)
             threading.Thread(target=lambda: (sys.stdin.readline(), told.set()), daemon=True).start()
             await asyncio.gather(*map(work, range(10)))
@@ -66,7 +75,7 @@ WORKER = """
 def card_of(folder: Path) -> Card:
     """Wait until somebody hosts."""
     ends = time.monotonic() + PATIENCE_S
-    while (card := read_card(folder)) is None or not Path(f"/proc/{card.pid}").exists():
+    while (card := read_card(folder)) is None or not card.port or not Path(f"/proc/{card.pid}").exists():
         assert time.monotonic() < ends, "nobody hosts"
         time.sleep(0.01)
     return card
@@ -80,43 +89,146 @@ def facts(ledger: Path) -> dict[str, list[str]]:
     return found
 
 
-def wait_for(ledger: Path, results: int) -> None:
-    ends = time.monotonic() + PATIENCE_S
-    while len(facts(ledger)["result"]) < results:
-        assert time.monotonic() < ends, facts(ledger)
-        time.sleep(0.02)
+def wait_for_results(ledger: Path, count: int) -> None:
+    ends, news = time.monotonic() + PATIENCE_S, ""
+    with ledger.open() as file:
+        file.seek(0, os.SEEK_END)
+        while (news := news + file.read()).count("result") < count:
+            assert time.monotonic() < ends, news
+            time.sleep(0.02)
 
 
-@pytest.mark.parametrize(("way", "rounds"), [(signal.SIGKILL, 5), (signal.SIGTERM, 3)], ids=["killed", "ended"])
-def test_another_process_takes_over_and_nothing_is_lost_or_paid_twice(way: signal.Signals, rounds: int, tmp_path: Path) -> None:
+def end(worker: Child) -> None:
+    """As at a deploy: it takes no new orders, and finishes those under way."""
+    _, complaints = worker.process.communicate("end\n", PATIENCE_S)
+    assert (worker.process.returncode, complaints) == (0, ""), "a request was not answered"
+
+
+@pytest.mark.parametrize("faults", ["kill stop replace kill end", "end replace stop end"], ids=["with kills", "without kills"])
+def test_another_process_takes_over_and_nothing_is_lost_or_paid_twice(faults: str, tmp_path: Path) -> None:
     folder, ledger = tmp_path / "orders.db", tmp_path / "ledger"
     ledger.touch()
-    workers = {}
-    for number in range(rounds + 1):
-        worker = Child(WORKER, folder, ledger, f"worker-{number}")
+    workers: dict[int, Child] = {}
+    numbers, struck = count(), Counter[str]()
+    ends = time.monotonic() + (60 if os.environ.get("DURABLE_SWEEP") else 0)
+
+    def hire(kind: str = "worker") -> Child:
+        worker = Child(WORKER, folder, ledger, f"{kind}-{next(numbers)}")
+        stack.callback(worker.process.kill)
         workers[worker.pid] = worker
-    for worker in workers.values():
-        assert worker.line() == "open"
-    for _ in range(rounds):
-        wait_for(ledger, len(facts(ledger)["result"]) + 50)
-        host = workers.pop(card_of(folder).pid)
-        if way is signal.SIGKILL:
-            host.kill()
-        else:  # it ends as a worker does at a deploy: no new orders, and those under way are finished
-            host.tell("end")
-            assert host.process.wait(PATIENCE_S) == 0
-    wait_for(ledger, len(facts(ledger)["result"]) + 50)
-    [last] = workers.values()
-    assert card_of(folder).pid == last.pid
-    last.tell("end")
-    assert last.process.wait(PATIENCE_S) == 0, last.process.stderr
-    found = facts(ledger)
+        return worker
+
+    with ExitStack() as stack:
+        assert [worker.line() for worker in [hire(), hire(), hire()]] == ["open"] * 3
+        while not struck or time.monotonic() < ends:
+            for fault in faults.split():
+                wait_for_results(ledger, 100)
+                host = workers[card_of(folder).pid]
+                struck[fault] += 1
+                if fault == "stop":
+                    host.process.send_signal(signal.SIGSTOP)
+                    time.sleep(5.0 if struck[fault] % 3 == 0 else 0.3)  # the long one outlasts the links
+                    host.process.send_signal(signal.SIGCONT)
+                elif fault == "replace":
+                    told = hire("told")
+                    assert (told.line(), card_of(folder).pid) == ("open", told.pid)
+                    end(workers.pop(host.pid))
+                else:
+                    (Child.kill if fault == "kill" else end)(workers.pop(host.pid))
+                    assert hire().line() == "open"
+        for worker in workers.values():
+            end(worker)
+        found = facts(ledger)
+        with child(WORKER, folder, tmp_path / "other ledger", "last"), durable.connect(folder, patience=PATIENCE_S) as orders:
+            results = {order: orders.handle(order).result(timeout=PATIENCE_S) for order in found["accepted"]}
     assert len(set(found["begins"])) == len(found["begins"]), "a payment was begun twice"
-    with durable.open(folder) as orders:
-        results = {order: orders.handle(order).result(timeout=PATIENCE_S) for order in found["accepted"]}
-    unknown = [order for order, result in results.items() if result == "unknown"]
-    assert all(result in (f"{order} is paid", "unknown") for order, result in results.items())
-    assert len(unknown) <= (10 * len(workers) + 10 * (rounds + 1) * rounds if way is signal.SIGKILL else 0)
+    assert set(found["result"]) <= {f"{order} {result}" for order, result in results.items()}, "a result has changed"
+    unknown = [order for order, result in results.items() if result != f"{order} is paid"]
+    assert len(unknown) <= 30 * struck["kill"], "only a kill interrupts payments: at most ten of each worker"
+    print(f"{dict(struck)}: {len(results):,} orders, {len(unknown)} with an unknown outcome")
+
+
+GREETER = """
+import sys
+import durable
+
+@durable.workflow
+async def greet(ctx: durable.Context, name: str) -> str:
+    return f"hello {name}"
+
+if __name__ == "__main__":
+    with durable.open(sys.argv[1]) as orders:
+        for name in sys.stdin:
+            print(orders.submit(greet, name.strip()).result(), orders, flush=True)
+"""
+
+
+def answer(greeter: Child) -> str:
+    greeter.tell("you")
+    line = greeter.line()
+    assert line.startswith("hello you")
+    return line
+
+
+def test_serve_takes_the_folder_from_an_application_and_gives_it_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("greeter.py").write_text(GREETER)
+    command = "import sys, durable.cli; sys.exit(durable.cli.main())"
+    with child(GREETER, "orders.db") as web:
+        assert "hosted here" in answer(web)
+        with child(command, "serve", "orders.db", "--app", "greeter") as served:
+            assert "hosted here" in served.line()
+            assert f"guest of pid {served.pid} " in answer(web)
+            assert output_of(command, "who", "--store", "orders.db").startswith(f"pid {served.pid} ")
+            assert output_of(command, "submit", "greet", "--input", '"me"', "--wait", "--store", "orders.db") == '"hello me"\n'
+            served.process.terminate()
+            assert served.process.wait(PATIENCE_S) == 0
+        assert "hosted here" in answer(web)
+        web.process.send_signal(signal.SIGSTOP)
+        os.waitpid(web.pid, os.WUNTRACED)
+        with pytest.raises(durable.Unreachable, match=f"pid {web.pid} .* is stopped"):
+            durable.connect("orders.db", patience=0.1).start()
+
+
+CONTAINER = "unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"
+
+
+def test_containers_that_share_a_volume_share_the_folder(tmp_path: Path) -> None:
+    if not shutil.which("unshare") or subprocess.run([*CONTAINER, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("this system does not allow namespaces")
+    folder = tmp_path / "orders.db"
+    inside = "import os, sys; os.execvp(sys.argv[1], sys.argv[1:])", *CONTAINER, sys.executable, "-c", GREETER, folder
+    with child(*inside) as first:
+        assert "hosted here" in answer(first)
+        with child(*inside) as second, durable.connect(folder, patience=PATIENCE_S) as outside:
+            assert "guest of pid 1 " in answer(second)
+            shutil.copytree(folder, tmp_path / "backup")
+            first.process.kill()
+            first.process.stdout.read()  # until the process inside has ended too
+            assert "hosted here" in answer(second)
+            assert len(outside.list()) == 3
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+def test_a_user_who_may_write_to_the_folder_but_not_to_its_files_is_a_guest() -> None:
+    program = """
+        import os, sys
+        import durable, durable.storage.rocksdb
+
+        with durable.connect(sys.argv[1]) as orders:  # imports what is needed, while this process may read it
+            orders.list()
+        os.setgroups([]), os.setgid(54321), os.setuid(54321)
+        try:
+            print(durable.open(sys.argv[1]).start())
+        except durable.StoreError as error:
+            print(type(error).__name__)
+    """
+    with TemporaryDirectory(dir="/tmp") as folder:
+        os.chown(folder, 0, 54321)
+        for mode, told in ((0o775, "guest of"), (0o755, "StoreReadOnly")):
+            Path(folder).chmod(mode)
+            with durable.open(folder):
+                assert told in output_of(program, folder)
 
 
 async def greet(ctx: durable.Context, name: str) -> str:

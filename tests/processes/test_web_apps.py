@@ -8,25 +8,32 @@ import signal
 import socket
 import subprocess
 import sys
+import textwrap
+import threading
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
+from itertools import count
 from pathlib import Path
 
 import pytest
 
 import durable
 from durable import Status
+from durable.storage.card import read_card
 
 ROOT = Path(__file__).resolve().parents[2]
 PATIENCE_S = 60
 BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text("utf8"), re.DOTALL)
 FLASK_APP = next(block for block in BLOCKS if "from flask import" in block)
 FASTAPI_APP = next(block for block in BLOCKS if "from fastapi import" in block)
-SCRIPT = next(block for block in BLOCKS if "durable.connect" in block)
+SCRIPT = next(block for block in BLOCKS if "with durable.connect" in block and "from-the-script" in block)
+NOTEBOOK = next(block for block in BLOCKS if 'orders = durable.connect("orders.db")' in block)
+DJANGO_STORE = next(block for block in BLOCKS if "shop/durability.py" in block)
+DJANGO_START = next(block for block in BLOCKS if "shop/wsgi.py" in block)
 
 DJANGO = {
     "orders.py": """
@@ -41,20 +48,14 @@ DJANGO = {
         async def process_order(ctx: Context, order: str) -> str:
             return await ctx.call(charge, order)
     """,
-    "shop/durability.py": """
-        import durable
-
-        orders = durable.open("orders.db")
-    """,
+    "shop/durability.py": DJANGO_STORE,
     "shop/wsgi.py": """
         import os
         from django.core.wsgi import get_wsgi_application
-        from shop.durability import orders
 
         os.environ.setdefault("DJANGO_SETTINGS_MODULE", "shop.settings")
         application = get_wsgi_application()
-        orders.start()
-    """,
+        """ + DJANGO_START,
     "shop/urls.py": """
         from django.http import JsonResponse
         from django.urls import path
@@ -149,11 +150,12 @@ def test_a_flask_app_takes_orders_in_many_threads_and_has_them_after_a_restart(s
     ("app", "command"),
     [
         (FLASK_APP, "gunicorn -w 4 -b 127.0.0.1:0 app:app"),
-        (FLASK_APP, "gunicorn -w 3 --threads 4 -b 127.0.0.1:0 app:app"),
-        (FLASK_APP, "gunicorn -w 3 --preload -b 127.0.0.1:0 app:app"),
+        (FLASK_APP, "gunicorn -w 4 --threads 4 -b 127.0.0.1:0 app:app"),
+        (FLASK_APP, "gunicorn -w 4 --preload -b 127.0.0.1:0 app:app"),
         (FASTAPI_APP, "uvicorn --workers 4 --port PORT app:app"),
+        (FASTAPI_APP, "gunicorn -w 4 -k uvicorn_worker.UvicornWorker -b 127.0.0.1:0 app:app"),
     ],
-    ids=["processes", "processes and threads", "forked after it was opened", "async"],
+    ids=["processes", "processes and threads", "forked after it was opened", "async", "async under gunicorn"],
 )
 def test_an_app_with_many_processes_has_one_folder(app: str, command: str, shop: Path) -> None:
     server, *arguments = command.replace("PORT", str(free_port())).split()
@@ -167,6 +169,15 @@ def test_an_app_with_many_processes_has_one_folder(app: str, command: str, shop:
             until(lambda: {order.status for order in orders.list()} == {Status.WAITING}, orders.list)
             subprocess.run([sys.executable, "approve.py"], cwd=shop, env=environment(), timeout=PATIENCE_S, check=True)
             until(lambda: all("ship" in steps(orders, number) for number in range(20)), lambda: steps(orders, 0))
+        if "--preload" not in arguments:  # Ctrl-C makes a worker that is still starting print a traceback
+            until(lambda: guests_of(shop / "orders.db") >= 3, partial(guests_of, shop / "orders.db"))
+
+
+def guests_of(folder: Path) -> int:
+    """Count the established connections to the host's port."""
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
+    port = f":{read_card(folder).port:04X}"
+    return sum(row[2].endswith(port) and row[3] == "01" for row in rows)
 
 
 def accepts(address: str) -> bool:
@@ -214,3 +225,123 @@ def test_a_django_project_takes_orders_and_its_other_commands_leave_the_folder_a
         subprocess.run(migrate, cwd=tmp_path, env=environment(), capture_output=True, timeout=PATIENCE_S, check=True)
         answers = post_all([f"{address}/orders/{number}" for number in range(20)])
     assert answers == [f'{{"result": "payment-of-{number}"}}' for number in range(20)]
+
+
+# --- new code, and other kinds of servers
+
+PAYING = """
+import time
+import durable
+
+@durable.function(once=True)
+def pay(order: str) -> str:
+    time.sleep(0.05)  # the bank
+    return "old code"
+
+@durable.workflow
+async def process_order(ctx: durable.Context, order: str) -> str:
+    return await ctx.call(pay, order)
+"""
+
+
+def edit(shop: Path) -> None:
+    (shop / "orders.new").write_text(PAYING.replace("old code", "newer code"), "utf8")
+    (shop / "orders.new").replace(shop / "orders.py")
+
+
+def test_a_rolling_deploy_answers_every_request_and_interrupts_no_payment(shop: Path) -> None:
+    (shop / "orders.py").write_text(PAYING, "utf8")
+    numbers, results, over = count(), list[str](), threading.Event()
+
+    def customer() -> None:
+        while not over.is_set():
+            order = str(next(numbers))
+            post(f"{address}/orders/{order}")
+            results.append(orders.handle(order).result(PATIENCE_S))
+
+    with (
+        serving(shop, "-m", "gunicorn", "-w", "2", "-b", "127.0.0.1:0", "--pid", "master", "app:app") as address,
+        durable.connect(shop / "orders.db", patience=PATIENCE_S) as orders,
+        ThreadPoolExecutor(8) as pool,
+    ):
+        customers = [pool.submit(customer) for _ in range(8)]
+        try:
+            until(lambda: len(results) > 40, customers.copy)
+            edit(shop)
+            os.kill(int((shop / "master").read_text()), signal.SIGHUP)
+            until(lambda: results.count("newer code") > 40, customers.copy)
+        finally:
+            over.set()
+        for each in customers:
+            each.result()
+
+
+@contextmanager
+def notebook(folder: Path) -> Iterator[Callable[[str], str]]:
+    """Start a Jupyter kernel. Yields a function that runs a cell, and returns what it shows."""
+    manager, client = pytest.importorskip("jupyter_client.manager").start_new_kernel(PATIENCE_S, cwd=folder, env=environment())
+
+    def run(cell: str) -> str:
+        messages: list[dict] = []
+        reply = client.execute_interactive(cell, timeout=PATIENCE_S, output_hook=messages.append)
+        assert reply["content"]["status"] == "ok", reply["content"]
+        return "".join(each["content"]["data"]["text/plain"] for each in messages if each["msg_type"] == "execute_result")
+
+    try:
+        yield run
+    finally:
+        client.stop_channels()
+        manager.shutdown_kernel(now=True)
+
+
+def test_a_server_that_reloads_takes_the_folder_from_a_notebook_with_older_code(shop: Path) -> None:
+    (shop / "orders.py").write_text(PAYING, "utf8")
+    (shop / "app.py").write_text(FASTAPI_APP, "utf8")
+    opening = "import durable, orders as code; runtime = await durable.open('orders.db'); runtime"
+    with notebook(shop) as cell:
+        assert "open" in cell(opening)
+        assert "guest of" in cell(opening)
+        with serving(shop, "-m", "uvicorn", "--reload", "--port", str(free_port()), "app:app") as address:
+            post(f"{address}/orders/1")
+            assert cell("await runtime.handle('1')") == "'old code'"
+            assert "ipykernel" in cell("runtime.host")
+            edit(shop)
+            until(lambda: "multiprocessing" in cell("runtime.host"), lambda: cell("runtime"))
+            post(f"{address}/orders/2")
+            assert cell("await runtime.handle('2')") == "'newer code'"
+            cell("await runtime.submit('process_order', 'third', 'third')")
+            assert "third" not in cell(NOTEBOOK)
+            assert "third" in cell("orders.list()")
+
+
+CELERY_APP = """
+    import durable
+    from celery import Celery
+    from orders import process_order
+
+    app = Celery(broker="filesystem://")
+    app.conf.broker_transport_options = {"data_folder_in": "queue", "data_folder_out": "queue", "polling_interval": 0.05}
+    app.conf.update(worker_prefetch_multiplier=0, worker_enable_remote_control=False)
+    orders = durable.open("orders.db").start()
+
+    @app.task(name="create")
+    def create(order: str) -> str:
+        return orders.submit(process_order, order, workflow_id=order).result(timeout=60)
+"""
+
+
+def test_the_forked_workers_of_celery_share_a_folder(shop: Path) -> None:
+    pytest.importorskip("celery")
+    (shop / "queue").mkdir()
+    (shop / "orders.py").write_text(PAYING, "utf8")
+    (shop / "app.py").write_text(textwrap.dedent(CELERY_APP), "utf8")
+    fill = "import app; [app.create.delay(str(number)) for number in range(12)]"
+    subprocess.run([sys.executable, "-c", fill], cwd=shop, env=environment(), timeout=PATIENCE_S, check=True)
+    log = shop / "log"
+    log.touch()
+    command = [sys.executable, "-m", "celery", "-A", "app", "worker", "-c", "4", "--max-tasks-per-child=2", "-l", "info", "-f", log]
+    with subprocess.Popen(command, cwd=shop, env=environment(), process_group=0) as worker:
+        try:
+            until(lambda: len(re.findall("succeeded in .* 'old code'", log.read_text())) == 12, log.read_text)
+        finally:
+            os.killpg(worker.pid, signal.SIGKILL)

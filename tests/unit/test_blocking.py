@@ -206,13 +206,10 @@ def test_an_exception_in_the_block_passes_and_the_folder_is_free(tmp_path: Path)
 def test_a_folder_that_cannot_be_opened_says_why_and_can_be_opened_later(tmp_path: Path) -> None:
     orders = durable.open(tmp_path)
 
-    async def held() -> None:
-        async with durable.open(tmp_path):
-            for use in (orders.start, orders.list):
-                with pytest.raises(StoreLocked, match="this very process"):
-                    await asyncio.to_thread(use)
-
-    asyncio.run(held())
+    store = durable.storage.open_store(tmp_path)
+    with pytest.raises(StoreLocked, match="this very process"):
+        orders.list()
+    store.close()
     with orders:
         assert len(orders.list()) == 0
     with pytest.raises(ValueError, match="is not the name of a store"):
@@ -249,8 +246,8 @@ def test_a_cell_that_runs_again_uses_what_is_open_and_its_close_frees_the_folder
     with durable.open(tmp_path / "." / "orders.db") as other:
         assert len(other.list()) == 2
     assert len(orders.list()) == 2, "it is still in use"
-    with pytest.raises(StoreLocked):
-        durable.open(tmp_path / "orders.db", NodeConfig(max_threads=3)).start()
+    with durable.open(tmp_path / "orders.db", NodeConfig(max_threads=3)) as other:
+        assert (len(other.list()), other.host.id, len(orders.guests())) == (2, orders.host.id, 1)
     orders.close()
     durable.open(tmp_path / "orders.db", NodeConfig(max_threads=3)).start().close()
 
@@ -417,7 +414,7 @@ FORKED_DURING_AN_IMPORT = """
 
     class Slow:
         def find_spec(self, name: str, path: object, target: object = None) -> None:
-            if name == "durable.sharing.answering":
+            if name == "durable.sharing.host":
                 importing.set()
                 time.sleep(0.5)
 

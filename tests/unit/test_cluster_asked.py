@@ -11,7 +11,7 @@ import pytest
 from nodes import reached
 from towns import Town, in_town
 
-from durable import Context, workflow
+from durable import Context, Unreachable, connect, workflow
 from durable.cli import main
 from durable.journal.entries import Status
 
@@ -62,6 +62,23 @@ def test_a_workflow_is_submitted_looked_at_and_stopped(capsys: pytest.CaptureFix
         await reached(town["node-1"].face.handle(waiting), Status.CANCELLED)
         code, out, err = await run(town, capsys, "show", "nobody")
         assert (code, out) == (1, "") and "no execution" in err
+
+    body()
+
+
+def test_connect_takes_the_addresses_of_a_cluster() -> None:
+    def script(seeds: str) -> int:
+        with connect(seeds) as cluster:
+            return cluster.submit(squares, 7, "order-7").result()
+
+    @in_town(*THREE)
+    async def body(town: Town) -> None:
+        seeds = ", ".join(str(town[name].station.address) for name in THREE)
+        assert await asyncio.to_thread(script, seeds) == 49
+        async with connect(seeds) as cluster:
+            assert (await cluster.handle("order-7"), cluster.host, cluster.guests()) == (49, None, [])
+        with pytest.raises(Unreachable):
+            await connect(seeds, cluster_name="another")
 
     body()
 

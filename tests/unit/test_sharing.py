@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import shutil
 import stat
 import sys
-import time
-from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
+from children import output_of
 from hypothesis import given
 from hypothesis import strategies as st
 from nodes import PATIENCE_S, asynchronous, reached
@@ -34,10 +34,9 @@ from durable import (
     function,
     workflow,
 )
+from durable.cli import main
 from durable.errors import Unreachable
 from durable.runtime.config import NodeConfig
-from durable.runtime.opening import _host
-from durable.sharing.guest import Guest
 from durable.storage import open_store
 from durable.storage.card import HOST, read_card
 from durable.transports.door import Door
@@ -63,6 +62,13 @@ async def doubling(ctx: Context, number: int) -> int:
 @workflow("sharing-repeating")
 async def repeating(ctx: Context, length: int) -> str:
     return "x" * length
+
+
+async def impatient(opening: durable.Opening, patience_s: float) -> durable.NodeRuntime:
+    """A runtime whose requests give up early. Its opening does not, so a busy machine cannot fail it."""
+    runtime = await opening
+    runtime._backing.patience_s = patience_s
+    return runtime
 
 
 @asynchronous
@@ -112,9 +118,9 @@ async def test_a_guest_warns_of_a_host_that_started_before_the_code_was_changed(
     async with durable.open(tmp_path / "orders.db"):
         async with durable.connect(tmp_path / "orders.db"):
             assert "older code" not in caplog.text
-        os.utime(source, (time.time() + 1, time.time() + 1))
-        async with durable.connect(tmp_path / "orders.db"):
-            assert f"older code: {source} was changed" in caplog.text
+        script = "import sys, durable; sys.stderr = sys.stdout; durable.connect(sys.argv[1]).list()"
+        said = await asyncio.to_thread(output_of, script, tmp_path / "orders.db")
+        assert "older code" in said and str(source) in said
 
 
 @asynchronous
@@ -146,8 +152,7 @@ async def test_without_a_host_the_caller_is_told_and_nothing_is_made(tmp_path: P
 async def test_a_guest_does_not_begin_an_empty_store_where_the_folder_was(tmp_path: Path) -> None:
     folder = tmp_path / "orders"
     host = await durable.open(folder)
-    guest = Guest(folder, SystemEntropy(), 0.5, partial(_host, folder, NodeConfig()))
-    await guest.open()
+    guest = await impatient(durable.open(folder), 0.5)
     folder.rename(tmp_path / "backup")
     with pytest.raises(StoreError, match="was moved"):
         await host.close()
@@ -162,8 +167,7 @@ async def test_a_guest_without_workflows_leaves_the_folder_to_those_who_have_som
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = await durable.open(tmp_path)
-    guest = Guest(tmp_path, SystemEntropy(), 2.0, partial(_host, tmp_path, NodeConfig()))
-    await guest.open()
+    guest = await impatient(durable.open(tmp_path), 2.0)
     monkeypatch.setattr(REGISTRY, "workflows", {})  # a notebook that only looks
     await host.close()
     with pytest.raises(Unreachable, match="nobody runs the workflows of"):
@@ -177,9 +181,8 @@ async def test_a_guest_without_workflows_leaves_the_folder_to_those_who_have_som
 async def test_a_folder_that_is_not_shared_is_locked_for_the_others(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     assert not (tmp_path / HOST).exists()
-    guest = Guest(tmp_path, SystemEntropy(), PATIENCE_S)
     with pytest.raises(StoreLocked, match=f"pid {os.getpid()}"):
-        await guest.open()
+        await durable.connect(tmp_path)
     store.close()
 
 
@@ -227,8 +230,8 @@ async def test_another_event_loop_is_told_whose_a_runtime_is_and_changes_nothing
 
 @asynchronous
 async def test_a_silent_host_is_named_whether_a_request_reads_or_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with durable.open(tmp_path) as host, durable.connect(tmp_path, patience=0.5) as guest:
-        monkeypatch.setattr(host._host._guests._server, "frame", lambda *_: None)  # as if its event loop were blocked
+    async with durable.open(tmp_path) as host, await impatient(durable.connect(tmp_path), 0.5) as guest:
+        monkeypatch.setattr(host._backing._host, "frame", lambda *_: None)  # as if its event loop were blocked
         with pytest.raises(OutcomeUnknown, match=f"same id, 'one'.* pid {os.getpid()} .* does not answer") as caught:
             await guest.submit(doubling, 1, workflow_id="one")
         assert caught.value.request_id == "one"
@@ -271,6 +274,125 @@ async def test_a_program_that_may_not_listen_has_its_folder_for_itself(tmp_path:
     async with durable.open(tmp_path) as runtime:
         assert await runtime.list() == []
         assert not (tmp_path / HOST).exists()
+
+
+# --- changing roles
+
+
+@asynchronous
+async def test_a_cell_that_opens_again_is_a_guest_and_takes_over(tmp_path: Path) -> None:
+    async with durable.open(tmp_path) as first, durable.open(tmp_path) as second:
+        assert type(first) is type(second) is durable.NodeRuntime
+        assert (second.host.id, second.guests(), second.node_id) == (first.host.id, [], "node-1")
+        assert second.counts == dict.fromkeys(first.counts, 0)
+        assert repr(first) == f"<durable {tmp_path}: hosted here, 1 guest>"
+        [card] = first.guests()
+        handle = await second.submit(doubling, 4)
+        assert second._repr_mimebundle_() and handle._repr_mimebundle_()
+        await first.close()
+        await handle.send("go")
+        assert (await handle, second.host.id, first.host) == (8, card.id, None)
+
+
+def test_a_folder_is_taken_from_an_event_loop_that_has_ended_but_not_from_one_that_pauses(tmp_path: Path) -> None:
+    async def left_open() -> durable.NodeRuntime:
+        runtime = await durable.open(tmp_path)
+        await runtime.submit(doubling, 1)
+        return runtime
+
+    with asyncio.Runner() as runner:
+        first = runner.run(left_open())
+        with pytest.raises(StoreLocked, match="this very process"):
+            asyncio.run(left_open())
+    with durable.open(tmp_path) as second:
+        assert (len(second.list()), first.host) == (1, None)
+
+
+@asynchronous
+async def test_a_call_that_would_block_its_own_host_is_refused(tmp_path: Path) -> None:
+    async with durable.open(tmp_path):
+        with pytest.raises(NotAllowedHere, match="would block the event loop"):
+            durable.connect(tmp_path).list()
+
+
+@asynchronous
+async def test_a_host_without_guests_adds_no_task_to_the_program(tmp_path: Path) -> None:
+    before = asyncio.all_tasks()
+    async with durable.open(tmp_path):
+        assert asyncio.all_tasks() == before
+
+
+@asynchronous
+async def test_a_process_that_is_told_to_host_takes_over_and_waits_go_on(tmp_path: Path) -> None:
+    async with durable.open(tmp_path) as web, durable.open(tmp_path, host=False) as asker:
+        waits = [asyncio.ensure_future(await each.submit(doubling, 4, "one")) for each in (web, asker)]
+        async with durable.open(tmp_path, host=True) as served, durable.open(tmp_path, host=True) as spare:
+            await spare.handle("one").send("go")
+            assert await asyncio.gather(*waits) == [8, 8]
+            assert served.host.told and served.host.id == web.host.id == spare.host.id
+            assert sorted(guest.may_host for guest in served.guests()) == [False, True, True]
+        assert await (await asker.submit(repeating, 2)) == "xx"
+        assert len(web.guests()) == 1
+
+
+def test_arguments_that_make_no_sense_are_refused_at_once() -> None:
+    with pytest.raises(TypeError, match="host must be"):
+        durable.open("orders.db", host="localhost")
+    with pytest.raises(ValueError, match="name a folder"):
+        durable.open("memory:", host=False)
+    with pytest.raises(ValueError, match="patience"):
+        durable.connect("orders.db", patience=0)
+    with pytest.raises(ValueError, match="'second' is not an address"):
+        durable.connect("127.0.0.1:0,second").start()
+
+
+@pytest.mark.parametrize(
+    ("change", "told"),
+    [({"protocol": 2}, "version of durable"), ({"machine": "web-2", "surroundings": {"kernel": "another"}}, "web-2.*one machine")],
+)
+@asynchronous
+async def test_a_host_that_cannot_be_shared_with_is_named(change: dict[str, Any], told: str, tmp_path: Path) -> None:
+    async with durable.open(tmp_path):
+        (tmp_path / HOST).write_text(json.dumps(json.loads((tmp_path / HOST).read_text()) | change))
+        with pytest.raises(StoreLocked, match=told):
+            await durable.open(tmp_path)
+
+
+# --- the command line, when no process hosts
+
+
+@workflow("sharing-tidy")
+async def tidy(ctx: Context) -> int:
+    try:
+        return int(await ctx.receive("go"))
+    except asyncio.CancelledError:
+        await ctx.call(double, 0)
+        raise
+
+
+def test_commands_are_recorded_without_a_host_and_nothing_runs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    async def prepare() -> None:
+        async with durable.open(tmp_path, NodeConfig(park_after=0)) as runtime:
+            await (await runtime.submit(repeating, 1, "done"))
+            for name in ("sent", "cancelled", "paused", "resumed"):
+                await reached(await runtime.submit(tidy, workflow_id=name), Status.WAITING)
+
+    def run(command: str) -> int:
+        return main([*command.split(), "--store", str(tmp_path)])
+
+    asyncio.run(prepare())
+    commands = "send sent go 1, cancel cancelled, cancel cancelled, pause paused, pause resumed, send resumed go 2, resume resumed"
+    for command in (*commands.split(","), "submit sharing-repeating --input 3 --id new", "purge"):
+        assert run(command) == 0
+    assert capsys.readouterr().out == "new\ndone\n", "no other execution has finished"
+    assert run("cancel missing") == run("submit unknown") == run("who") == 1
+    assert "--app" in capsys.readouterr().err
+    with durable.open(tmp_path) as orders:
+        assert [orders.handle(name).result(PATIENCE_S) for name in ("sent", "resumed", "new")] == [1, 2, "xxx"]
+        assert orders.handle("paused").status() is Status.PAUSED
+        with pytest.raises(durable.WorkflowCancelled):
+            orders.handle("cancelled").result(PATIENCE_S)
+        assert orders.handle("cancelled").journal()[-1].name == "sharing-double", "it has cleaned up"
 
 
 # --- the file in the folder

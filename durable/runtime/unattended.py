@@ -1,0 +1,68 @@
+"""Records requests in a folder that has no host, and runs nothing. The command line uses it.
+
+How it works: it takes the folder for a moment, with an engine whose scheduler is stopped and which takes up no executions. The next
+host finds what was written as it would after a crash. A cancel needs the workflow's code, which may have to clean up, so it waits
+in the execution's outbox.
+
+Read next: `durable.cli`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from durable.desk.face import Face
+from durable.errors import NotRegistered, StoreError
+from durable.journal import keys
+from durable.journal.entries import Envelope, EnvelopeKind
+from durable.runtime import operations
+from durable.runtime.config import NodeConfig
+from durable.runtime.desk import LocalDesk
+from durable.runtime.post import FROM_OUTSIDE
+from durable.runtime.running import Running
+from durable.runtime.state import Tenure
+from durable.storage import open_store
+from durable.storage.card import say_busy
+from durable.storage.folder import engine_of
+from durable.storage.node import NodeStorage
+
+
+@asynccontextmanager
+async def unattended(folder: Path) -> AsyncIterator[Face]:
+    """Raises `StoreLocked` if another process has the folder, and `StoreError` if there is no store in it."""
+    kind = engine_of(folder) if folder.is_dir() else None  # noqa: ASYNC240
+    if kind is None:
+        raise StoreError(f"nobody runs the workflows of {folder}, and there is no store there. Check the path.")
+    store = open_store(f"{kind.lower()}:{folder}")
+    try:
+        say_busy(folder)  # so that a process that starts now waits for the folder
+        running = Running(NodeStorage.make(store), NodeConfig())
+        engine = running.engine
+        engine.scheduler.close()
+        engine.here.update({partition: Tenure(partition, 0, 0) for partition in range(keys.PARTITIONS)})
+        try:
+            yield Face(_Desk(engine), engine.entropy, engine.config.value_bytes_max, runs_code=False)
+        finally:
+            await running.close()
+    finally:
+        store.close()
+
+
+class _Desk(LocalDesk):
+    async def submit(self, workflow: str, version: int | None, input_json: bytes, workflow_id: str, module: str = "") -> None:
+        try:
+            await super().submit(workflow, version, input_json, workflow_id, module)
+        except NotRegistered:
+            raise NotRegistered(
+                f"nobody runs the workflows of this store now, and {workflow!r} is not known here. Nothing was started. Name its "
+                "module with --app, or start the program that has it."
+            ) from None
+
+    async def cancel(self, workflow_id: str) -> None:
+        partition = self._check(workflow_id)
+        if (execution := await self._found(workflow_id)) is not None:
+            envelope = Envelope(EnvelopeKind.CANCEL, execution.address(FROM_OUTSIDE), workflow_id, 0)
+            operations.post(execution, envelope, self._engine.batch(execution))
+        await self._recorded(partition, workflow_id)
