@@ -18,6 +18,9 @@ from durable.sim.disk import SimDisk
 from durable.sim.process import SimProcess
 from durable.world import begin_later
 
+HANG_UP_S = 0.001
+"""How long it takes to leave. The receiver hears of its lost links meanwhile."""
+
 
 class SimFolder:
     """What outlives the processes."""
@@ -87,10 +90,9 @@ class SimPlace:
         if self._folder.holder is self._process:
             self._folder.heir, self._folder.listens = heir, False
         transport = self._process.transport
-        while transport.links:  # until the receiver has heard of each loss
-            for link in list(transport.links):
-                link.abort()
-            await asyncio.sleep(0)
+        for link in list(transport.links):
+            link.abort()
+        await asyncio.sleep(HANG_UP_S)
         await transport.close()
 
     def problem(self) -> str:
