@@ -8,7 +8,7 @@ Read next: `durable.runtime.engine`.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Protocol, Self
 
 from durable.desk.desk import Desk
@@ -33,7 +33,7 @@ WORK_PER_HOLD = 10
 
 
 class Backing(Protocol):
-    """What answers for a `NodeRuntime`: a `Running`, a seat at a shared folder, or the client of a cluster."""
+    """What answers for a `NodeRuntime`: a `Running`, a seat at a shared folder, or `Elsewhere`."""
 
     @property
     def desk(self) -> Desk: ...
@@ -54,13 +54,38 @@ class Backing(Protocol):
     async def close(self) -> None: ...
 
 
+class Elsewhere:
+    """The `Backing` of a client whose workflows run in many other processes, so that there is no host to name."""
+
+    running = host = None
+    standing = "connected"
+
+    def __init__(self, desk: Desk, close: Callable[[], Awaitable[None]]) -> None:
+        self.desk = desk
+        self._close = close
+
+    def guests(self) -> list[HostCard]:
+        return []
+
+    async def close(self) -> None:
+        self.standing = "closed"
+        await self._close()
+
+
 class Running:
-    """Takes the arguments of `NodeRuntime.make`. Nothing runs before `start`."""
+    """An engine, with the log and the store that are closed together with it. Nothing runs before `start`."""
 
     standing = "hosted here"
 
-    def __init__(
-        self,
+    def __init__(self, engine: Engine, owned_log: LocalLog | None = None, *, owns_store: bool = False) -> None:
+        self.engine = engine
+        self.desk = LocalDesk(engine)
+        self.owned_log = owned_log
+        self._owns_store = owns_store
+
+    @classmethod
+    def make(
+        cls,
         storage: NodeStorage,
         config: NodeConfig,
         *,
@@ -69,7 +94,8 @@ class Running:
         entropy: Entropy | None = None,
         syncer: Syncs | None = None,
         owns_store: bool = False,
-    ) -> None:
+    ) -> Self:
+        """Takes the arguments of `NodeRuntime.make`."""
         if log is None and storage.is_clusters():
             raise StoreError(
                 "the store is that of a node of a cluster. Run without the others, its executions would run here and there, and "
@@ -84,15 +110,12 @@ class Running:
         if simulated:
             simulated.prepare(engine)
         clock.at_least(max(map(storage.clock_ms, range(keys.PARTITIONS))))  # one process had them all, and one clock
-        self.engine = engine
-        self.desk = LocalDesk(engine)
-        self.owned_log = owned
-        self._owns_store = owns_store
+        return cls(engine, owned, owns_store=owns_store)
 
     @classmethod
     async def on(cls, store: Store, config: NodeConfig, syncer: Syncs | None = None) -> Self:
         """Run the workflows of a store, and close that store at the end."""
-        return await cls(NodeStorage.make(store), config, syncer=syncer, owns_store=True).start()
+        return await cls.make(NodeStorage.make(store), config, syncer=syncer, owns_store=True).start()
 
     async def start(self) -> Self:
         """Take up the unfinished executions."""

@@ -38,7 +38,7 @@ async def unattended(folder: Path) -> AsyncIterator[Face]:
     store = open_store(f"{kind.lower()}:{folder}")
     try:
         say_busy(folder)  # so that a process that starts now waits for the folder
-        running = Running(NodeStorage.make(store), NodeConfig())
+        running = Running.make(NodeStorage.make(store), NodeConfig())
         engine = running.engine
         engine.scheduler.close()
         engine.here.update({partition: Tenure(partition, 0, 0) for partition in range(keys.PARTITIONS)})

@@ -80,8 +80,9 @@ class FolderPlace:
         return self._store
 
     def _has_others(self) -> bool:
+        """Whether the folder has a host, or may be between two."""
         card = self._card()
-        return card is not None and (bool(card.heir) or is_held(self.folder))
+        return card is not None and (bool(card.port or card.heir) or is_held(self.folder))
 
     async def listen(self, greet: Callable[[], Awaitable[Receiver]]) -> None:
         say_busy(self.folder)  # at once: without a card, the folder looks unshared
@@ -140,5 +141,5 @@ class FolderPlace:
         text = f"nobody runs the workflows of {self.folder} now. Start the program that does, or `durable serve`."
         if (card := self._card()) is not None:
             end = "which did not close it" if card.port else f"until {datetime.fromtimestamp(card.at_ms // 1000)}"
-            text += f" The last host was {card}, {end}."
+            text += f" The last to have it was {card}, {end}."
         return text if self.failure is None else f"{text} This process cannot take over: {self.failure}"

@@ -144,21 +144,20 @@ class Seat:
 
     async def _seek(self) -> None:
         """Return when this process hosts, or has a link to the host."""
-        pause_s = LOOK_S
-        taken_at = shared_at = self.loop.time()  # when the place was last seen taken, and last seen shared
+        pause_s, unshared_s, taken_at = LOOK_S, 0.0, self.loop.time()
         while True:
             if self.place.is_free():
-                if await self._inherit(self.loop.time() - taken_at):
+                if await self._inherit(free_for_s=self.loop.time() - taken_at):
                     return
-                shared_at = self.loop.time()
             else:
                 try:
                     self.guest.enter(await self.place.dial(self.guest))
                     return
                 except Unreachable:
-                    shared_at = self.loop.time()
+                    unshared_s = 0.0
                 except StoreLocked:
-                    if not self._opened and self.loop.time() - shared_at >= UNSHARED_S:
+                    unshared_s += pause_s
+                    if not self._opened and unshared_s >= UNSHARED_S:
                         raise
                 taken_at = self.loop.time()
             await asyncio.sleep(pause_s)

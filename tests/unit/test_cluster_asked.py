@@ -78,7 +78,7 @@ def test_connect_takes_the_addresses_of_a_cluster() -> None:
         async with connect(seeds) as cluster:
             assert (await cluster.handle("order-7"), cluster.host, cluster.guests()) == (49, None, [])
         with pytest.raises(Unreachable):
-            await connect(seeds, cluster_name="another")
+            await connect(seeds, secret_key="a-key-that-this-cluster-does-not-have")
 
     body()
 
