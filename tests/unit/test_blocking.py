@@ -499,6 +499,7 @@ def test_ctrl_c_at_any_moment_leaves_nobody_waiting(tmp_path: Path) -> None:
         orders.submit(doubling, 21).result()
         orders.close()
 
+    asyncio.new_event_loop().close()  # its first log call takes a lock of `logging`, which an interrupt would leave taken
     for moment in count(1):
         orders, left = durable.open(tmp_path / "orders.db"), moment
         try:
