@@ -49,13 +49,18 @@ class Guest(LinksOnly):
     def __init__(self, seat: Seat) -> None:
         self.welcome: Welcome | None = None
         """The host's answer to this guest's card, for as long as the link lasts."""
-        self.invited = False
-        """Whether the latest host meant to hand over to this process. It outlasts the link."""
+        self.latest: Welcome | None = None
+        """The same, but it outlasts the link."""
         self._seat = seat
         self._link: Link | None = None
         self._questions = Questions(Counter())
         self._submits: dict[str, int] = {}
         """The workflows of its own that this process has submitted, with their versions."""
+
+    @property
+    def invited(self) -> bool:
+        """Whether the latest host meant to hand over to this process."""
+        return self.latest is not None and self.latest.invited
 
     # --- the link
 
@@ -81,7 +86,7 @@ class Guest(LinksOnly):
                     "%s runs the workflows of %s with older code: %s was changed after that process had started. Restart it.",
                     welcome.host, self._seat.place, ", ".join(files),
                 )  # fmt: skip
-            self.welcome, self.invited = welcome, welcome.invited
+            self.welcome = self.latest = welcome
             self._seat.notify()
 
     def link_lost(self, link: Link) -> None:

@@ -165,8 +165,10 @@ class Seat:
 
     async def _inherit(self, free_for_s: float) -> bool:
         """Take the free place if it is this process's turn."""
-        me = self._describe()
-        if (self._opened and not me.is_candidate) or free_for_s < wait_s(me.id, self.place.heir(), invited=self.guest.invited):
+        me, guest = self._describe(), self.guest
+        lacks_code = guest.latest is not None and not me.covers(guest.latest.host)
+        turn_s = wait_s(me.id, self.place.heir(), invited=guest.invited, lacks_code=lacks_code)
+        if (self._opened and not me.is_candidate) or free_for_s < turn_s:
             return False
         try:
             return await self._take()

@@ -90,9 +90,10 @@ def heir_of(mine: HostCard, guests: Iterable[HostCard]) -> HostCard | None:
     return max(candidates, key=lambda one: (better_host(mine, one), one.told, one.covers(mine), one.began_ms), default=None)
 
 
-def wait_s(own_id: str, heir: str | None, *, invited: bool) -> float:
+def wait_s(own_id: str, heir: str | None, *, invited: bool, lacks_code: bool = False) -> float:
     """How long a guest leaves a free folder alone. ``heir`` is `durable.ports.Place.heir`; ``invited`` says that the last host
-    was handing over to this guest."""
-    if heir is None or (invited and heir == own_id):
-        return 0.0
-    return CALM_S if heir in ("", own_id) else 4 * CALM_S
+    was handing over to this guest. ``lacks_code`` says that this guest lacks some of that host's workflows, so others go first."""
+    if heir == own_id:
+        return 0.0 if invited else CALM_S
+    turn_s = 0.0 if heir is None else 4 * CALM_S if heir else CALM_S
+    return turn_s + 2 * CALM_S if lacks_code else turn_s
