@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 import msgspec
+from msgspec.structs import replace
 
 from durable.errors import NotRegistered, StoreError
 from durable.rpc.asker import LinksOnly
@@ -44,7 +45,11 @@ class Host(LinksOnly, RpcServer):
         self._engine = running.engine
         self._describe = describe
         self._notify = notify
-        self._me = describe()
+        self._card = describe()
+
+    @property
+    def _me(self) -> HostCard:
+        return replace(self._card, awaits=self._engine.newcomers.awaited)
 
     @property
     def heir(self) -> HostCard | None:
@@ -65,7 +70,7 @@ class Host(LinksOnly, RpcServer):
             except (msgspec.MsgspecError, UnicodeDecodeError):
                 link.abort()
                 return
-            self._me = self._describe()
+            self._card = self._describe()
             link.send(CARD + msgspec.msgpack.encode(Welcome(self._me, better_host(self._me, guest))))
             self._notify()
 
@@ -75,7 +80,7 @@ class Host(LinksOnly, RpcServer):
 
     async def _answer(self, request: Request) -> Any:
         try:
-            if isinstance(request, Submit) and not self._me.has(request.workflow, request.version):
+            if isinstance(request, Submit) and not self._card.has(request.workflow, request.version):
                 self._check_code(request)
             return await super()._answer(request)
         except StoreError:
@@ -87,7 +92,7 @@ class Host(LinksOnly, RpcServer):
     def _check_code(self, submit: Submit) -> None:
         """Refuse a workflow that cannot run here. If it were accepted, it would wait in silence."""
         self._engine.check_open()
-        me = self._me = self._describe()  # its module may have been imported by now
+        me = self._card = self._describe()  # its module may have been imported by now
         if not me.has(submit.workflow, submit.version):
             version = f"version {submit.version} of " if submit.workflow in me.workflows else ""
             raise NotRegistered(

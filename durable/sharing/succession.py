@@ -1,6 +1,6 @@
 """Which process should host. These rules are pure: they only compare what the processes say about themselves.
 
-A host hands the folder over to a guest in four cases:
+A host hands the folder over to a guest in five cases:
 
 =========================================================================  ==================================================
 the guest                                                                  for example
@@ -9,6 +9,7 @@ was told to host, and the host was not                                     ``dur
 has workflows, and the host has none                                       a notebook opened the folder before the service
 has all the host's workflows, and started after their source was changed   ``uvicorn --reload`` beside a notebook
 has all the host's workflows, and submits one that the host lacks          a deploy adds a workflow, or raises its version
+has all the host's workflows, and one that an execution waits for          the newer process that began it was restarted
 =========================================================================  ==================================================
 
 A host that was told to host yields only to a guest that was told so too. No two processes are each better than the other, so the
@@ -45,6 +46,8 @@ class HostCard(msgspec.Struct, frozen=True, kw_only=True):
     """The version of each workflow that it has, by name."""
     submits: tuple[str, ...] = ()
     """The names of the workflows that it has submitted as a guest."""
+    awaits: tuple[str, ...] = ()
+    """The names of the workflows whose executions it cannot continue as a host, for lack of the right code."""
     changed: dict[str, int] = {}
     """The source files of its workflows and functions that were changed after ``began_ms``, and when."""
 
@@ -80,7 +83,7 @@ def better_host(mine: HostCard, newcomer: HostCard) -> bool:
         return newcomer.told
     if not newcomer.covers(mine):
         return False
-    needed = newcomer.workflows.keys() & (newcomer.submits if mine.workflows else newcomer.workflows)
+    needed = newcomer.workflows.keys() & (newcomer.submits + mine.awaits if mine.workflows else newcomer.workflows)
     return bool(mine.older_files(newcomer)) or not all(mine.has(name, newcomer.workflows[name]) for name in needed)
 
 

@@ -42,7 +42,7 @@ def test_a_host_yields_to_a_better_one(host: dict[str, Any], guest: dict[str, An
 NAMES, SMALL = st.sampled_from("ab"), st.integers(1, 3)
 CARDS = st.builds(
     HostCard, id=NAMES, began_ms=SMALL, told=st.booleans(), workflows=st.dictionaries(NAMES, SMALL),
-    submits=st.tuples(NAMES), changed=st.dictionaries(NAMES, SMALL),
+    submits=st.tuples(NAMES), awaits=st.tuples(NAMES), changed=st.dictionaries(NAMES, SMALL),
 )  # fmt: skip
 
 
