@@ -395,6 +395,17 @@ def test_commands_are_recorded_without_a_host_and_nothing_runs(tmp_path: Path, c
         assert orders.handle("cancelled").journal()[-1].name == "sharing-double", "it has cleaned up"
 
 
+def test_serve_refuses_modules_without_workflows(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(REGISTRY, "workflows", {})
+    monkeypatch.setattr(sys, "path", sys.path.copy())
+    monkeypatch.setattr("durable.cli.serving.told_to_end", AsyncMock)  # or a failure of this test would never end
+    assert main(["serve", str(tmp_path), "--app", "json"]) == 2
+    assert "no workflow" in capsys.readouterr().err
+    assert list(tmp_path.iterdir()) == []
+
+
 # --- the file in the folder
 
 
