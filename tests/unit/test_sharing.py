@@ -335,6 +335,18 @@ async def test_a_process_that_is_told_to_host_takes_over_and_waits_go_on(tmp_pat
         assert len(web.guests()) == 1
 
 
+def test_a_cell_that_is_told_to_host_can_run_again_and_be_closed(tmp_path: Path) -> None:
+    for _ in range(2):
+        orders = durable.open(tmp_path, host=True).start()
+    orders.close()
+    open_store(tmp_path).close()  # the folder is free
+
+
+def test_each_connection_keeps_its_own_patience(tmp_path: Path) -> None:
+    with durable.open(tmp_path), durable.connect(tmp_path) as first, durable.connect(tmp_path, patience=60) as second:
+        assert [each._thread.runtime._backing.patience_s for each in (first, second)] == [10, 60]
+
+
 def test_arguments_that_make_no_sense_are_refused_at_once() -> None:
     with pytest.raises(TypeError, match="host must be"):
         durable.open("orders.db", host="localhost")
