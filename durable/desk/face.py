@@ -64,23 +64,9 @@ class Face:
         another workflow or input raises `WorkflowAlreadyExists`. Raises `Overloaded` past ``max_pending``, `NotRegistered`,
         and `EncodingError` for an input that cannot be recorded; then nothing was accepted.
         """
-        try:
-            definition = REGISTRY.workflow(workflow)
-        except NotRegistered:
-            if self._runs_code or not isinstance(workflow, str):
-                raise
-            check_text("workflow", workflow)
-            name, module, version, result_type = workflow, "", None, ANY
-            input_json = encode_value(None if input is MISSING else input, f"{name}: input", self._value_bytes_max)
-        else:
-            name, module, version, result_type = definition.name, definition.module, definition.version, definition.output_type
-            input_json = definition.encode_input(input, self._value_bytes_max)
-        if workflow_id is None:
-            workflow_id = f"{name}-{self._entropy.random_bytes(8).hex()}"
-        check_id(workflow_id)
-        handle: WorkflowHandle[Any] = WorkflowHandle(self, workflow_id, result_type)
-        await self._desk.submit(name, version, input_json, workflow_id, module)
-        return handle
+        arguments, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._runs_code)
+        await self._desk.submit(*arguments)
+        return WorkflowHandle(self, arguments[3], result_type)
 
     def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
         """A handle of an execution that may or may not exist; asking it raises `WorkflowNotFound` if it does not."""
@@ -130,7 +116,7 @@ class Face:
         row = await self._desk.outcome(workflow_id, None if timeout is None else seconds(timeout))
         if row is None:
             raise TimeoutError(f"{workflow_id!r} has not finished within {timeout}; it goes on")
-        return _outcome(workflow_id, row, result_type)
+        return result_of(workflow_id, row, result_type)
 
     async def _send(self, workflow_id: str, channel: str, value: Any, key: str | None) -> None:
         value_json = encode_value(value, f"message to {workflow_id}/{channel}", self._value_bytes_max)
@@ -162,12 +148,33 @@ class Face:
         return "ask it: await handle.metadata()"
 
 
+def submission(
+    workflow: Workflow[Any, Any] | str, input: Any, workflow_id: str | None, entropy: Entropy, value_bytes_max: int, runs_code: bool
+) -> tuple[tuple[str, int | None, bytes, str, str], ValueType[Any]]:
+    """Check and encode a submit. Returns the arguments of `Desk.submit`, and the type of the result."""
+    try:
+        definition = REGISTRY.workflow(workflow)
+    except NotRegistered:
+        if runs_code or not isinstance(workflow, str):
+            raise
+        check_text("workflow", workflow)
+        name, module, version, result_type = workflow, "", None, ANY
+        input_json = encode_value(None if input is MISSING else input, f"{name}: input", value_bytes_max)
+    else:
+        name, module, version, result_type = definition.name, definition.module, definition.version, definition.output_type
+        input_json = definition.encode_input(input, value_bytes_max)
+    if workflow_id is None:
+        workflow_id = f"{name}-{entropy.random_bytes(8).hex()}"
+    check_id(workflow_id)
+    return (name, version, input_json, workflow_id, module), result_type
+
+
 def _fork_request(workflow_id: str, at: int, new_id: str) -> str:
     """The same for the same fork, whoever asks for it, and however often."""
     return hashlib.blake2b(f"fork {at} {workflow_id}\0{new_id}".encode(), digest_size=12).hexdigest()
 
 
-def _outcome(workflow_id: str, row: StatusRow, result_type: ValueType[Any]) -> Any:
+def result_of(workflow_id: str, row: StatusRow, result_type: ValueType[Any]) -> Any:
     """The result, or the exception, that a finished (or stopped) execution has for whoever asks."""
     if row.status is Status.COMPLETED:
         return result_type.decode(row.output_json or b"null", f"the result of {workflow_id}")

@@ -24,9 +24,33 @@ import os
 import re
 from difflib import get_close_matches
 from pathlib import Path
+from typing import TypeGuard
 
 ENGINES = ("memory", "rocksdb", "leveldb")
 _SCHEME = re.compile(r"(?P<scheme>:?[a-zA-Z][a-zA-Z0-9+.-]*):(?P<rest>.*)", re.DOTALL)
+_URL = re.compile(r"(?P<scheme>[^/]*//)(?P<user>[^@/?]*@)?(?P<place>[^@?]*)(?:\?(?P<query>[^@]*))?")
+split_url = _URL.fullmatch
+"""Returns None if a stray ``@`` leaves it unclear where a password ends."""
+
+
+def is_database(name: object) -> TypeGuard[str]:
+    """Whether this is the URL of a PostgreSQL database, for `durable.postgres`. An existing folder of that name comes first."""
+    return isinstance(name, str) and name.startswith(("postgresql://", "postgres://")) and not os.path.exists(name)  # noqa: PTH110
+
+
+def without_password(name: str) -> str:
+    """Return the name of a store as it may appear in a message.
+
+    >>> without_password("postgresql://app:secret@db/shop?schema=billing&sslpassword=secret")
+    'postgresql://...@db/shop?schema=billing'
+    """
+    if "://" not in name:
+        return name
+    if (url := split_url(name)) is None:
+        return name.partition("://")[0] + "://..."
+    harmless = "&".join(re.findall(r"(?:^|&)((?:host|port|dbname|schema)=[^&?\s]*)", url["query"] or ""))
+    place = re.sub(r"(?is)password=.*", "password=...", url["place"])
+    return url["scheme"] + ("...@" if url["user"] else "") + place + ("?" + harmless if harmless else "")
 
 
 def engine_and_path(url_or_path: str | bytes | os.PathLike[str]) -> tuple[str, str]:
@@ -71,7 +95,7 @@ def _path(path: str | bytes | os.PathLike[str]) -> str:
     if not isinstance(path, str):
         return text
     if not text or (_looks_like_a_url(text) and not Path(text).exists()):
-        shown = re.sub("//[^/]*@", "//...@", text)  # an error is logged, and a password must not be
+        shown = without_password(text)  # an error is logged, and a password must not be
         raise ValueError(
             f"{shown!r} is not the name of a store. Give the path of a folder, or 'rocksdb:PATH', 'leveldb:PATH' or 'memory:'. "
             "(Put './' before the name of a new folder that looks like a URL.)"

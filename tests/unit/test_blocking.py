@@ -216,7 +216,7 @@ def test_a_folder_that_cannot_be_opened_says_why_and_can_be_opened_later(tmp_pat
     with orders:
         assert len(orders.list()) == 0
     with pytest.raises(ValueError, match="is not the name of a store"):
-        durable.open("postgresql://host/orders").start()
+        durable.open("mysql://host/orders").start()
 
 
 def test_threads_that_start_at_once_share_one_runtime(tmp_path: Path) -> None:

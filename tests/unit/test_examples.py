@@ -14,7 +14,7 @@ from durable.workflows.definition import REGISTRY
 PROGRAM = "durable.__main__"
 """To import it is to run it."""
 
-OPTIONAL = ("durable.notebook", "durable.storage.leveldb", "durable.storage.rocksdb")
+OPTIONAL = ("durable.notebook", "durable.postgres", "durable.storage.leveldb", "durable.storage.rocksdb")
 """Rooms and modules that may need a package which is not there."""
 
 MODULES = ["durable", *(name for _, name, _ in pkgutil.walk_packages(durable.__path__, "durable.") if name != PROGRAM)]

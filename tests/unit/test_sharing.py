@@ -137,7 +137,7 @@ async def test_without_a_host_the_caller_is_told_and_nothing_is_made(tmp_path: P
         with pytest.raises(Unreachable, match="nobody runs the workflows of"):
             await durable.connect(folder, patience=0.1)
     assert list(tmp_path.iterdir()) == []
-    for wrong in ("memory:", "postgresql://host/orders"):
+    for wrong in ("memory:", "mysql://host/orders"):
         with pytest.raises(ValueError, match="store"):
             durable.connect(wrong)
 

@@ -15,7 +15,7 @@ from durable.storage import InMemoryStore, RocksDBStore, open_read_only, open_st
 from durable.storage.names import engine_and_path, folder_of, named_folder
 
 FOREIGN = [
-    "postgresql://host/orders",
+    "mysql://host/orders",
     "postgresql+asyncpg://me:word@host:5432/orders",
     "mysql+x://host",
     "sqlite:///orders.db",

@@ -1,0 +1,83 @@
+"""The commands that only a database has, and the way the others reach one.
+
+Read next: `durable.postgres`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import sys
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, TypeVar
+
+from durable.cli.tables import UsageError, complain
+from durable.desk.face import Face
+from durable.runtime.opening import connect
+
+T = TypeVar("T")
+_WORKERS = """
+    select name, count(partition), extract(epoch from clock_timestamp() - renewed_at)::float
+    from durable.workers w left join durable.partitions using (session) group by w.session order by started_at"""
+
+
+def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> None:
+    what = "the database, e.g. postgresql://app@db/shop; put its password into PGPASSWORD or ~/.pgpass"
+    text = "The same as `durable serve URL`. Start as many workers as you like, on any machines."
+    worker = commands.add_parser("worker", help="run workflows from PostgreSQL until SIGTERM", description=text)
+    worker.add_argument("--store", metavar="URL", required=True, help=what)
+    what_app = "modules with the workflows, e.g. package.module"
+    worker.add_argument("--app", metavar="MODULE,...", required=True, type=_modules, help=what_app)
+    worker.set_defaults(command=serve)
+    migrating = commands.add_parser("migrate", help="create or upgrade durable's schema in PostgreSQL")
+    migrating.add_argument("store", metavar="URL", help=what)
+    migrating.set_defaults(command=_migrate)
+
+
+def _modules(text: str) -> str:
+    return ",".join(name.removesuffix(".py") for name in text.split(","))
+
+
+@contextmanager
+def _usage() -> Iterator[None]:
+    """Report a bad URL or a missing driver in one line."""
+    try:
+        yield
+    except (ValueError, ImportError) as error:
+        raise UsageError(str(error)) from error
+
+
+def _migrate(options: argparse.Namespace) -> int:
+    with _usage():
+        from durable.postgres import migrate
+
+        before, after = migrate(options.store)
+    done = "is up to date" if before == after else f"was upgraded from version {before}" if before else "was created"
+    sys.stdout.write(f"the schema {done}: version {after}\n")
+    return 0
+
+
+def who(url: str) -> bool:
+    """Print the workers, and return whether there are any."""
+    with _usage():
+        from durable.postgres import schema
+        from durable.postgres.database import Database
+
+        database = Database(url)
+    schema.check(database, create=False)
+    with schema.connected(database) as connection:
+        workers = connection.execute(database.sql(_WORKERS)).fetchall()
+    sys.stdout.writelines(f"{name}: {count} partitions, last seen {ago_s:.0f} s ago\n" for name, count, ago_s in workers)
+    if not workers:
+        complain(f"nobody runs the workflows of {database}")
+    return bool(workers)
+
+
+def ask(url: str, question: Callable[[Face], Awaitable[T]]) -> T:
+    async def connected() -> T:
+        async with connect(url) as client:
+            return await question(client)
+
+    with _usage():
+        return asyncio.run(connected())

@@ -1,0 +1,29 @@
+"""The same workflows on PostgreSQL: any number of workers, on any number of machines.
+
+::
+
+    async with durable.open("postgresql://app@db/shop") as runtime: ...       # a worker
+    async with durable.connect("postgresql://app@db/shop") as client: ...     # submits and asks, but runs nothing
+    durable.postgres.submit(connection, "process_order", order, "order-7")    # in the caller's own transaction
+
+A worker is the engine of `durable.runtime` with the database as its log. Workers never connect to each other. In reading order:
+
+1. `schema` and `rows`: the tables, and how the engine's keys and values become columns.
+2. `log`: one fenced transaction for all appends of a moment.
+3. `near`: the rows that a worker keeps in memory, which are those of its current work.
+4. `session` and `share`: which workers are alive, and which partitions each of them runs.
+5. `requests`, `reading` and `desk`: how any process reaches an execution.
+6. `runtime` wires these together. `client` and `transactions` share a transaction with the application.
+
+`database` and `chores` are the plumbing: connections that reconnect, and background tasks.
+"""
+
+try:
+    import psycopg  # noqa: F401
+except ImportError as missing:
+    raise ImportError("PostgreSQL needs psycopg: run pip install 'durable-book[postgres]'") from missing
+
+from durable.postgres.client import cancel, result, send, submit
+from durable.postgres.schema import migrate
+
+__all__ = ["cancel", "migrate", "result", "send", "submit"]

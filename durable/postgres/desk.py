@@ -1,0 +1,309 @@
+"""The whole database as one `Desk`.
+
+`PostgresDesk` reads with SQL, and changes things by leaving requests for their owners. That is all a client needs. `WorkerDesk`
+adds a short cut: it asks its own engine about the executions that run in this process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from hashlib import blake2b
+from typing import Any
+
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from durable.desk.listing import Purged
+from durable.errors import ClusterError, JournalCorrupted, MailRefused, OutcomeUnknown, Unreachable, WorkflowNotFound
+from durable.journal import forks, keys
+from durable.journal.entries import Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
+from durable.ports import Entropy
+from durable.postgres.chores import AT_ONCE_MAX, Chores, Gathering, Watch, closed
+from durable.postgres.database import Line
+from durable.postgres.log import PostgresLog
+from durable.postgres.near import NearRows
+from durable.postgres.reading import Reading
+from durable.postgres.requests import Asking, Slip, value_of
+from durable.postgres.rows import LOAD, text, whole_tables
+from durable.rpc.requests import Cancel, Fork, Metadata, Outcome, Pause, Post, Purge, Request, Resume, SendMessage, Submit
+from durable.runtime import admin, births
+from durable.runtime.desk import LocalDesk
+from durable.runtime.engine import Engine
+from durable.world import check_loop
+
+log = logging.getLogger("durable")
+FIRST_LOOK_S = 1.0
+"""However short the timeout for a result is, the database has this long to say whether the result is there already."""
+PURGED_AT_ONCE = 8
+"""How many partitions are purged at a time."""
+
+_ENDED = """
+    select asked from unnest(%s::text[]) as asked where not coalesce(
+        (select status in ('PENDING', 'RUNNING', 'WAITING', 'PAUSED') from durable.executions where workflow_id = asked),
+        (select true from durable.requests where workflow_id = asked and workflow is not null and answer is null limit 1),
+        false)"""
+_PAGE = """
+    (partition, workflow_id) > (%(partition)s, %(after)s) and (%(workflow)s::text is null or workflow = %(workflow)s)
+    and (%(partitions)s::smallint[] is null or partition = any(%(partitions)s::smallint[])) order by 1, 2 limit %(limit)s"""
+_LIST = f"""
+    (select partition, workflow_id from durable.executions where (%(status)s::text is null or status = %(status)s) and {_PAGE})
+    union
+    (select distinct partition, workflow_id from durable.requests
+     where workflow is not null and answer is null and coalesce(%(status)s, 'PENDING') = 'PENDING' and {_PAGE})
+    order by 1, 2 limit %(limit)s"""
+_OWNERS = """
+    select partition, name, epoch from durable.partitions join durable.workers using (session)
+    where partition = any(%s::smallint[])"""
+_TO_PURGE = """
+    select workflow_id from durable.executions
+    where partition = %s and status in ('COMPLETED', 'FAILED', 'CANCELLED') and updated_at <= %s
+    union
+    select workflow_id from durable.ranges(%s::bytea[], %s::bytea[]) where substr(key, 3, 1) = 'p' or value <= %s"""
+
+
+class PostgresDesk:
+    """Implements `durable.desk.desk.Desk` and `durable.ports.Courier`.
+
+    After ``patience_s`` without an answer, a call raises `Unreachable` if it has written nothing, and `OutcomeUnknown` otherwise.
+    Only the wait for a result lasts as long as its caller likes.
+    """
+
+    def __init__(self, line: Line, chores: Chores, entropy: Entropy, patience_s: float) -> None:
+        self.asking = Asking(line, chores)
+        self._line = line
+        self._chores = chores
+        self._entropy = entropy
+        self._patience_s = patience_s
+        self._heads = Gathering(chores, partial(self._load, whole=False))
+        self._journals = Gathering(chores, partial(self._load, whole=True))
+        self._owners = Gathering(chores, self._load_owners)
+        self._endings = Watch(chores, self._ended)
+
+    # --- reading
+
+    async def outcome(self, workflow_id: str, timeout_s: float | None) -> StatusRow | None:
+        self._check_open()
+        deadline = None if timeout_s is None else self._chores.loop.time() + timeout_s
+        row = None
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None if timeout_s is None else max(timeout_s, FIRST_LOOK_S)) as limit:
+                while (row := (await self._heads.add(workflow_id)).ending(workflow_id)) is None:
+                    limit.reschedule(deadline)
+                    await self._endings.wait(workflow_id)
+        return row
+
+    async def metadata(self, workflow_id: str) -> WorkflowMetadata:
+        async with self._patiently():
+            reading = await self._heads.add(workflow_id)
+            return await self._with_owner(reading.metadata(workflow_id, reading.existing(workflow_id)))
+
+    async def journal(self, workflow_id: str) -> tuple[list[Row], list[Attempt]]:
+        reading, address = await self._current_run(workflow_id)
+        return reading.rows(*address), reading.attempts(*address)
+
+    async def rows_before(self, workflow_id: str, at: int) -> list[Row]:
+        reading, address = await self._current_run(workflow_id)
+        return forks.rows_before(workflow_id, reading.raw_rows(*address), at)
+
+    async def export(self, workflow_id: str) -> str:
+        reading, _ = await self._current_run(workflow_id)
+        return admin.export(reading, workflow_id)
+
+    async def listing(
+        self, partitions: Sequence[int] | None, status: Status | None, workflow: str | None, limit: int, after: str | None
+    ) -> list[WorkflowMetadata]:
+        wanted = {"partitions": partitions, "status": status and status.value, "workflow": workflow and text(workflow)}
+        last = (-1, "") if after is None else (keys.partition_of(after), text(after))
+        found: list[WorkflowMetadata] = []
+        while count := min(limit - len(found), AT_ONCE_MAX):
+            async with self._patiently():
+                page = await self._line.run(_LIST, {**wanted, "partition": last[0], "after": last[1], "limit": count})
+                reading, matches = await self._load([workflow_id for _, workflow_id in page], whole=False), []
+                for workflow_id, row in reading.statuses():
+                    try:
+                        if status in (None, row.status):  # it may have moved on since the first query
+                            matches.append(reading.metadata(workflow_id, row))
+                    except JournalCorrupted as error:
+                        log.error("execution %r is not listed: %s", workflow_id, error)
+                found += await asyncio.gather(*map(self._with_owner, matches))
+            if len(page) < count:
+                break
+            last = page[-1]
+        return found
+
+    async def _current_run(self, workflow_id: str) -> tuple[Reading, tuple[str, bytes, int]]:
+        async with self._patiently():
+            reading = await self._journals.add(workflow_id)
+        row = reading.existing(workflow_id)
+        return reading, (workflow_id, row.incarnation, row.run)
+
+    async def _with_owner(self, found: WorkflowMetadata) -> WorkflowMetadata:
+        partition = keys.partition_of(found.workflow_id)
+        owner, epoch = (await self._owners.add(partition)).get(partition, (found.owner, 0))
+        return replace(found, owner=owner, epoch=epoch)
+
+    async def _load(self, ids: list[str], *, whole: bool) -> Reading:
+        return Reading(await self._line.run(LOAD, [ids, whole]))
+
+    async def _load_owners(self, partitions: list[int]) -> dict[int, tuple[str, int]]:
+        return {partition: (name, epoch) for partition, name, epoch in await self._line.run(_OWNERS, [partitions])}
+
+    async def _ended(self, ids: list[str]) -> dict[str, None]:
+        return {workflow_id: None for (workflow_id,) in await self._line.run(_ENDED, [ids])}
+
+    # --- changing
+
+    async def submit(self, workflow: str, version: int | None, input_json: bytes, workflow_id: str, module: str = "") -> None:
+        await self._change(Submit(workflow, version, input_json, workflow_id, module), workflow_id, workflow_id)
+
+    async def send(self, workflow_id: str, channel: str, value_json: bytes, key: str | None) -> None:
+        key = self._entropy.random_bytes(12).hex() if key is None else key
+        await self._change(SendMessage(workflow_id, channel, value_json, key), workflow_id, key)
+
+    async def cancel(self, workflow_id: str) -> None:
+        await self._change(Cancel(workflow_id), workflow_id, workflow_id)
+
+    async def pause(self, workflow_id: str) -> None:
+        await self._change(Pause(workflow_id), workflow_id, workflow_id)
+
+    async def resume(self, workflow_id: str) -> None:
+        await self._change(Resume(workflow_id), workflow_id, workflow_id)
+
+    async def fork(self, new_id: str, at: int, rows: list[Row], request_id: str) -> None:
+        await self._change(Fork(new_id, at, rows, request_id), new_id, new_id)
+
+    async def post(self, envelope: Envelope) -> Failure | None:
+        token = blake2b(msgpack.encode(envelope), digest_size=16).digest()  # however often it is carried, it has one row
+        async with self._patiently():
+            why: Failure | None = await self._ask(Post(envelope), keys.partition_of(envelope.receiver), envelope.receiver, token)
+        return why
+
+    carry = post
+
+    async def purge(self, partitions: Sequence[int] | None, older_than_s: float, request_id: str) -> Purged:
+        wanted, purged = range(keys.PARTITIONS) if partitions is None else partitions, list[str]()
+        for begin in range(0, len(wanted), PURGED_AT_ONCE):
+            some = wanted[begin : begin + PURGED_AT_ONCE]
+            try:
+                async with self._patiently(request_id):
+                    for ids in await asyncio.gather(*(self._ask(Purge([each], older_than_s, request_id), each) for each in some)):
+                        purged += ids
+            except OutcomeUnknown as error:
+                if not begin:
+                    raise
+                return Purged(purged, request_id, dict.fromkeys(wanted[begin:], error))
+        return Purged(purged, request_id)
+
+    async def _change(self, request: Request, workflow_id: str, request_id: str) -> None:
+        partition = keys.partition_of(workflow_id)
+        async with self._patiently(request_id):
+            if not isinstance(request, Submit):
+                await self._ask(request, partition, workflow_id)
+            elif not (await self._heads.add(workflow_id)).knows(request):
+                await self.asking.leave(Slip.of(request, self._entropy.random_bytes(16), partition, workflow_id))
+                (await self._heads.add(workflow_id)).knows(request)  # another caller may have taken the id meanwhile
+
+    async def _ask(self, request: Request, partition: int, workflow_id: str = "", token: bytes = b"") -> Any:
+        slip = Slip.of(request, token or self._entropy.random_bytes(16), partition, workflow_id, self._asker())
+        return value_of(await self.asking.ask(slip), type(request))
+
+    def _asker(self) -> int:
+        return 0
+
+    def _check_open(self) -> None:
+        check_loop(self._chores.loop)
+        if self._chores.closed:
+            raise closed()
+
+    @asynccontextmanager
+    async def _patiently(self, request_id: str | None = None) -> AsyncIterator[None]:
+        """Bound a call. A call that writes has a ``request_id``, with which it can safely be repeated."""
+        self._check_open()
+        try:
+            async with asyncio.timeout(self._patience_s):
+                yield
+        except TimeoutError:
+            silence = f"no answer from {self._line.database} within {self._patience_s:g} s"
+            if request_id is None:
+                raise Unreachable(silence) from None
+            raise OutcomeUnknown(
+                f"{silence}: the database is away, or no worker is running. The request may still take effect. It is safe to "
+                f"repeat with the same id, {request_id!r}.",
+                request_id,
+            ) from None
+
+
+class WorkerDesk(PostgresDesk):
+    """The desk of a worker. Whenever its own engine cannot answer, it falls back on the database."""
+
+    def __init__(
+        self, line: Line, chores: Chores, patience_s: float, engine: Engine, durable_log: PostgresLog, near: NearRows
+    ) -> None:
+        super().__init__(line, chores, engine.entropy, patience_s)
+        self._engine = engine
+        self._log = durable_log
+        self._near = near
+        self._local = LocalDesk(engine)
+
+    async def here(self, request: Request, workflow_id: str) -> Any:
+        """Put a request to this worker's engine. Raises a `ClusterError` if the partition is elsewhere."""
+        if isinstance(request, Purge):
+            return [each for partition in request.partitions or () for each in await self._purge_here(partition, request)]
+        with self._near.holding([workflow_id]):
+            await self._near.bring_all([workflow_id])
+            return await request.of(self._local)
+
+    async def _purge_here(self, partition: int, request: Purge) -> list[str]:
+        """The engine purges only what is at hand, so bring the candidates, and what earlier purges have left, page by page."""
+        now_ms, purged = self._engine.now_ms(partition), dict[str, None]()
+        remains = *whole_tables([partition], keys.PURGE, keys.TOMBSTONE), keys.number(max(0, now_ms - births.FORGOTTEN_MS), 8)
+        found = await self._line.run(_TO_PURGE, [partition, now_ms - round(request.older_than_s * 1000), *remains])
+        for begin in range(0, len(found), AT_ONCE_MAX):
+            ids = [workflow_id for (workflow_id,) in found[begin : begin + AT_ONCE_MAX]]
+            with self._near.holding(ids + self._near.ids(partition)):
+                await self._near.bring_all(ids)
+                if not all(map(self._near.at_hand, ids)):
+                    raise ClusterError(f"partition {partition} has moved during a purge")
+                purged |= dict.fromkeys(await self._local.purge([partition], request.older_than_s, request.request_id))
+        return list(purged)
+
+    async def outcome(self, workflow_id: str, timeout_s: float | None) -> StatusRow | None:
+        engine = self._engine
+        self._check_open()
+        began = engine.loop.time()
+        if workflow_id in engine.live:
+            with suppress(ClusterError):
+                row: StatusRow | None = await self.here(Outcome(workflow_id, timeout_s), workflow_id)
+                return row
+        with engine.scheduler.lend(engine.calls.caller()):
+            return await super().outcome(workflow_id, None if timeout_s is None else began + timeout_s - engine.loop.time())
+
+    async def metadata(self, workflow_id: str) -> WorkflowMetadata:
+        if workflow_id in self._engine.live:
+            async with self._patiently():
+                with suppress(ClusterError):
+                    found: WorkflowMetadata = await self.here(Metadata(workflow_id), workflow_id)
+                    return found
+        return await super().metadata(workflow_id)
+
+    async def _change(self, request: Request, workflow_id: str, request_id: str) -> None:
+        self._log.check(keys.partition_of(workflow_id))
+        if self._engine.tenures.runs(workflow_id):
+            async with self._patiently(request_id):
+                # An id that is unknown here may have a submit in the table. The request then has to queue behind it.
+                with suppress(ClusterError, OutcomeUnknown, WorkflowNotFound, MailRefused), self._near.holding([workflow_id]):
+                    await self._near.bring_all([workflow_id])
+                    if workflow_id not in self._near.queued or workflow_id in self._engine.live:
+                        await request.of(self._local)
+                        return
+        await super()._change(request, workflow_id, request_id)
+
+    def _asker(self) -> int:
+        return self._log.session or 0
+
+    def _check_open(self) -> None:
+        self._engine.check_open()

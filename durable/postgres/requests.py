@@ -1,0 +1,188 @@
+"""Requests as rows: how any process reaches the owner of an execution without a port.
+
+`Asking` inserts a struct of `durable.rpc.requests` into ``durable.requests``. The owner's `Serving` puts it to its desk, and
+answers or deletes the row only after the effect is durable. If the owner dies in between, the next one repeats the request, and
+every verb recognises a repetition.
+
+Notifications only save time, because both sides also poll. They are never part of a transaction that waits for the disk: NOTIFY
+holds a lock of the whole server until its commit is over, so all such commits would queue behind each other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+import msgspec
+from msgspec import msgpack
+
+from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
+from durable.postgres.chores import AT_ONCE_MAX, Chores, Gathering, Watch, nap
+from durable.postgres.database import Line
+from durable.postgres.log import GROUP_BYTES, PostgresLog
+from durable.postgres.near import NearRows
+from durable.postgres.rows import text
+from durable.rpc.requests import ANSWERS, Answer, Request, Submit, error_of, fault_of
+from durable.runtime.engine import Engine
+
+log = logging.getLogger("durable")
+LOOK_S = 0.1
+"""How often an owner looks for requests that came without a notification."""
+
+INSERT = """
+    insert into durable.requests (token, partition, workflow_id, workflow, body, asker)
+    select * from unnest(%s::bytea[], %s::smallint[], %s::text[], %s::text[], %s::bytea[], %s::bigint[])
+    on conflict (token) do nothing"""
+_LIGHTLY = "set_config('synchronous_commit', 'off', true)"
+_NOTIFY = f"""
+    select {_LIGHTLY}, pg_notify('durable_' || session, 'asked')
+    from durable.partitions where partition = any(%s::smallint[]) and session is not null group by session"""
+_HEAR = f"""
+    with heard as (delete from durable.requests where token = any(%(tokens)s::bytea[]) and answer is not null)
+    select token, answer, {_LIGHTLY} from unnest(%(tokens)s::bytea[]) as token left join durable.requests using (token)
+    where answer is not null or id is null"""
+_LOOK = f"""
+    select id, partition, workflow_id, body, asker from durable.requests r
+    where answer is null and partition in (select partition from durable.partitions where session = %s)
+      and id <> all(%s::bigint[]) and (%s or not exists (
+        select from durable.requests where workflow_id = r.workflow_id and workflow is not null and answer is null and id <= r.id))
+    order by id limit {AT_ONCE_MAX}"""
+_ANSWER = f"""
+    with said as (select * from unnest(%s::bigint[], %s::bytea[]) as said (id, answer)),
+    done as (delete from durable.requests where id = any(array(select id from said where answer is null))),
+    told as (update durable.requests r set answer = said.answer, at = clock_timestamp() from said
+             where r.id = said.id and said.answer is not null returning asker)
+    select {_LIGHTLY}, count(pg_notify('durable_' || asker, 'answered')) from told where asker > 0"""
+
+
+class Slip(NamedTuple):
+    """A request as its row. ``token`` makes it safe to insert twice."""
+
+    token: bytes
+    partition: int
+    workflow_id: str
+    workflow: str | None
+    body: bytes
+    asker: int | None
+
+    @classmethod
+    def of(cls, request: Request, token: bytes, partition: int, workflow_id: str, asker: int | None = None) -> Slip:
+        workflow = text(request.workflow) if isinstance(request, Submit) else None
+        return cls(token, partition, workflow_id, workflow, msgpack.encode(request), asker)
+
+
+def columns(table: Sequence[tuple[Any, ...]]) -> list[list[Any]]:
+    """Turn rows into the arrays that ``unnest`` takes."""
+    return [list(column) for column in zip(*table, strict=True)]
+
+
+def value_of(answer: bytes, kind: type[Request]) -> Any:
+    """Return the value of an answer, or raise its error."""
+    said = msgpack.decode(answer, type=Answer)
+    if said.fault is not None:
+        raise error_of(said.fault)
+    return msgpack.decode(said.value, type=ANSWERS[kind])
+
+
+def _portions(slips: list[Slip]) -> Iterator[list[Slip]]:
+    begin = size = 0
+    for end, slip in enumerate(slips, start=1):
+        size += len(slip.body)
+        if size >= GROUP_BYTES or end == len(slips):
+            yield slips[begin:end]
+            begin, size = end, 0
+
+
+class Asking:
+    """The asker's side. ``leave(slip)`` is done when the row has committed."""
+
+    def __init__(self, line: Line, chores: Chores) -> None:
+        self._line = line
+        self._answers = Watch(chores, self._hear)
+        self.leave = Gathering(chores, self._insert).add
+        self.bell = self._answers.bell
+
+    async def ask(self, slip: Slip) -> bytes:
+        """Leave a request, and wait for its answer."""
+        while True:
+            await self.leave(slip)
+            if (answer := await self._answers.wait(slip.token)) is not None:
+                return answer
+
+    async def _insert(self, slips: list[Slip]) -> None:
+        for portion in _portions(slips):
+            await self._line.run(INSERT, columns(portion))
+        await self._line.run(_NOTIFY, [list({slip.partition for slip in slips})])
+
+    async def _hear(self, tokens: list[bytes]) -> dict[bytes, bytes | None]:
+        """Collect answers. None means that the row is gone, because its answer was lost on the way here."""
+        return {token: answer for token, answer, _ in await self._line.run(_HEAR, {"tokens": tokens})}
+
+
+class Serving:
+    """The owner's side. ``do(request, workflow_id)`` carries out a request. Those for one execution begin in their rows' order."""
+
+    def __init__(
+        self,
+        line: Line,
+        chores: Chores,
+        engine: Engine,
+        durable_log: PostgresLog,
+        near: NearRows,
+        do: Callable[[Request, str], Awaitable[Any]],
+    ) -> None:
+        self.bell = asyncio.Event()
+        self._line = line
+        self._chores = chores
+        self._engine = engine
+        self._log = durable_log
+        self._near = near
+        self._do = do
+        self._under_way: set[int] = set()
+        self._answers = Gathering(chores, self._answer)
+
+    async def keep(self) -> None:
+        engine = self._engine
+        while not engine.closed:
+            has_room = len(engine.live) < engine.config.max_pending  # without room, submits wait in the table
+            tenures = dict(engine.here)
+            found = await self._line.run(_LOOK, [self._log.session, list(self._under_way), has_room])
+            ids = {row[2] for row in found if row[2]}
+            with self._near.holding(ids):
+                await self._near.bring_all(ids)
+                # If a partition has come or gone meanwhile, the query may have skipped earlier requests for it.
+                found = [row for row in found if row[1] in tenures and engine.here.get(row[1]) is tenures[row[1]]]
+                put_off: set[str] = set()
+                for number, _, workflow_id, body, asker in found:
+                    self._under_way.add(number)
+                    self._chores.start(partial(self._serve, number, workflow_id, body, asker, put_off))
+                await asyncio.sleep(0)
+            if len(found) < AT_ONCE_MAX or put_off:
+                await nap(self.bell, LOOK_S)
+
+    async def _serve(self, number: int, workflow_id: str, body: bytes, asker: int | None, put_off: set[str]) -> None:
+        value = fault = None
+        try:
+            try:
+                if workflow_id in put_off:
+                    return
+                value = await self._do(msgpack.decode(body, type=Request), workflow_id)
+            except (ClusterError, OutcomeUnknown, Overloaded, StoreClosed):
+                put_off.add(workflow_id)  # the row stays for later or for the next owner, and so do those behind it
+                return
+            except Exception as error:
+                fault = fault_of(error)
+                if asker is None:
+                    log.warning("a queued request for %r was refused: %s", workflow_id, error)
+            is_wanted = asker is not None or fault is not None
+            answer = msgpack.encode(Answer(number, msgspec.Raw(msgpack.encode(value)), fault)) if is_wanted else None
+            await self._answers.add((number, answer))
+        finally:
+            self._under_way.discard(number)
+
+    async def _answer(self, answers: list[tuple[int, bytes | None]]) -> None:
+        if answers:
+            await self._line.run(_ANSWER, columns(answers))

@@ -1,0 +1,234 @@
+"""The engine's keys and values as columns, and back, byte for byte.
+
+Statuses and journals get real columns, so that people can query them. The other tables of `durable.journal.keys` stay keys and
+values. If its columns would not give a row back exactly (it holds a failure or a NUL, or it is damaged), the whole row also goes
+into the column ``rest``. One odd row therefore never fails the transaction that it shares with others.
+
+Rows travel as JSON, which msgspec writes and reads much faster than a driver adapts arrays.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from durable.journal import keys
+from durable.journal.codec import CorruptRow, pack, unpack_row
+from durable.journal.entries import Command, Completion, EntryType, Failure, Status, StatusRow
+from durable.storage.node import STATUS_ROW
+
+LOAD = "select * from durable.load(%s::text[], %s)"
+RANGES = "select * from durable.ranges(%s::bytea[], %s::bytea[])"
+
+_POSITION = struct.Struct(">8sII")
+"""The end of a journal row's key: incarnation, run and row number."""
+_UNREADABLE = (CorruptRow, ValueError)
+_check_json = msgspec.json.Decoder(msgspec.Raw).decode
+
+
+def id_of(key: bytes) -> str:
+    """Return the workflow id that a key belongs to. It is empty for a partition's clock."""
+    table = key[2:3]
+    if table == keys.TIMER:
+        return keys.parse_timer(key)[1]
+    if table == keys.PURGE:
+        return key.rpartition(b"\0")[2].decode()
+    return "" if table == keys.CLOCK else keys.parse_id(key)
+
+
+def whole_tables(partitions: Iterable[int], *tables: bytes) -> tuple[list[bytes], list[bytes]]:
+    """Return the arguments of `RANGES` for these tables."""
+    lows = [keys.table(partition, table) for partition in partitions for table in tables]
+    return lows, [low[:2] + bytes([low[2] + 1]) for low in lows]
+
+
+def text(value: str) -> str:
+    """Replace NUL, which a text column cannot hold."""
+    return value.replace("\0", "\N{REPLACEMENT CHARACTER}")
+
+
+def _json(data: bytes | None) -> str | None:
+    """Return a value for a json column, or None if the database would refuse it."""
+    if data is None:
+        return None
+    try:
+        _check_json(data)
+        return data.decode()
+    except (ValueError, RecursionError):
+        return None
+
+
+def _bytes(value: str | None) -> bytes | None:
+    return None if value is None else value.encode()
+
+
+def _bigint(number: int) -> int:
+    return number if number < 1 << 63 else 0
+
+
+def _headline(error: Failure | None) -> str | None:
+    return None if error is None else text(f"{error.error_type}: {error.message}")
+
+
+class _Execution(msgspec.Struct, gc=False):
+    """A row of ``durable.executions``."""
+
+    workflow_id: str
+    partition: int
+    workflow: str = ""
+    status: Status | None = None
+    created_at: int = 0
+    updated_at: int = 0
+    owner: str = ""
+    output: str | None = None
+    error: str | None = None
+    incarnation: bytes = b""
+    run: int = 0
+    paused: bool = False
+    rest: bytes | None = None
+
+    def fill(self, data: bytes) -> None:
+        row = STATUS_ROW.unpack(data)
+        self.workflow, self.status, self.owner, self.paused = text(row.workflow), row.status, text(row.owner), row.paused
+        self.created_at, self.updated_at = _bigint(row.created_at), _bigint(row.updated_at)
+        self.incarnation, self.run = row.incarnation, _bigint(row.run)
+        self.output, self.error = _json(row.output_json), _headline(row.error)
+        if self.packed() != data:
+            self.rest = data
+
+    def packed(self) -> bytes:
+        if self.rest is not None or self.status is None:
+            return self.rest or b""
+        head = self.workflow, self.status, self.incarnation, self.run, self.created_at, self.updated_at, self.owner
+        return pack(StatusRow(*head, _bytes(self.output), None, self.paused))
+
+    def write(self) -> tuple[bytes, bytes]:
+        return keys.of(self.partition, keys.STATUS, self.workflow_id), self.packed()
+
+
+class _Entry(msgspec.Struct, gc=False, omit_defaults=True):
+    """A row of ``durable.journal``. For a start with a ``value``, ``rest`` holds everything but that input."""
+
+    workflow_id: str
+    incarnation: bytes
+    run: int
+    n: int
+    kind: str
+    sequence: int | None = None
+    operation: EntryType | None = None
+    name: str | None = None
+    value: str | None = None
+    error: str | None = None
+    at: int | None = None
+    place: str | None = None
+    rest: bytes | None = None
+
+    def fill(self, data: bytes) -> None:
+        row = unpack_row(data)
+        self.at = _bigint(row.timestamp)
+        if isinstance(row, Command):
+            self.kind, self.operation, self.name, self.place = "c", row.entry_type, text(row.name), text(row.where)
+            self.value = _json(row.input_json)
+        elif isinstance(row, Completion):
+            self.kind, self.sequence, self.error = "d", _bigint(row.sequence_number), _headline(row.error)
+            self.value = _json(row.output_json)
+        else:
+            self.kind, self.name, self.rest = "s", text(row.workflow), pack(replace(row, input_json=b""))
+            self.value = _json(row.input_json)
+        if self.packed() != data:
+            self.rest = data
+            if self.kind == "s":
+                self.value = None
+
+    def packed(self) -> bytes:
+        value = _bytes(self.value)
+        if self.rest is not None:
+            if self.kind != "s" or value is None:
+                return self.rest
+            try:
+                return pack(replace(unpack_row(self.rest), input_json=value))
+            except _UNREADABLE:  # the engine reports the damage, and stops only this execution
+                return self.rest
+        if self.operation is not None:
+            return pack(Command(self.operation, self.name or "", value or b"", self.at or 0, self.place or ""))
+        return pack(Completion(self.sequence or 0, value, self.at or 0))
+
+    def write(self) -> tuple[bytes, bytes]:
+        prefix = keys.of(keys.partition_of(self.workflow_id), keys.JOURNAL, self.workflow_id)
+        return prefix + _POSITION.pack(self.incarnation, self.run, self.n), self.packed()
+
+
+class _Other(msgspec.Struct, gc=False):
+    """A row of ``durable.rows``."""
+
+    workflow_id: str
+    key: bytes
+    value: bytes
+
+    def write(self) -> tuple[bytes, bytes]:
+        return self.key, self.value
+
+
+class Queued(msgspec.Struct, gc=False):
+    """A submit in ``durable.requests``. It has an ``answer`` only if a worker refused it."""
+
+    id: int
+    workflow_id: str
+    body: bytes
+    answer: bytes | None
+    at: int
+
+
+_DECODERS: dict[str, msgspec.json.Decoder[Any]] = {
+    "executions": msgspec.json.Decoder(_Execution),
+    "journal": msgspec.json.Decoder(_Entry),
+    "rows": msgspec.json.Decoder(_Other),
+    "requests": msgspec.json.Decoder(Queued),
+}
+
+
+def encode(writes: Mapping[bytes, bytes | None]) -> list[str | None]:
+    """Return the last six arguments of ``durable.append``: the new rows of each table, then its deleted rows."""
+    new: tuple[list[object], ...] = ([], [], [])
+    old: tuple[list[object], ...] = ([], [], [])
+    row: _Execution | _Entry
+    for key, data in writes.items():
+        executions, journal, others = old if data is None else new
+        table = key[2:3]
+        if table == keys.JOURNAL:
+            incarnation, run, number = _POSITION.unpack(key[-_POSITION.size :])
+            journal.append(row := _Entry(keys.parse_id(key), incarnation, run, number, "?"))
+        elif table == keys.STATUS:
+            executions.append(row := _Execution(keys.parse_id(key), key[1]))
+        else:
+            others.append(_Other(id_of(key), key, data or b""))
+            continue
+        if data is not None:
+            try:
+                row.fill(data)
+            except _UNREADABLE:
+                row.rest = data
+    return [msgspec.json.encode(rows).decode() if rows else None for rows in (*new, *old)]
+
+
+def decode(loaded: Iterable[tuple[str, str]]) -> tuple[list[tuple[bytes, bytes]], dict[str, Queued]]:
+    """Turn the result of `LOAD` into keys and values, plus the submit that counts for each id: the first one that still waits, or
+    else the first one that was refused."""
+    writes, submits = [], []
+    for source, columns in loaded:
+        try:
+            row = _DECODERS[source].decode(columns)
+        except msgspec.ValidationError:  # edited by hand: the engine gets an empty row, and stops only that execution
+            found = msgspec.json.decode(columns)
+            position = ("workflow_id", "partition") if source == "executions" else ("workflow_id", "incarnation", "run", "n")
+            row = msgspec.convert({name: found[name] for name in position} | {"kind": "?", "rest": ""}, _DECODERS[source].type)
+        if isinstance(row, Queued):
+            submits.append(row)
+        else:
+            writes.append(row.write())
+    submits.sort(key=lambda each: (each.answer is not None, each.id), reverse=True)
+    return writes, {each.workflow_id: each for each in submits}

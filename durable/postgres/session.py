@@ -1,0 +1,141 @@
+"""`Session`: a worker's row in ``durable.workers``, which says that it is alive.
+
+Every worker renews its own lease and judges the others, by the database's clock. A worker counts as dead in two cases:
+
+- Its lease has run out: it is frozen or cut off, or its machine is gone.
+- Its advisory lock has been free for `GRACE_S`, without a renewal. The operating system closes the connections of a killed process
+  at once, so nobody has to wait for that lease.
+
+A wrong verdict costs only repeated work. Deleting the row is the fence (`durable.postgres.log`), and a worker that finds its row
+gone registers again. An outage makes everybody look dead, so a worker that has lost contact judges nobody for one lease, and a
+restart of the server starts all leases afresh.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+
+from durable.errors import ClusterError, StoreError
+from durable.journal import keys
+from durable.ports import Entropy
+from durable.postgres.database import Line
+from durable.postgres.log import PostgresLog
+from durable.postgres.rows import text
+from durable.postgres.schema import check_version
+from durable.world import monotonic_s
+
+log = logging.getLogger("durable")
+BEAT_S = 0.25
+GRACE_S = 0.5
+"""How long a live worker has to reconnect and take its lock again."""
+
+REGISTER = """
+    with worker as (insert into durable.workers (session, name, lease) values (%s, %s, %s) on conflict do nothing returning session)
+    insert into durable.logs select session from worker"""
+_RENEW = "update durable.workers set renewed_at = clock_timestamp() where session = %s"
+_SURVEY = """
+    select session, renewed_at, (select count(*) from durable.partitions p where p.session = w.session),
+           greatest(renewed_at, pg_postmaster_start_time()) + lease < clock_timestamp(),
+           renewed_at > pg_postmaster_start_time() and pg_try_advisory_xact_lock_shared(session)
+    from durable.workers w order by started_at, session"""
+
+
+class Session:
+    """Keeps a worker registered. It has a connection of its own, so that no long statement delays a renewal."""
+
+    def __init__(self, line: Line, durable_log: PostgresLog, name: str, entropy: Entropy) -> None:
+        self.fair = 0
+        """How many partitions this worker should own. The shares of all workers add up to all partitions."""
+        self.owned = 0
+        """How many it owned at the last beat, according to the database."""
+        self.beaten = asyncio.Event()
+        """Set after each beat."""
+        self.number = 0
+        """The latest session. It is random, so it also serves as the key of the lock and names the channel for notifications."""
+        self._line = line
+        self._log = durable_log
+        self._name = name
+        self._entropy = entropy
+        self._lease_s = line.database.lease_s
+        self._locked_on = 0
+        """Which of the line's connections holds the lock."""
+        self._renewed_s = self._judges_from_s = 0.0
+        self._contact = (1, monotonic_s())
+        """The connection and the time of the last beat."""
+        self._unlocked_since_s: dict[tuple[int, datetime], float] = {}
+
+    async def check_connections(self, other: Line) -> None:
+        """Raise `StoreError` if two connections take turns on the server's sessions, as behind a pooler in transaction mode."""
+        first, second, again = [await line.run("select pg_backend_pid()") for line in (self._line, other, self._line)]
+        if (first == second or first != again) and self._line.connections == 1:
+            raise StoreError(
+                f"{other.database} seems to be a pooler in transaction mode, but a worker needs sessions of its own. Connect it to "
+                "the server directly, or through a pooler in session mode."
+            )
+
+    async def keep(self, bells: Mapping[str, asyncio.Event]) -> None:
+        """Beat until the line is closed, and pass on notifications in between."""
+        while True:
+            await self._line.listen(BEAT_S, bells)
+            await self.beat()
+
+    async def beat(self) -> None:
+        if self._log.session is None:
+            await self._register()
+        if self._locked_on != self._line.connections:
+            await self._lock()
+        # Without the lock, only frequent renewals show that this worker is alive.
+        if not self._locked_on or monotonic_s() - self._renewed_s > self._lease_s / 4:
+            await self._line.run(_RENEW, [self.number])
+            self._renewed_s = monotonic_s()
+        workers = await self._line.run(_SURVEY)
+        dead = await self._judge(workers)
+        alive = {session: owned for session, _, owned, _, _ in workers if session not in dead}
+        if self.number in alive:
+            each, left_over = divmod(keys.PARTITIONS, len(alive))
+            self.fair, self.owned = each + (list(alive).index(self.number) < left_over), alive[self.number]
+            self.beaten.set()
+        else:
+            self._log.end(self.number, ClusterError("it was silent for too long, and another worker declared it dead"))
+
+    async def _register(self) -> None:
+        await self.leave(self._line)
+        [(version,)] = await self._line.run("select version from durable.version")
+        check_version(version, f"the schema of {self._line.database}")
+        self.number = int.from_bytes(self._entropy.random_bytes(8), "big") >> 1
+        await self._lock()
+        await self._line.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
+        self.fair = self.owned = 0
+        self._log.begin(self.number)
+
+    async def _lock(self) -> None:
+        connection = self._line.connections
+        for statement in ("select pg_advisory_unlock_all()", "unlisten *", f"listen durable_{self.number}"):
+            await self._line.run(statement)
+        [(locked,)] = await self._line.run("select pg_try_advisory_lock(%s)", [self.number])
+        self._locked_on, self._renewed_s = connection if locked else 0, 0.0
+
+    async def _judge(self, workers: list[tuple[int, datetime, int, bool, bool]]) -> set[int]:
+        """Delete the dead among these workers, and return their sessions."""
+        now_s, (connection, last_s) = monotonic_s(), self._contact
+        self._contact = self._line.connections, now_s
+        if connection != self._line.connections or now_s - last_s > self._lease_s / 2:
+            self._judges_from_s = now_s + self._lease_s
+        before, self._unlocked_since_s, dead = self._unlocked_since_s, {}, set()
+        for session, renewed_at, _, expired, unlocked in workers:
+            since_s = now_s
+            if unlocked:
+                since_s = self._unlocked_since_s[session, renewed_at] = before.get((session, renewed_at), now_s)
+            if session != self.number and now_s >= self._judges_from_s and (expired or now_s - since_s >= GRACE_S):
+                [(name,)] = await self._line.run("select durable.dismiss(%s, %s)", [session, renewed_at])
+                if name is not None:
+                    log.warning("worker %r is gone (%s)", name, "its lease ran out" if expired else "its connection closed")
+                    dead.add(session)
+        return dead
+
+    async def leave(self, line: Line) -> None:
+        """Delete the row, so that other workers take the partitions at once."""
+        await line.run("delete from durable.workers where session = %s", [self.number])

@@ -1,0 +1,118 @@
+"""`Share`: the partitions that one worker runs.
+
+After each beat of its session, a worker claims free partitions up to its fair share, or releases those above it. Nobody ever takes
+a partition from a live session. Adopting one takes as long as its current work needs, however long its history is.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection
+
+from durable.errors import ClusterError, NotOwner
+from durable.journal import keys
+from durable.postgres import rows
+from durable.postgres.database import Line, Refused
+from durable.postgres.log import PostgresLog
+from durable.postgres.near import NearRows
+from durable.postgres.session import Session
+from durable.runtime.engine import Engine
+from durable.world import monotonic_s
+
+log = logging.getLogger("durable")
+
+_CLAIM = """
+    update durable.partitions set session = %(session)s, epoch = epoch + 1
+    where partition = any(array(
+        select partition from durable.partitions where session is null
+        limit greatest(0, %(fair)s - (select count(*) from durable.partitions where session = %(session)s))
+        for update skip locked))"""
+_RELEASE = """
+    update durable.partitions set session = null
+    where session = %s and (partition, epoch) in (select * from unnest(%s::smallint[], %s::bigint[]))"""
+
+
+class Share:
+    """Gives an engine its partitions, and the timers of the executions that are not at hand."""
+
+    def __init__(self, line: Line, session: Session, durable_log: PostgresLog, near: NearRows, engine: Engine) -> None:
+        self._line = line
+        self._session = session
+        self._log = durable_log
+        self._near = near
+        self._engine = engine
+        self._too_many_since_s: float | None = None
+        self._timers_until_ms: dict[int, int] = {}
+        """How far the timers of each partition have been read, in that partition's time."""
+
+    async def keep(self) -> None:
+        while not self._engine.closed:
+            await self._session.beaten.wait()
+            self._session.beaten.clear()
+            session = self._log.session
+            try:
+                await self.balance()
+            except Refused as error:
+                self._log.end(session, error)
+            self._near.sweep(self._engine.live)
+
+    async def balance(self) -> None:
+        session, here = self._log.session, self._engine.here
+        if session is None or self._engine.closed:
+            return
+        if len(here) > self._session.fair:
+            await self._release(session, len(here) - self._session.fair)
+        else:
+            self._too_many_since_s = None
+            if not len(here) == self._session.fair == self._session.owned:
+                await self._claim(session)
+        await self.read_timers()
+
+    async def _claim(self, session: int) -> None:
+        await self._log.drained()
+        await self._line.run(_CLAIM, {"session": session, "fair": self._session.fair})
+        # RETURNING would miss what an earlier try has claimed, if its answer was lost.
+        owned = dict(await self._line.run("select partition, epoch from durable.partitions where session = %s", [session]))
+        if self._engine.here.keys() - owned.keys():
+            self._log.end(session, ClusterError("the database no longer lists it as the owner of its partitions"))
+        elif won := owned.keys() - self._engine.here.keys():
+            await self._near.adopt(won)
+            if self._log.session != session:
+                self._near.drop(won)
+                return
+            for partition in won:
+                self._timers_until_ms[partition] = 0
+                self._engine.adopt(partition, owned[partition])
+
+    async def _release(self, session: int, count: int) -> None:
+        """Release idle partitions first. A function that runs in one of the others has `NodeConfig.drain` seconds to end."""
+        engine, busy = self._engine, self._engine.busy()
+        self._too_many_since_s = self._too_many_since_s or monotonic_s()
+        going = sorted(engine.here, key=busy.__contains__)[:count]
+        if monotonic_s() - self._too_many_since_s < engine.config.drain:
+            going = [partition for partition in going if partition not in busy]
+        epochs = [engine.epoch(partition) for partition in going]
+        self._drop(going)
+        await self._log.drained()
+        await self._line.run(_RELEASE, [session, going, epochs])
+
+    def lose(self, why: ClusterError) -> None:
+        """Forget everything, because the session is over."""
+        if not self._engine.closed:
+            log.warning("worker %r gives up its partitions and registers again: %s", self._engine.config.node_id, why)
+            self._drop(range(keys.PARTITIONS))
+
+    def _drop(self, partitions: Collection[int]) -> None:
+        for partition in partitions:
+            self._engine.drop(partition, NotOwner(partition))
+        self._near.drop(partitions)
+
+    async def read_timers(self) -> None:
+        """Fill the alarm's window once it has moved on. The engine itself adds any timer that commits after this query."""
+        engine, read = self._engine, self._timers_until_ms
+        ends = {partition: engine.alarm.timers.window_end_ms + tenure.ahead_ms for partition, tenure in engine.here.items()}
+        if ends := {partition: end_ms for partition, end_ms in ends.items() if end_ms > read[partition]}:
+            bounds = [[keys.table(each, keys.TIMER) + keys.number(times[each], 8) for each in ends] for times in (read, ends)]
+            for _, key, _ in await self._line.run(rows.RANGES, bounds):
+                engine.alarm.add(keys.parse_timer(key))
+            read.update(ends)
