@@ -118,7 +118,9 @@ class HeldLog:
 
 
 make_log: Callable[[Store], Log | None] = lambda store: None  # noqa: E731
-"""The log of nodes that are opened without one; None is the node's own. ``tests/semantics`` runs under two."""
+"""The log of nodes that are opened without one; None is the node's own. ``tests/semantics`` runs under several."""
+make_node: Callable[[Store, NodeConfig, Any], Awaitable[NodeRuntime]] | None = None
+"""Makes those nodes instead, from a store, a config and a clock."""
 
 
 async def open_node(store: Store | None = None, log: Any = None, clock: Any = None, **config: Any) -> NodeRuntime:
@@ -126,6 +128,8 @@ async def open_node(store: Store | None = None, log: Any = None, clock: Any = No
     config.setdefault("drain", 0.0)
     if store is None:
         store = log.store if log is not None else InMemoryStore.open()
+    if log is None and make_node is not None:
+        return await make_node(store, NodeConfig(**config), clock)
     if log is None:
         log = make_log(store)
     return await NodeRuntime.make(NodeStorage.make(store), NodeConfig(**config), log=log, clock=clock)

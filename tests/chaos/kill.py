@@ -28,10 +28,13 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(TESTS))
 
+from databases import Schema  # noqa: E402
+
 from chaos.shapes import SHAPES  # noqa: E402
 from durable.journal import keys  # noqa: E402
 from durable.journal.entries import Command, Completion, EntryType, Status  # noqa: E402
-from durable.storage import open_store  # noqa: E402
+from durable.ports import Store  # noqa: E402
+from durable.storage import InMemoryStore, open_store  # noqa: E402
 from durable.storage.node import NodeStorage  # noqa: E402
 
 LIFE_S_MAX = 60.0
@@ -64,7 +67,8 @@ class Chaos:
     """One store and the processes that live and die on it."""
 
     def __init__(self, folder: Path, store: str, draw: random.Random, tally: Tally) -> None:
-        self.url = f"{store}:{folder / 'store'}"
+        self.schema = Schema() if store == "postgresql" else None
+        self.url = self.schema.url if self.schema else f"{store}:{folder / 'store'}"
         self.effects = folder / "effects"
         self.effects.touch()
         self.draw = draw
@@ -138,9 +142,17 @@ class Chaos:
     def missing(self) -> set[str]:
         return {f"w{number}" for number in range(self.count)} - set(self.results)
 
+    def open(self) -> Store:
+        if self.schema is None:
+            return open_store(self.url)
+        copy = InMemoryStore()
+        copy.write(list(self.schema.rows().items()))
+        self.schema.sql("delete from durable.workers")  # or the next process would be killed before it has taken over
+        return copy
+
     def look(self) -> None:
         """Read the store that a kill left: nothing that was durable before may be changed, or have run again."""
-        store = open_store(self.url)
+        store = self.open()
         try:
             now = self.completions(NodeStorage(store))
         finally:
@@ -173,7 +185,7 @@ class Chaos:
         return found
 
     def check_end(self) -> None:
-        store = open_store(self.url)
+        store = self.open()
         try:
             storage = NodeStorage(store)
             statuses = dict(storage.statuses())
@@ -219,7 +231,7 @@ def run(rounds: int, store: str, seed: int, say: bool = True) -> Tally:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=200)
-    parser.add_argument("--store", choices=["rocksdb", "leveldb"], default="rocksdb")
+    parser.add_argument("--store", choices=["rocksdb", "leveldb", "postgresql"], default="rocksdb")
     parser.add_argument("--seed", type=int, default=1)
     chosen = parser.parse_args()
     try:

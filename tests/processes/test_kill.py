@@ -7,7 +7,7 @@ from chaos.kill import run
 from stores import DISK_ENGINES
 
 
-@pytest.mark.parametrize("engine", DISK_ENGINES)
+@pytest.mark.parametrize("engine", [*DISK_ENGINES, "postgresql"])
 def test_nothing_durable_is_lost_or_done_again(engine: str) -> None:
     tally = run(rounds=6, store=engine, seed=7, say=False)
     assert tally.kills >= 6

@@ -1,0 +1,96 @@
+"""Nodes on PostgreSQL for tests that were written for a store: the database starts with the store's rows, and the store gets every
+commit. When the store is opened again, and when the test ends, the database must hold exactly those bytes."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from typing import Any
+
+import pytest
+from databases import Schema
+
+from durable import NodeConfig, NodeRuntime, NodeStorage
+from durable.journal import keys
+from durable.ports import Batch, Store
+from durable.postgres import near, schema
+from durable.postgres.chores import Chores
+from durable.postgres.database import Database, Line
+from durable.postgres.log import PostgresLog
+from durable.postgres.runtime import PostgresRuntime
+
+_unused: list[Schema] = []
+
+
+class Mirror:
+    log: PostgresLog
+    lines: list[Line]
+
+    def __init__(self, store: Store) -> None:
+        self.store = store
+        self.schema = _unused.pop() if _unused else Schema()
+        self.expected: dict[bytes, Any] = {key: value for key, value in store.scan(b"") if key < keys.NODE}
+        self.schema.fill(self.expected)
+        self.check()
+
+    def write(self, committed: Batch) -> None:
+        self.expected.update(committed)
+        self.store.write(committed)
+
+    def check(self) -> None:
+        assert self.schema.rows() == {key: value for key, value in self.expected.items() if value is not None}
+
+
+class Mirrors:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._mirrors: list[Mirror] = []
+        self._misses: list[str] = []
+        monkeypatch.setattr(near, "LINGER_S", 0.0)
+        monkeypatch.setattr(near.NotAtHand, "__init__", lambda _, message: self._misses.append(message))
+        monkeypatch.setattr(schema, "check", lambda *_, **__: None)  # saves a connection for each node
+
+    async def with_log(self, store: Store, config: NodeConfig, clock: Any) -> NodeRuntime:
+        self._mirrors.append(mirror := Mirror(store))
+        mirror.lines = [line := Line(Database(mirror.schema.url))]
+        await line.open()
+        mirror.log = PostgresLog(line, Chores(), mirror.write, lambda why: self._misses.append(str(why)))
+        mirror.log.begin(mirror.schema.register())
+        return await NodeRuntime.make(NodeStorage.make(store), config, log=mirror.log, clock=clock)
+
+    async def worker(self, store: Store, config: NodeConfig, clock: Any) -> NodeRuntime:
+        self._mirrors.append(mirror := Mirror(store))
+        worker = PostgresRuntime(Database(mirror.schema.url), config, 30.0, clock)
+        mirror.lines, mirror.log, rows = worker._lines, worker._log, worker._near
+
+        def committed(writes: Batch) -> None:
+            mirror.write(writes)
+            rows.write(writes)
+            asyncio.get_running_loop().call_later(0.001, rows.sweep, worker._engine.live)
+
+        worker._log._committed = committed
+        worker._engine.storage._reader = _ByCaller(rows, store)
+        worker._engine.storage._store = store
+        return await worker.start()
+
+    def close(self) -> None:
+        for mirror in self._mirrors:
+            for line in mirror.lines:
+                if line._connection is not None:
+                    line._connection.pgconn.finish()
+            if not mirror.log._sending:  # otherwise nobody knows whether the last group has committed
+                mirror.check()
+                _unused.append(mirror.schema)
+        assert not self._misses
+
+
+class _ByCaller:
+    """The library reads the near rows. A test that looks into the engine's storage sees all rows."""
+
+    def __init__(self, rows: near.NearRows, store: Store) -> None:
+        self._rows, self._store = rows, store
+
+    def __getattr__(self, name: str) -> Any:
+        frame: Any = sys._getframe(1)
+        while frame.f_globals["__name__"] == "durable.storage.node":
+            frame = frame.f_back
+        return getattr(self._rows if frame.f_globals["__name__"].startswith("durable.") else self._store, name)
