@@ -10,16 +10,24 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from durable.cli.tables import UsageError, complain
 from durable.desk.face import Face
 from durable.runtime.opening import connect
+from durable.storage.names import without_password
 
 T = TypeVar("T")
 _WORKERS = """
     select name, count(partition), extract(epoch from clock_timestamp() - renewed_at)::float
     from durable.workers w left join durable.partitions using (session) group by w.session order by started_at"""
+
+
+class DiscreetParser(argparse.ArgumentParser):
+    """argparse quotes a misplaced argument in its error, and that may be a URL with a password."""
+
+    def error(self, message: str) -> NoReturn:
+        super().error(" ".join(map(without_password, message.split(" "))))
 
 
 def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> None:

@@ -60,7 +60,7 @@ class Chores:
 
     def start(self, chore: Chore) -> None:
         if not self.closed:
-            task = asyncio.Task(chore(), loop=self.loop, context=contextvars.Context())
+            task = asyncio.Task(chore(), loop=self.loop, name="durable-chore", context=contextvars.Context())
             self._tasks.add(task)
             task.add_done_callback(partial(self._ended, chore))
 

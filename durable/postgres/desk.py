@@ -58,6 +58,12 @@ _LIST = f"""
 _OWNERS = """
     select partition, name, epoch from durable.partitions join durable.workers using (session)
     where partition = any(%s::smallint[])"""
+_WORTH_PURGING = """
+    select each from unnest(%s::smallint[]) as each where (
+        select true from durable.executions where partition = each and status in ('COMPLETED', 'FAILED', 'CANCELLED') limit 1)
+    union
+    select get_byte(key, 1) from durable.ranges(%s::bytea[], %s::bytea[])
+    order by 1"""
 _TO_PURGE = """
     select workflow_id from durable.executions
     where partition = %s and status in ('COMPLETED', 'FAILED', 'CANCELLED') and updated_at <= %s
@@ -185,7 +191,10 @@ class PostgresDesk:
     carry = post
 
     async def purge(self, partitions: Sequence[int] | None, older_than_s: float, request_id: str) -> Purged:
-        wanted, purged = range(keys.PARTITIONS) if partitions is None else partitions, list[str]()
+        wanted, purged = list(range(keys.PARTITIONS) if partitions is None else partitions), list[str]()
+        async with self._patiently():
+            found = await self._line.run(_WORTH_PURGING, [wanted, *whole_tables(wanted, keys.PURGE, keys.TOMBSTONE)])
+        wanted = [partition for (partition,) in found]
         for begin in range(0, len(wanted), PURGED_AT_ONCE):
             some = wanted[begin : begin + PURGED_AT_ONCE]
             try:
