@@ -28,15 +28,17 @@ COLOURS = {
     "durable": "#2F86C6",
     "durable_cluster_one": "#7A7FD0",
     "durable_cluster": "#56B4E9",
+    "durable_postgres": "#D55E00",
     "dbos": "#D98A00",
     "dbos_postgres": "#CC79A7",
     "restate": "#009E73",
 }
-MARKERS = {"durable": "o", "durable_cluster_one": "<", "durable_cluster": "v", "dbos": "s", "dbos_postgres": "D", "restate": "^"}
+MARKERS = dict(zip(COLOURS, "o<vPsD^", strict=True))
 LABELS = {
     "durable": "durable",
     "durable_cluster_one": "durable, cluster of 1",
     "durable_cluster": "durable, 3 nodes",
+    "durable_postgres": "durable (PostgreSQL)",
     "dbos": "DBOS (SQLite)",
     "dbos_postgres": "DBOS (PostgreSQL)",
     "restate": "Restate",

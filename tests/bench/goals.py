@@ -99,7 +99,8 @@ def _wanted(goal: Goal) -> str:
     if goal.times:
         factor = "" if goal.bound == 1 else f"{human(goal.bound)} times "
         whose = PROBES.get(goal.times) or f"{LABELS.get(goal.times, goal.times)}'s {words or unit}"
-        return f"{words} {than} {factor}{whose}".strip()
+        where = "on PostgreSQL, " if goal.peer == "durable_postgres" else ""
+        return where + f"{words} {than} {factor}{whose}".strip()
     return f"{words} {than} {human(goal.bound)} {unit}".strip()
 
 

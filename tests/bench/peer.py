@@ -3,7 +3,7 @@
 The drivers in `bench.drive` are written once, against this protocol, so that every peer does the same work
 in the same order. An adapter is a module that holds a class `Adapter` with it, and two functions that need
 none of its peer's packages: ``absent()``, the reason why it cannot run here or None, and ``about()``, its
-version and what it syncs by default.
+version and what it syncs by default. It may have a context manager ``server(folder)``, which lasts for all phases of a run.
 
 The kinds: ``steps`` calls one function ``count`` times in sequence; ``sleep`` sleeps ``count`` seconds;
 ``wait`` waits for a message that never comes.

@@ -16,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -49,8 +50,9 @@ def run_once(workload: Workload, peer: str, number: int, root: Path) -> dict[str
         "metrics": {},
     }
     try:
-        record["metrics"] = {key: round(value, 6) for key, value in _phases(workload, peer, folder).items()}
-    except (RunFailed, OSError) as error:
+        with getattr(adapter(peer), "server", nullcontext)(folder):
+            record["metrics"] = {key: round(value, 6) for key, value in _phases(workload, peer, folder).items()}
+    except (RunFailed, OSError, subprocess.CalledProcessError) as error:
         record["error"] = str(error)
     finally:
         shutil.rmtree(folder, ignore_errors=True)

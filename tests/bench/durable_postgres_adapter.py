@@ -1,0 +1,22 @@
+"""The library as one worker on PostgreSQL (`bench.postgres`), with everything at its default."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import databases
+
+import durable
+from bench import durable_adapter, postgres
+
+absent = databases.absent
+server = postgres.server
+
+
+def about() -> dict[str, str]:
+    return postgres.about(durable.__version__)
+
+
+class Adapter(durable_adapter.Adapter):
+    async def open(self, folder: Path) -> None:
+        self.runtime = await durable.open(postgres.url(folder))
