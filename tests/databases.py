@@ -20,6 +20,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from bench.processes import die_with_parent
+
 USER = "postgres"
 """PostgreSQL refuses to run as root, so root runs it as this user."""
 _numbers = itertools.count()
@@ -80,7 +82,7 @@ class Server:
     def start(self) -> None:
         command = [f"{programs()}/postgres", "-D", self._data, *(f"--{setting}" for setting in self._settings)]
         with (self.folder / "log").open("a") as log:
-            self._process = subprocess.Popen(command, stdout=log, stderr=log, **self._as)
+            self._process = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent, **self._as)
         wait_for(self._is_ready, "the server to start")
         self.connection = self.connect(autocommit=True, prepare_threshold=None)
 
@@ -143,13 +145,17 @@ class Schema:
         return dict(rows.decode(self.sql(f"select * from durable.load(array({ids}), true)"))[0])
 
     def fill(self, writes: dict[bytes, bytes]) -> None:
-        """Replace everything with these keys and values, written as a worker would write them."""
+        """Replace everything with these keys and values."""
+        self.sql("".join(f"delete from durable.{table};" for table in ("workers", "executions", "journal", "rows", "requests")))
+        self.write({key: value for key, value in writes.items() if key < b"\xff"})
+
+    def write(self, writes: dict[bytes, Any]) -> None:
+        """Write as a worker would, but behind the owner's back."""
         from durable.postgres import log, rows
 
-        self.sql("".join(f"delete from durable.{table};" for table in ("workers", "executions", "journal", "rows", "requests")))
-        session = self.register(owner=False)
-        self.sql(log.APPEND, session, 1, [], *rows.encode({key: value for key, value in writes.items() if key < b"\xff"}))
-        self.sql("delete from durable.workers")
+        with self.server.connection.transaction():
+            self.sql(log.APPEND, session := self.register(owner=False), 1, [], *rows.encode(writes))
+            self.sql("delete from durable.workers where session = %s", session)
 
     def register(self, *, owner: bool = True) -> int:
         """Return a new session without a process. An ``owner`` has all partitions."""

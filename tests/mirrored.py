@@ -10,11 +10,10 @@ from typing import Any
 import pytest
 from databases import Schema
 
-from durable import NodeConfig, NodeRuntime, NodeStorage
+from durable import NodeConfig, NodeRuntime
 from durable.journal import keys
 from durable.ports import Batch, Store
 from durable.postgres import near, schema
-from durable.postgres.chores import Chores
 from durable.postgres.database import Database, Line
 from durable.postgres.log import PostgresLog
 from durable.postgres.runtime import PostgresRuntime
@@ -35,7 +34,13 @@ class Mirror:
 
     def write(self, committed: Batch) -> None:
         self.expected.update(committed)
-        self.store.write(committed)
+        type(self.store).write(self.store, committed)
+
+    def tamper(self, batch: Batch) -> None:
+        """A test that damages its store damages the database too."""
+        self.schema.write(dict.fromkeys(dict(batch)))
+        self.schema.write(dict(batch))
+        self.write(batch)
 
     def check(self) -> None:
         assert self.schema.rows() == {key: value for key, value in self.expected.items() if value is not None}
@@ -48,14 +53,6 @@ class Mirrors:
         monkeypatch.setattr(near, "LINGER_S", 0.0)
         monkeypatch.setattr(near.NotAtHand, "__init__", lambda _, message: self._misses.append(message))
         monkeypatch.setattr(schema, "check", lambda *_, **__: None)  # saves a connection for each node
-
-    async def with_log(self, store: Store, config: NodeConfig, clock: Any) -> NodeRuntime:
-        self._mirrors.append(mirror := Mirror(store))
-        mirror.lines = [line := Line(Database(mirror.schema.url))]
-        await line.open()
-        mirror.log = PostgresLog(line, Chores(), mirror.write, lambda why: self._misses.append(str(why)))
-        mirror.log.begin(mirror.schema.register())
-        return await NodeRuntime.make(NodeStorage.make(store), config, log=mirror.log, clock=clock)
 
     async def worker(self, store: Store, config: NodeConfig, clock: Any) -> NodeRuntime:
         self._mirrors.append(mirror := Mirror(store))
@@ -70,6 +67,7 @@ class Mirrors:
         worker._log._committed = committed
         worker._engine.storage._reader = _ByCaller(rows, store)
         worker._engine.storage._store = store
+        store.write = lambda batch: (type(store).write(store, batch) if worker._engine.closed else mirror.tamper(batch))
         return await worker.start()
 
     def close(self) -> None:

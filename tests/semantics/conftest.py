@@ -1,9 +1,9 @@
-"""Every test of this folder runs four times:
+"""Every test of this folder runs three times:
 
 - ``local``: as on one node.
 - ``delayed``: with a log under which nothing can be read before it is durable.
-- ``postgres``: with the log in a real database, which must give every row back byte for byte.
-- ``near``: on a real worker that forgets rows as soon as it may. Reading any other row fails the test.
+- ``postgres``: on a real worker, whose database must give every row back byte for byte. The worker forgets rows as soon as it may,
+  and reading one that is not near fails the test.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from delayed import DelayedLog
 from durable.world import IN_BROWSER
 
 
-@pytest.fixture(autouse=True, params=["local", "delayed", *([] if IN_BROWSER else ["postgres", "near"])])
+@pytest.fixture(autouse=True, params=["local", "delayed", *([] if IN_BROWSER else ["postgres"])])
 def _log(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     if request.param == "delayed":
         monkeypatch.setattr(nodes, "make_log", lambda store: DelayedLog(store, seed=len(request.node.name)))
-    if request.param in ("local", "delayed"):
+    if request.param != "postgres":
         yield
         return
     import databases
@@ -30,6 +30,7 @@ def _log(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Ite
     from mirrored import Mirrors
 
     mirrors = Mirrors(monkeypatch)
-    monkeypatch.setattr(nodes, "make_node", mirrors.with_log if request.param == "postgres" else mirrors.worker)
+    monkeypatch.setattr(nodes, "make_node", mirrors.worker)
+    monkeypatch.setattr(nodes, "PATIENCE_S", 180.0)
     yield
     mirrors.close()

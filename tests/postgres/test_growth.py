@@ -1,0 +1,104 @@
+"""A worker's costs follow its current work, and not the history or the number of workers."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import Any
+
+import pytest
+from databases import Schema, require, wait_for
+from nodes import Gate, asynchronous, until
+
+import durable
+from durable import Context, NodeConfig
+
+require()
+import postgres_app as app
+
+from durable.postgres import near, session
+
+
+@pytest.mark.slow
+def test_a_takeover_reads_no_more_beside_a_million_finished_executions(db: Schema) -> None:
+    """It counts the rows that the server reads, which a busy machine does not change. ``-s`` shows the times."""
+
+    def rows_read() -> int:
+        wait_for(lambda: not db.sql("select 1 from pg_stat_activity where application_name = %s", db.name), "their statistics")
+        tables = "schemaname = %s and relname in ('executions', 'journal', 'rows')"
+        return db.one(f"select sum(seq_tup_read + idx_tup_fetch) from pg_stat_user_tables where {tables}", db.name)
+
+    async def leave_work() -> None:
+        async with durable.open(url, NodeConfig(park_after=3600)) as worker:
+            await asyncio.gather(*(worker.submit(app.pg_collects) for _ in range(50)))
+
+    async def take_over() -> int:
+        before, began = rows_read(), time.perf_counter()
+        async with durable.open(url, NodeConfig(park_after=3600)) as worker:
+            print(f"took over in {time.perf_counter() - began:.3f} s")
+            assert worker.counts["at_hand"] == 50
+        return rows_read() - before
+
+    url = f"{db.url}&application_name={db.name}"
+    asyncio.run(leave_work())
+    beside_none = asyncio.run(take_over())
+    db.sql("""
+        alter table durable.executions set unlogged;
+        insert into durable.executions (workflow_id, partition, status, created_at)
+        select 'z' || n, (n - 1000000) / 4000, 'COMPLETED', n from generate_series(1000000, 1999999) n;
+        insert into durable.journal select 'z' || n, '', 0, 0, 's' from generate_series(1000000, 1019999) n;
+        insert into durable.rows select 'z' || n, '', '\\x00076b', '' from generate_series(1000000, 1019999) n""")
+    try:
+        assert 0 < asyncio.run(take_over()) < beside_none + 1_000
+    finally:
+        db.sql(f"drop schema {db.name} cascade")
+
+
+@asynchronous
+async def test_nothing_stays_in_memory_and_timers_still_fire(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(near, "LINGER_S", 0.0)
+    async with durable.open(db.url, NodeConfig(park_after=0)) as worker:
+        sleeper = await worker.submit(app.pg_sleeps, 3600)
+        await asyncio.gather(*await asyncio.gather(*(worker.submit(app.pg_steps, 3) for _ in range(300))))
+        await until(lambda: not worker.counts["at_hand"])
+        assert {key[2:] for key, _ in worker._near.scan(b"")} == {b"c"}
+        worker._engine.clock.at_least(worker._engine.clock.now_ms() + 3_600_000)
+        worker._engine.alarm._ring()
+        assert await sleeper == "awake"
+
+
+@asynchronous
+async def test_twenty_workers_that_start_at_once_get_their_shares(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Five seconds are twenty beats. Counting those keeps a busy machine from failing the test."""
+    beats, beat = [], session.Session.beat
+
+    async def counted(self: Any) -> None:
+        beats.append(self)
+        await beat(self)
+
+    url, began = Schema(migrated=False).url, time.perf_counter()
+    workers = await asyncio.gather(*(durable.open(url) for _ in range(20)))
+    monkeypatch.setattr(session.Session, "beat", counted)
+    try:
+        await until(lambda: sorted(worker.counts["partitions"] for worker in workers) == [12] * 4 + [13] * 16)
+        print(f"shared after {time.perf_counter() - began:.1f} s")
+        assert len(beats) / 20 * session.BEAT_S <= 5
+    finally:
+        await asyncio.gather(*(worker.close() for worker in workers))
+
+
+@asynchronous
+async def test_a_new_worker_interrupts_no_function_while_idle_partitions_are_left(db: Schema) -> None:
+    gate = Gate()
+    waits = durable.function("pg_gate", once=True)(gate.wait)
+
+    @durable.workflow
+    async def pg_gated(ctx: Context) -> int:
+        return await ctx.call(waits)
+
+    async with durable.open(db.url) as one:
+        handles = await asyncio.gather(*(one.submit(pg_gated) for _ in range(30)))
+        async with durable.open(db.url) as two:
+            await until(lambda: two.counts["partitions"] == 128)
+            gate.open()
+            assert sorted(await asyncio.gather(*handles)) == list(range(1, 31))

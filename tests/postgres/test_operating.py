@@ -1,0 +1,147 @@
+"""URLs, passwords, versions of the schema, the command line, and the end of a program."""
+
+from __future__ import annotations
+
+import json
+import re
+import traceback
+from pathlib import Path
+from typing import Any
+
+import pytest
+from children import output_of
+from databases import Schema, require
+
+import durable
+from durable.cli import main
+
+require()
+from durable.postgres import database, schema
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgresql://app:hunter2@/shop?host={}",
+        "postgres:///shop?host={}&password=hunter2",
+        "postgresql:///shop?host={}&pass%77ord=hunter2&sslpassword=hunter2",
+        "postgresql:///shop?host={}&password=a@hunter2",
+        "postgresql:///shop?host={}&password=a&hunter2",
+        "postgresql://app:a@hunter2@/shop?host={}",
+        "postgresql://app:hunter2/a@/shop?host={}",
+        "postgresql://app:hunter2?a@/shop?host={}",
+        "postgresql://app:hunter2%zz@/shop?host={}",
+        "postgresql://app:hunter2@/shop?host={}&schema=a;b",
+        "postgresql://app:hunter2@/shop?host={}&lease=nan",
+        "postgresql+asyncpg:///shop?host={}&password=hunter2",
+    ],
+)
+def test_a_refusal_never_shows_the_password(url: str, tmp_path: Path, capsys: Any, caplog: Any) -> None:
+    url = url.format(tmp_path)  # no server listens there
+    opening = durable.open(url)
+    with pytest.raises((ValueError, durable.ClusterError)) as refused:
+        opening.start()
+    for command in (["migrate"], ["list", "--store"], ["who", "--store"], ["worker", "--app", "json", "--store"]):
+        assert main([*command, url]) in (1, 2)
+    with pytest.raises(SystemExit):
+        main(["list", url])
+    assert "hunter2" not in "".join([repr(opening), *traceback.format_exception(refused.value), *capsys.readouterr(), caplog.text])
+
+
+def test_the_command_line(spawn: Any, capsys: Any) -> None:
+    db = Schema(migrated=False)
+    url = db.url + "&password=hunter2"
+
+    def said(*words: str, code: int = 0) -> str:
+        assert main([*words, url] if words == ("migrate",) else [*words, "--store", url]) == code
+        text = "".join(capsys.readouterr())
+        assert "hunter2" not in text
+        return text
+
+    assert "run `durable migrate" in said("list", code=1)
+    assert "was created" in said("migrate") and "up to date" in said("migrate")
+    worker = spawn(url)
+    assert f":{worker.pid}: 256 partitions" in said("who")
+    assert said("submit", "pg_steps", "--input", "3", "--id", "job", "--wait") == "3\n"
+    worker.terminate()
+    assert worker.wait(90) == 0 and "nobody runs" in said("who", code=1)
+    assert [one["status"] for one in json.loads(said("list", "--json"))] == ["COMPLETED"]
+    assert "pg_steps" in said("show", "job") and said("journal", "job").count("pg_note") == 3
+    assert len(said("export", "job").splitlines()) == 8
+
+
+def test_blocking_openings_of_one_url_share_a_worker(db: Schema) -> None:
+    with durable.connect(db.url), durable.open(db.url), durable.open(db.url):
+        assert db.one("select count(*) from durable.workers") == 1
+
+
+def test_an_upgrade_keeps_the_rows_and_older_processes_refuse_it(db: Schema, tmp_path: Path) -> None:
+    with durable.connect(db.url) as client:
+        client.submit("kept")
+    (tmp_path / "2.sql").write_text("alter table durable.requests add column added int default 2")
+    with pytest.MonkeyPatch.context() as newer:
+        newer.setattr(schema, "VERSION", 2)
+        newer.setattr(schema, "files", lambda _: tmp_path)
+        with pytest.raises(durable.StoreError, match="run `durable migrate"):
+            durable.open(db.url).start()
+        assert schema.migrate(db.url) == (1, 2)
+    assert db.sql("select workflow, added from durable.requests") == [("kept", 2)]
+    for use in (durable.open(db.url).start, durable.connect(db.url).start, lambda: schema.migrate(db.url)):
+        with pytest.raises(durable.StoreError, match=r"has version 2.*upgrade durable"):
+            use()
+
+
+def test_a_worker_refuses_connections_that_share_a_session(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
+    connect, made = database.Database.connect, []
+
+    async def pooled(*arguments: Any) -> Any:
+        if not made:
+            made.append(await connect(*arguments))
+        return made[0]
+
+    monkeypatch.setattr(database.Database, "connect", pooled)
+    with pytest.raises(durable.StoreError, match="pooler in transaction mode"):
+        durable.open(db.url).start()
+
+
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_a_program_that_cancels_all_its_tasks_carries_on(db: Schema, loop: str) -> None:
+    program = f"""
+        import asyncio, sys, durable, {loop}
+
+        @durable.workflow
+        async def naps(ctx) -> str:
+            for _ in range(5):
+                await ctx.sleep(0.001)
+            return "rested"
+
+        async def main():
+            async with durable.open(sys.argv[1]) as worker, durable.connect(sys.argv[1]) as client:
+                handle = await worker.submit(naps)
+                for task in asyncio.all_tasks() - {{asyncio.current_task()}}:
+                    task.cancel()
+                print(await handle, await (await client.submit(naps)))
+
+        {loop}.run(main())
+    """
+    assert output_of(program, db.url) == "rested rested\n"
+
+
+def test_the_examples_of_the_book_run(db: Schema) -> None:
+    book = Path(__file__).parents[2] / "book"
+    page, example = (book / "chapters/outgrowing.md").read_text(), book / "examples/postgres"
+    db.sql(f"create database {db.name}")
+    url = db.server.url.replace("/postgres?", f"/{db.name}?")
+    program = """
+        import sys, durable, psycopg
+        url, tables, workflows, submits, queries = sys.argv[1:]
+        exec(workflows)
+        with durable.open(url), psycopg.connect(url, autocommit=True) as connection:
+            connection.execute(tables + "create table orders (id int, total int)")
+            exec(submits.replace("timeout=10", "timeout=50"))
+            connection.execute(queries)
+            print(connection.execute("select * from accounts order by 1").fetchall())
+    """
+    blocks = re.findall(r"```\w+\n((?:with connection|select).*?)```", page, re.DOTALL)
+    said = output_of(program, url, (example / "accounts.sql").read_text(), (example / "payments.py").read_text(), *blocks)
+    assert said == "paid 30\n[('customer', 70), ('shop', 30)]\n"
