@@ -15,7 +15,7 @@ from typing import Any, NoReturn, TypeVar
 from durable.cli.tables import UsageError, complain
 from durable.desk.face import Face
 from durable.runtime.opening import connect
-from durable.storage.names import without_password
+from durable.storage.names import is_database, without_password
 
 T = TypeVar("T")
 _WORKERS = """
@@ -34,13 +34,19 @@ def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> N
     what = "the database, e.g. postgresql://app@db/shop; put its password into PGPASSWORD or ~/.pgpass"
     text = "The same as `durable serve URL`. Start as many workers as you like, on any machines."
     worker = commands.add_parser("worker", help="run workflows from PostgreSQL until SIGTERM", description=text)
-    worker.add_argument("--store", metavar="URL", required=True, help=what)
+    worker.add_argument("--store", metavar="URL", required=True, type=_url, help=what)
     what_app = "modules with the workflows, e.g. package.module"
     worker.add_argument("--app", metavar="MODULE,...", required=True, type=_modules, help=what_app)
     worker.set_defaults(command=serve)
     migrating = commands.add_parser("migrate", help="create or upgrade durable's schema in PostgreSQL")
     migrating.add_argument("store", metavar="URL", help=what)
     migrating.set_defaults(command=_migrate)
+
+
+def _url(text: str) -> str:
+    if not is_database(text):
+        raise argparse.ArgumentTypeError("the URL of a database begins with postgresql://; for a folder, use `durable serve`")
+    return text
 
 
 def _modules(text: str) -> str:

@@ -1,7 +1,7 @@
 -- Version 1 of the schema. The tables and functions are durable's own. The views are for users, and stay when the tables change.
 
-create table durable.version (version int not null);
-insert into durable.version values (0);
+create table durable.durable_version (version int not null);
+insert into durable.durable_version values (0);
 
 -- A row for each live worker. Deleting it is the fence: it waits for a group under way, and frees the worker's partitions.
 create table durable.workers (
@@ -68,7 +68,7 @@ create table durable.requests (
     at timestamptz not null default clock_timestamp()
 );
 create index on durable.requests (id) where answer is null;
-create index on durable.requests (workflow_id) where workflow is not null;
+create index on durable.requests (workflow_id);
 
 -- The results of transactions that the journal does not have yet. workflow_id is null if the journal is in another store.
 create table durable.outputs (

@@ -111,8 +111,8 @@ class _Tables:
             raise TypeError(f"expected a blocking connection of psycopg or Django, not {type(connection).__name__}")
         self._connection = connection
         self._schema = schema
-        [(exists,)] = self.run("select to_regclass('durable.version') is not null")
-        check_version(self.run("select version from durable.version")[0][0] if exists else 0, f"the schema {schema!r}")
+        [(exists,)] = self.run("select to_regclass('durable.durable_version') is not null")
+        check_version(self.run("select version from durable.durable_version")[0][0] if exists else 0, f"the schema {schema!r}")
 
     def run(self, statement: str, arguments: Arguments | None = None) -> list[Any]:
         with self._connection.cursor() as cursor:

@@ -18,7 +18,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from durable.desk.listing import Purged
-from durable.errors import ClusterError, JournalCorrupted, MailRefused, OutcomeUnknown, Unreachable, WorkflowNotFound
+from durable.errors import ClusterError, JournalCorrupted, OutcomeUnknown, Unreachable
 from durable.journal import forks, keys
 from durable.journal.entries import Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
 from durable.ports import Entropy
@@ -33,6 +33,7 @@ from durable.rpc.requests import Cancel, Fork, Metadata, Outcome, Pause, Post, P
 from durable.runtime import admin, births
 from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
+from durable.workflows.definition import REGISTRY
 from durable.world import check_loop
 
 log = logging.getLogger("durable")
@@ -46,6 +47,7 @@ _ENDED = """
         (select status in ('PENDING', 'RUNNING', 'WAITING', 'PAUSED') from durable.executions where workflow_id = asked),
         (select true from durable.requests where workflow_id = asked and workflow is not null and answer is null limit 1),
         false)"""
+_QUEUED = "select workflow_id from durable.requests where workflow_id = any(%s::text[]) and answer is null"
 _PAGE = """
     (partition, workflow_id) > (%(partition)s, %(after)s) and (%(workflow)s::text is null or workflow = %(workflow)s)
     and (%(partitions)s::smallint[] is null or partition = any(%(partitions)s::smallint[])) order by 1, 2 limit %(limit)s"""
@@ -72,7 +74,7 @@ _TO_PURGE = """
 
 
 class PostgresDesk:
-    """Implements `durable.desk.desk.Desk` and `durable.ports.Courier`.
+    """Implements `durable.desk.desk.Desk`.
 
     After ``patience_s`` without an answer, a call raises `Unreachable` if it has written nothing, and `OutcomeUnknown` otherwise.
     Only the wait for a result lasts as long as its caller likes.
@@ -188,8 +190,6 @@ class PostgresDesk:
             why: Failure | None = await self._ask(Post(envelope), keys.partition_of(envelope.receiver), envelope.receiver, token)
         return why
 
-    carry = post
-
     async def purge(self, partitions: Sequence[int] | None, older_than_s: float, request_id: str) -> Purged:
         wanted, purged = list(range(keys.PARTITIONS) if partitions is None else partitions), list[str]()
         async with self._patiently():
@@ -257,11 +257,14 @@ class WorkerDesk(PostgresDesk):
         self._log = durable_log
         self._near = near
         self._local = LocalDesk(engine)
+        self._queues = Gathering(chores, self._with_requests)
 
     async def here(self, request: Request, workflow_id: str) -> Any:
         """Put a request to this worker's engine. Raises a `ClusterError` if the partition is elsewhere."""
         if isinstance(request, Purge):
             return [each for partition in request.partitions or () for each in await self._purge_here(partition, request)]
+        if isinstance(request, Submit) and request.version is None and request.workflow not in REGISTRY.workflows:
+            request = replace(request, version=1)  # it has been accepted, so it waits for its code: a deploy may be under way
         with self._near.holding([workflow_id]):
             await self._near.bring_all([workflow_id])
             return await request.of(self._local)
@@ -303,13 +306,21 @@ class WorkerDesk(PostgresDesk):
         self._log.check(keys.partition_of(workflow_id))
         if self._engine.tenures.runs(workflow_id):
             async with self._patiently(request_id):
-                # An id that is unknown here may have a submit in the table. The request then has to queue behind it.
-                with suppress(ClusterError, OutcomeUnknown, WorkflowNotFound, MailRefused), self._near.holding([workflow_id]):
+                with suppress(ClusterError, OutcomeUnknown), self._near.holding([workflow_id]):
+                    # The short cut must not overtake requests in the table. For a new id, bringing it has just looked there.
+                    is_new = isinstance(request, Submit) and not self._near.at_hand(workflow_id)
                     await self._near.bring_all([workflow_id])
-                    if workflow_id not in self._near.queued or workflow_id in self._engine.live:
+                    if workflow_id not in (self._near.queued if is_new else await self._queues.add(workflow_id)):
                         await request.of(self._local)
                         return
         await super()._change(request, workflow_id, request_id)
+
+    async def _with_requests(self, ids: list[str]) -> set[str]:
+        return {workflow_id for (workflow_id,) in await self._line.run(_QUEUED, [ids])}
+
+    async def _load(self, ids: list[str], *, whole: bool) -> Reading:
+        await self._engine.batches.barriers({keys.partition_of(each) for each in ids})  # a worker reads its own writes
+        return await super()._load(ids, whole=whole)
 
     def _asker(self) -> int:
         return self._log.session or 0

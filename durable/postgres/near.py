@@ -20,11 +20,11 @@ from durable.errors import ClusterError
 from durable.journal import keys
 from durable.ports import Batch
 from durable.postgres import rows
-from durable.postgres.chores import Chores, Gathering
+from durable.postgres.chores import PAUSE_MAX_S, Chores, Gathering
 from durable.postgres.database import Line
 from durable.storage.memory import InMemoryStore
 from durable.storage.node import NodeStorage
-from durable.world import monotonic_s
+from durable.world import begin_later, monotonic_s
 
 LINGER_S = 10.0
 """How often an id at hand is checked for whether it can leave."""
@@ -39,7 +39,7 @@ class NearRows:
 
     def __init__(self, line: Line, chores: Chores) -> None:
         self.queued: set[str] = set()
-        """The ids that had a submit in ``durable.requests`` when they were brought."""
+        """The ids that exist only as a submit in ``durable.requests``."""
         self._line = line
         self._store = InMemoryStore()
         self._partitions: dict[int, dict[str, set[bytes]]] = {}
@@ -84,6 +84,8 @@ class NearRows:
                     known.discard(key)
                 else:
                     known.add(key)
+                    if self.queued and key[2:3] == keys.STATUS:
+                        self.queued.discard(keys.parse_id(key))
         self._store.write(kept)
 
     # --- coming
@@ -113,7 +115,8 @@ class NearRows:
             if (partition := self._partitions.get(keys.partition_of(workflow_id))) is not None:
                 partition.setdefault(workflow_id, set())
                 self._checked_s.setdefault(workflow_id, now_s)
-                if workflow_id in queued:
+                self.queued.discard(workflow_id)
+                if workflow_id in queued and queued[workflow_id].answer is None:
                     self.queued.add(workflow_id)
         self.write(writes)
 
@@ -168,14 +171,20 @@ class NearRows:
 
 
 class NearStorage(NodeStorage):
-    """The engine's view of `NearRows`."""
+    """The engine's view of `NearRows`. An id whose submit is still queued is not at hand, so letters wait for it."""
 
     def __init__(self, near: NearRows) -> None:
         super().__init__(near)
         self._near = near
 
     def at_hand(self, workflow_id: str) -> bool:
-        return self._near.at_hand(workflow_id)
+        return self._near.at_hand(workflow_id) and workflow_id not in self._near.queued
 
     def bring(self, workflow_id: str) -> asyncio.Future[None]:
+        if workflow_id in self._near.queued:
+            return begin_later(self._look_again(workflow_id))
         return self._near.bring(workflow_id)
+
+    async def _look_again(self, workflow_id: str) -> None:
+        await asyncio.sleep(PAUSE_MAX_S)
+        await asyncio.wait([self._near.bring(workflow_id)])

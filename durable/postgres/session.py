@@ -103,7 +103,7 @@ class Session:
 
     async def _register(self) -> None:
         await self.leave(self._line)
-        [(version,)] = await self._line.run("select version from durable.version")
+        [(version,)] = await self._line.run("select version from durable.durable_version")
         check_version(version, f"the schema of {self._line.database}")
         self.number = int.from_bytes(self._entropy.random_bytes(8), "big") >> 1
         await self._lock()

@@ -41,7 +41,7 @@ class Share:
         self._log = durable_log
         self._near = near
         self._engine = engine
-        self._too_many_since_s: float | None = None
+        self._leave_by_s = 0.0
         self._timers_until_ms: dict[int, int] = {}
         """How far the timers of each partition have been read, in that partition's time."""
 
@@ -60,12 +60,10 @@ class Share:
         session, here = self._log.session, self._engine.here
         if session is None or self._engine.closed:
             return
-        if len(here) > self._session.fair:
+        if len(here) > self._session.fair or self._engine.calls.leaving:
             await self._release(session, len(here) - self._session.fair)
-        else:
-            self._too_many_since_s = None
-            if not len(here) == self._session.fair == self._session.owned:
-                await self._claim(session)
+        elif not len(here) == self._session.fair == self._session.owned:
+            await self._claim(session)
         await self.read_timers()
 
     async def _claim(self, session: int) -> None:
@@ -85,12 +83,19 @@ class Share:
                 self._engine.adopt(partition, owned[partition])
 
     async def _release(self, session: int, count: int) -> None:
-        """Release idle partitions first. A function that runs in one of the others has `NodeConfig.drain` seconds to end."""
-        engine, busy = self._engine, self._engine.busy()
-        self._too_many_since_s = self._too_many_since_s or monotonic_s()
-        going = sorted(engine.here, key=busy.__contains__)[:count]
-        if monotonic_s() - self._too_many_since_s < engine.config.drain:
-            going = [partition for partition in going if partition not in busy]
+        """Choose ``count`` partitions, idle ones first, and begin no more functions in them. Release each as soon as its running
+        functions have ended, or after `NodeConfig.drain` seconds."""
+        engine, leaving = self._engine, self._engine.calls.leaving
+        if not leaving:
+            leaving.update(sorted(engine.here, key=engine.busy().__contains__)[:count])
+            self._leave_by_s = monotonic_s() + engine.config.drain
+        executions = [each for each in engine.live.values() if each.partition in leaving]
+        staying = {each.partition for each in executions if each.calls} if monotonic_s() < self._leave_by_s else set()
+        for execution in executions:
+            if execution.partition not in staying:
+                engine.calls.hand_over(execution)
+        engine.batches.flush()
+        going = list(leaving - staying)
         epochs = [engine.epoch(partition) for partition in going]
         self._drop(going)
         await self._log.drained()
@@ -105,6 +110,7 @@ class Share:
     def _drop(self, partitions: Collection[int]) -> None:
         for partition in partitions:
             self._engine.drop(partition, NotOwner(partition))
+        self._engine.calls.leaving.difference_update(partitions)
         self._near.drop(partitions)
 
     async def read_timers(self) -> None:

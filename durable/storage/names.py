@@ -98,7 +98,7 @@ def _path(path: str | bytes | os.PathLike[str]) -> str:
         shown = without_password(text)  # an error is logged, and a password must not be
         raise ValueError(
             f"{shown!r} is not the name of a store. Give the path of a folder, or 'rocksdb:PATH', 'leveldb:PATH' or 'memory:'. "
-            "(Put './' before the name of a new folder that looks like a URL.)"
+            "(Put './' before the name of a new folder that looks like a URL.) Workers and clients also take 'postgresql://...'."
         )
     return _at_home(text)
 

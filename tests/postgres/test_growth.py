@@ -102,3 +102,27 @@ async def test_a_new_worker_interrupts_no_function_while_idle_partitions_are_lef
             await until(lambda: two.counts["partitions"] == 128)
             gate.open()
             assert sorted(await asyncio.gather(*handles)) == list(range(1, 31))
+
+
+@asynchronous
+async def test_busy_partitions_move_between_two_calls(db: Schema) -> None:
+    moved, ran = asyncio.Event(), []
+
+    @durable.function(once=True)
+    async def pg_brief() -> bool:
+        ran.append(durable.current_call().idempotency_key)
+        await asyncio.sleep(0.1)
+        return moved.is_set()
+
+    @durable.workflow
+    async def pg_restless(ctx: Context) -> None:
+        while not await ctx.call(pg_brief):
+            pass
+
+    async with durable.open(db.url, NodeConfig(max_concurrent_workflows=300, drain=3600)) as one:
+        handles = await asyncio.gather(*(one.submit(pg_restless, workflow_id=f"w{number}") for number in range(300)))
+        async with durable.open(db.url) as two:
+            await until(lambda: two.counts["partitions"] == 128)
+            moved.set()
+            await asyncio.gather(*handles)
+    assert len(ran) == len(set(ran))

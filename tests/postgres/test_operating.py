@@ -41,7 +41,7 @@ def test_a_refusal_never_shows_the_password(url: str, tmp_path: Path, capsys: An
     opening = durable.open(url)
     with pytest.raises((ValueError, durable.ClusterError)) as refused:
         opening.start()
-    for command in (["migrate"], ["list", "--store"], ["who", "--store"], ["worker", "--app", "json", "--store"]):
+    for command in (["migrate"], ["list", "--store"], ["who", "--store"], ["serve", "--app", "json"]):
         assert main([*command, url]) in (1, 2)
     with pytest.raises(SystemExit):
         main(["list", url])
@@ -145,3 +145,10 @@ def test_the_examples_of_the_book_run(db: Schema) -> None:
     blocks = re.findall(r"```\w+\n((?:with connection|select).*?)```", page, re.DOTALL)
     said = output_of(program, url, (example / "accounts.sql").read_text(), (example / "payments.py").read_text(), *blocks)
     assert said == "paid 30\n[('customer', 70), ('shop', 30)]\n"
+
+
+def test_a_worker_refuses_a_read_only_database_and_a_folder(db: Schema, tmp_path: Path) -> None:
+    with pytest.raises(durable.StoreReadOnly):
+        durable.open(db.url + "&options=-cdefault_transaction_read_only%3Don").start()
+    with pytest.raises(SystemExit):
+        main(["worker", "--store", str(tmp_path), "--app", "json"])
