@@ -80,6 +80,7 @@ class Server:
         self.start()
 
     def start(self) -> None:
+        """Call it in the main thread: the server is killed when the thread that started it ends."""
         command = [f"{programs()}/postgres", "-D", self._data, *(f"--{setting}" for setting in self._settings)]
         with (self.folder / "log").open("a") as log:
             self._process = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent, **self._as)

@@ -94,8 +94,10 @@ from (select *, row_number() over (partition by workflow_id, incarnation, run or
       from durable.journal where kind = 'c') c
 left join durable.journal d on (d.workflow_id, d.incarnation, d.run, d.sequence) = (c.workflow_id, c.incarnation, c.run, c.step);
 
--- Counts group g of session s, which writes to the partitions p. Returns false if that group has committed before.
-create function durable.fence(s bigint, g bigint, p smallint[]) returns boolean language plpgsql as $$
+-- Counts group g of session s, which writes to the partitions p.
+-- Returns false if that group has committed before.
+create function durable.fence(s bigint, g bigint, p smallint[])
+returns boolean language plpgsql as $$
 begin
     update durable.logs set appended = g where session = s and appended = g - 1;
     if not found then
@@ -104,7 +106,8 @@ begin
         end if;
         raise exception 'session % is over', s using errcode = 'DU001';
     end if;
-    if exists (select from durable.partitions where partition = any(p) and session is distinct from s) then
+    if exists (select from durable.partitions
+               where partition = any(p) and session is distinct from s) then
         raise exception 'session % has lost a partition', s using errcode = 'DU001';
     end if;
     return true;

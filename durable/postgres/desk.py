@@ -33,6 +33,7 @@ from durable.rpc.requests import Cancel, Fork, Metadata, Outcome, Pause, Post, P
 from durable.runtime import admin, births
 from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
+from durable.runtime.slices import Slices
 from durable.workflows.definition import REGISTRY
 from durable.world import check_loop
 
@@ -131,7 +132,10 @@ class PostgresDesk:
             async with self._patiently():
                 page = await self._line.run(_LIST, {**wanted, "partition": last[0], "after": last[1], "limit": count})
                 reading, matches = await self._load([workflow_id for _, workflow_id in page], whole=False), []
+                slices = Slices()
                 for workflow_id, row in reading.statuses():
+                    if slices.used_up:
+                        await slices.turn()
                     try:
                         if status in (None, row.status):  # it may have moved on since the first query
                             matches.append(reading.metadata(workflow_id, row))

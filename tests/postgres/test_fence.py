@@ -207,7 +207,7 @@ async def test_an_outage_longer_than_the_lease_changes_no_session(db: Schema) ->
             with pytest.raises(Unreachable, match="Nothing was accepted"):
                 await one.submit(app.pg_steps, 1)
         finally:
-            await asyncio.to_thread(db.server.start)
+            db.server.start()
         assert await asyncio.gather(*handles) == [4950] * 8
         assert db.sql("select * from durable.partitions order by 1") == before
     assert set(app.RAN.values()) == {1}

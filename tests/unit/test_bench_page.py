@@ -83,7 +83,8 @@ def test_a_goal_is_told_with_what_came_of_it() -> None:
     seen = [*runs("W2", steps_per_s=22_222.0), *runs("W2", "restate", steps_per_s=2_000.0)]
     assert goals.said(WORKLOADS["W2"], summarise(seen)) == (
         "Goal: at least 160 times DBOS (SQLite)'s steps/s (not measured); at least 20 times Restate's steps/s (**missed**: "
-        "22,200 of 40,000 steps/s)."
+        "22,200 of 40,000 steps/s); "
+        "on PostgreSQL, at least 10 times DBOS (PostgreSQL)'s steps/s (not measured)."
     )
     seen = runs("W1", steps_per_s=2_000.0, p99_ms=2.0)
     assert goals.said(WORKLOADS["W1"], summarise(seen)) == (
