@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from hashlib import blake2b
@@ -130,6 +130,7 @@ class PostgresDesk:
         found: list[WorkflowMetadata] = []
         while count := min(limit - len(found), AT_ONCE_MAX):
             async with self._patiently():
+                await self._own_writes()
                 page = await self._line.run(_LIST, {**wanted, "partition": last[0], "after": last[1], "limit": count})
                 reading, matches = await self._load([workflow_id for _, workflow_id in page], whole=False), []
                 slices = Slices()
@@ -158,7 +159,11 @@ class PostgresDesk:
         owner, epoch = (await self._owners.add(partition)).get(partition, (found.owner, 0))
         return replace(found, owner=owner, epoch=epoch)
 
+    async def _own_writes(self, partitions: Iterable[int] = range(keys.PARTITIONS)) -> None:
+        """Wait until this process's writes have committed, so that a query sees them. A client has none under way."""
+
     async def _load(self, ids: list[str], *, whole: bool) -> Reading:
+        await self._own_writes(set(map(keys.partition_of, ids)))
         return Reading(await self._line.run(LOAD, [ids, whole]))
 
     async def _load_owners(self, partitions: list[int]) -> dict[int, tuple[str, int]]:
@@ -197,6 +202,7 @@ class PostgresDesk:
     async def purge(self, partitions: Sequence[int] | None, older_than_s: float, request_id: str) -> Purged:
         wanted, purged = list(range(keys.PARTITIONS) if partitions is None else partitions), list[str]()
         async with self._patiently():
+            await self._own_writes()
             found = await self._line.run(_WORTH_PURGING, [wanted, *whole_tables(wanted, keys.PURGE, keys.TOMBSTONE)])
         wanted = [partition for (partition,) in found]
         for begin in range(0, len(wanted), PURGED_AT_ONCE):
@@ -322,9 +328,8 @@ class WorkerDesk(PostgresDesk):
     async def _with_requests(self, ids: list[str]) -> set[str]:
         return {workflow_id for (workflow_id,) in await self._line.run(_QUEUED, [ids])}
 
-    async def _load(self, ids: list[str], *, whole: bool) -> Reading:
-        await self._engine.batches.barriers({keys.partition_of(each) for each in ids})  # a worker reads its own writes
-        return await super()._load(ids, whole=whole)
+    async def _own_writes(self, partitions: Iterable[int] = range(keys.PARTITIONS)) -> None:
+        await self._engine.batches.barriers(partitions)
 
     def _asker(self) -> int:
         return self._log.session or 0
