@@ -259,7 +259,9 @@ async def test_cancelling_a_fork_without_its_code_cancels_its_own_child_only() -
         await waits_for(origin, 2)
         fork = await origin.fork(at=1, workflow_id="f11-fork")
         await waits_for(fork, 2)
-        (own,) = [each.workflow_id for each in await runtime.list() if each.workflow_id.startswith("f11-fork.")]
+        while len(listed := await runtime.list()) < 4:  # both children have begun
+            await turns()
+        (own,) = [each.workflow_id for each in listed if each.workflow_id.startswith("f11-fork.")]
         variant[0] = "b"
         await fork.send("b")
         await reached(fork, Status.DIVERGED)
