@@ -64,7 +64,7 @@ class Face:
         another workflow or input raises `WorkflowAlreadyExists`. Raises `Overloaded` past ``max_pending``, `NotRegistered`,
         and `EncodingError` for an input that cannot be recorded; then nothing was accepted.
         """
-        arguments, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._runs_code)
+        arguments, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._needs_code())
         await self._desk.submit(*arguments)
         return WorkflowHandle(self, arguments[3], result_type)
 
@@ -109,6 +109,10 @@ class Face:
         """The execution's current run as JSON lines, for `durable.testing` and ``durable replay``."""
         check_id(workflow_id)
         return await self._desk.export(workflow_id)
+
+    def _needs_code(self) -> bool:
+        """Whether a workflow that is submitted by name must be registered in this process."""
+        return self._runs_code
 
     # --- behind the handles
 

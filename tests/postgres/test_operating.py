@@ -70,6 +70,13 @@ def test_the_command_line(spawn: Any, capsys: Any) -> None:
     assert len(said("export", "job").splitlines()) == 8
 
 
+def test_an_opening_that_must_not_host_is_a_client(db: Schema) -> None:
+    with durable.open(db.url + "&password=hunter2", host=False) as client:
+        assert client.submit("anything").status() is durable.Status.PENDING
+        assert db.one("select count(*) from durable.workers") == 0
+        assert "hunter2" not in repr(client) + repr(client._thread.runtime)
+
+
 def test_blocking_openings_of_one_url_share_a_worker(db: Schema) -> None:
     with durable.connect(db.url), durable.open(db.url), durable.open(db.url):
         assert db.one("select count(*) from durable.workers") == 1
