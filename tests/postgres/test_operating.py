@@ -159,3 +159,10 @@ def test_a_worker_refuses_a_read_only_database_and_a_folder(db: Schema, tmp_path
         durable.open(db.url + "&options=-cdefault_transaction_read_only%3Don").start()
     with pytest.raises(SystemExit):
         main(["worker", "--store", str(tmp_path), "--app", "json"])
+
+
+def test_each_client_keeps_its_own_patience(db: Schema) -> None:
+    with durable.connect(db.url, patience=20) as patient, durable.connect(db.url, patience=1) as hasty:
+        patient.submit("unserved", workflow_id="order-7")
+        with pytest.raises(durable.OutcomeUnknown, match="within 1 s"):
+            hasty.handle("order-7").cancel()
