@@ -208,7 +208,7 @@ class Place(Protocol):
         """Whether the store is there, and no process has it."""
 
     def heir(self) -> str | None:
-        """What the last host passed to `leave`; None if it died."""
+        """The id that the last host passed to `leave`; None if it died."""
 
     def take(self) -> Store:
         """Take the lock and open the store; closing the store releases the lock. Raises `StoreLocked` if this process has to be a

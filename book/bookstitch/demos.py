@@ -22,7 +22,7 @@ from bookstitch.settings import Settings
 FILE_NAME = re.compile(r"([0-9]+)(?:[-_ .].*)?\.\w+", re.DOTALL)
 SWITCHES = ("alone", "unused", "saved")
 
-# What tells a notebook from a chapter or a script with the same suffix: Jupytext's header, or the mark of a cell.
+# A Jupytext header or a cell mark tells a notebook from a chapter or a script with the same suffix.
 HEADER = r"^(?:# )?---\n(?:(?!(?:# )?---).*\n)*?(?:# )?(?:jupyter|jupytext|kernelspec):"
 SIGNS = {
     **dict.fromkeys((".md", ".myst"), re.compile(HEADER)),

@@ -43,7 +43,7 @@ def demo_digest(demo: Demo, common: str, kernel: object = None) -> str:
 
 
 def variant(settings: Settings) -> str:
-    """What tells apart the sites that are built from one folder, so that none of them deletes another's results."""
+    """Identifies each of the sites that are built from one folder, so that none of them deletes another's results."""
     return digest(settings.name(settings.notebooks), settings.parameters, settings.leaks, sys.prefix)[:8]
 
 

@@ -1,4 +1,4 @@
-"""What a build knows: `Build` lasts for one run of Sphinx, and each `Page` is saved with Sphinx's environment.
+"""The state of a build: `Build` lasts for one run of Sphinx, and each `Page` is saved with Sphinx's environment.
 
 A directive or a transform cannot stop a build in good order, so it notes its problems on its page. `extension` raises them all.
 Read next: `stitch`.

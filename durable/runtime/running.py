@@ -33,7 +33,7 @@ WORK_PER_HOLD = 10
 
 
 class Backing(Protocol):
-    """What answers for a `NodeRuntime`: a `Running`, a seat at a shared folder, or `Elsewhere`."""
+    """The object behind a `NodeRuntime`: a `Running`, a seat at a shared folder, or `Elsewhere`."""
 
     @property
     def desk(self) -> Desk: ...
