@@ -22,7 +22,7 @@ from durable.runtime.admin import export
 from durable.storage.memory import InMemoryStore
 from durable.storage.node import NodeStorage
 from durable.testing.crashes import _same_ending
-from durable.testing.lives import Death, Ending, Plan, Witness, live
+from durable.testing.lives import Death, Ending, Scenario, Witness, live
 
 WORKFLOW_ID = "under-test"
 
@@ -48,9 +48,9 @@ class Finished(msgspec.Struct):
     left: list[str]
 
 
-def plan_of(shape: Shape) -> Plan:
+def plan_of(shape: Shape) -> Scenario:
     given = () if shape.input is None else (shape.input,)
-    return Plan(shape.workflow, given, WORKFLOW_ID, shape.sends, shape.cancel_after)
+    return Scenario(shape.workflow, given, WORKFLOW_ID, shape.sends, shape.cancel_after)
 
 
 def begin(shape: Shape) -> list[Crashed]:

@@ -27,7 +27,7 @@ from durable.cluster.folder import STORE_ID_BYTES
 from durable.cluster.replicated import ReplicatedLog
 from durable.copies.effects import Owned
 from durable.copies.messages import ZERO
-from durable.copies.rows import ROSTER, State, encode_row, state_key
+from durable.copies.rows import ROSTER, ReplicaState, encode_row, state_key
 from durable.ports import Batch, Write
 from durable.replication.owner import Owner
 from durable.replication.replica import Replica
@@ -118,7 +118,7 @@ def promises_forgotten(patch: pytest.MonkeyPatch) -> None:
 
     def state_row(self: Replica) -> Write:
         promised = self.promised if self.log_epoch == ZERO else self.log_epoch
-        state = State(
+        state = ReplicaState(
             self.generation, self.members, promised, self.log_epoch, self.log.base, self.ready,
             self.next_generation, self.next_members,
         )  # fmt: skip

@@ -109,7 +109,7 @@ def witnesses_stand(patch: pytest.MonkeyPatch) -> None:
 
     def made(self: Voters, home: Home, *rest: Any) -> None:
         begin(self, home, *rest)
-        home.standing, self.witness = True, False
+        home.electable, self.witness = True, False
 
     def used(self: Voters, roster: Roster) -> None:
         use(self, roster)

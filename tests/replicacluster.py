@@ -16,12 +16,12 @@ from replicaworld import Disk
 from durable.copies.effects import (
     Apply,
     Committed,
-    Confirmed,
     Drop,
     InstallSnapshot,
     Lost,
     Owned,
     Persist,
+    ReadConfirmed,
     Send,
     SendSnapshot,
     SendSynced,
@@ -101,7 +101,7 @@ class Host:
                 self.lost.append((self.cluster.now, effect.partition, effect.why))
             elif isinstance(effect, Committed):
                 self.committed[effect.partition] = effect.index
-            elif isinstance(effect, Confirmed):
+            elif isinstance(effect, ReadConfirmed):
                 self.confirmed.append((effect.partition, effect.round))
         for to, messages in frames.items():
             self.cluster.carry(self.name, to, encode([core.hello, *messages]))

@@ -13,11 +13,11 @@ from typing import Any
 from durable.copies.effects import (
     Apply,
     Committed,
-    Confirmed,
     Drop,
     InstallSnapshot,
     Owned,
     Persist,
+    ReadConfirmed,
     Send,
     SendSnapshot,
     SendSynced,
@@ -351,7 +351,7 @@ class ReplicaWorld:
                 self.counts["owned"] += 1
                 self.laws.check(node.name, core)
                 self.laws.applied(node.name, core.replicas[P].applied, node.disk.rows)
-            elif kind is Confirmed:
+            elif kind is ReadConfirmed:
                 self.counts["reads"] += 1
                 asked, known = node.rounds[effect.round], core.replicas[P].commit
                 if known < asked:

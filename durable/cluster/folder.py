@@ -27,7 +27,7 @@ from durable.journal.keys import NODE, STORE_ID
 from durable.membership.member import NodeId
 from durable.ports import Entropy, Store
 from durable.replication.replication import Replication
-from durable.storage.engine import DiskStore
+from durable.storage.diskstore import DiskStore
 from durable.storage.folder import distrusted
 
 STORE_ID_BYTES = 16

@@ -44,7 +44,7 @@ from durable.membership.joining import settings_that_differ
 from durable.membership.member import Member, NodeAddress, NodeId
 from durable.ports import Batch, Clock, Entropy, Link, Transport
 from durable.replication.replication import Replication
-from durable.replication.standing import Role
+from durable.replication.roles import Role
 from durable.routing.partitions import PartitionRing
 from durable.routing.router import Router
 from durable.rpc.calls import RpcClient, RpcServer
@@ -54,7 +54,7 @@ from durable.rpc.remote import RemoteDesk
 from durable.runtime.config import NodeConfig
 from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
-from durable.storage.engine import DiskStore
+from durable.storage.diskstore import DiskStore
 from durable.storage.folder import distrust
 from durable.storage.node import NodeStorage
 from durable.storage.syncer import Syncs
@@ -157,7 +157,7 @@ class Host:
 
     def bootstrap(self) -> None:
         """Found a cluster of this node alone. Raises `ClusterError` for a witness."""
-        if not self.core.home.standing and self.core.roster is None:
+        if not self.core.home.electable and self.core.roster is None:
             raise ClusterError(WITNESS_ALONE)
         self.log.tell(self.core.bootstrap)
 

@@ -38,7 +38,6 @@ from durable.cluster.snapshots import SnapshotSender
 from durable.copies.effects import (
     Apply,
     Committed,
-    Confirmed,
     Drop,
     Effect,
     InstallSnapshot,
@@ -46,6 +45,7 @@ from durable.copies.effects import (
     Lost,
     Owned,
     Persist,
+    ReadConfirmed,
     RosterChanged,
     Send,
     SendSnapshot,
@@ -380,7 +380,7 @@ class ReplicatedLog:
         match effect:
             case Committed():
                 self._committed(effect.partition, effect.index)
-            case Confirmed():
+            case ReadConfirmed():
                 rounds = self._rounds.get(effect.partition)
                 while rounds and rounds[0][0] <= effect.round:
                     _done(rounds.popleft()[1])

@@ -14,7 +14,7 @@ SendSnapshot     reads the partition's applied range and its state at one instan
                  what `snapshot_pieces` makes of them
 Committed        answers whoever appended up to that index (its Apply came before)
 Owned, Lost      tells the engine: this partition is ours in this epoch, its applied rows are complete; or no longer
-Confirmed        answers whoever asked for the round
+ReadConfirmed    answers whoever asked for the round
 RosterChanged    puts the voters on the ring
 Kept             tells the operator
 ===============  =======================================================================================================
@@ -117,7 +117,7 @@ class Lost(Struct):
     why: str
 
 
-class Confirmed(Struct):
+class ReadConfirmed(Struct):
     """When the round was asked for, nobody else owned the partition."""
 
     partition: int
@@ -141,7 +141,7 @@ class Kept(Struct):
 
 Effect: TypeAlias = (
     Persist | Apply | InstallSnapshot | Drop | Send | SendSynced | SendSnapshot
-    | Committed | Owned | Lost | Confirmed | RosterChanged | Kept
+    | Committed | Owned | Lost | ReadConfirmed | RosterChanged | Kept
 )
 
 

@@ -9,12 +9,12 @@ from zlib import crc32
 
 import msgspec
 
-from durable.copies.messages import Row
+from durable.copies.messages import DigestLine
 
 _encode = msgspec.msgpack.Encoder().encode
 
 
-def checksum(row: Row) -> int:
+def checksum(row: DigestLine) -> int:
     """The same on every machine."""
     return crc32(_encode(row))
 

@@ -193,17 +193,17 @@ class Behind(Struct, frozen=True, array_like=True, tag=13):
     epoch: Epoch
 
 
-Row: TypeAlias = tuple[_Partition, _Number, Epoch, _Number, _Number]
+DigestLine: TypeAlias = tuple[_Partition, _Number, Epoch, _Number, _Number]
 """A line of a digest: partition, generation, epoch, last index, commit."""
 
-Answer: TypeAlias = tuple[_Partition, _Number, Epoch, Epoch, _Number]
+LineAnswer: TypeAlias = tuple[_Partition, _Number, Epoch, Epoch, _Number]
 """The answer to a line: partition, generation, promised, epoch of the log, last index: on stable storage."""
 
 
 class Digest(Struct, frozen=True, array_like=True, tag=14):
     """Every ``gossip_interval``: what I own, but for ``quiet`` lines of checksum ``total`` that you know. Also a sign of life."""
 
-    rows: list[Row]
+    rows: list[DigestLine]
     quiet: _Number = 0
     total: _Number = 0
 
@@ -211,7 +211,7 @@ class Digest(Struct, frozen=True, array_like=True, tag=14):
 class DigestAnswer(Struct, frozen=True, array_like=True, tag=15):
     """Where each of those stands here. ``known``: the lines that were not listed are what I know."""
 
-    rows: list[Answer]
+    rows: list[LineAnswer]
     known: bool = True
 
 

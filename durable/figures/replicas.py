@@ -27,13 +27,13 @@ from random import Random
 from durable.copies.effects import (
     Apply,
     Committed,
-    Confirmed,
     Drop,
     Effect,
     InstallSnapshot,
     Lost,
     Owned,
     Persist,
+    ReadConfirmed,
     RosterChanged,
     Send,
     SendSnapshot,
@@ -43,7 +43,7 @@ from durable.copies.effects import (
 from durable.membership.member import NodeId
 from durable.ports import Write
 from durable.replication import PREFIX, Message, Replication, ReplicationTuning
-from durable.sim.events import EventQueue
+from durable.sim.eventqueue import EventQueue
 
 DELAY_S = (0.0005, 0.0025)
 SYNC_S = (0.001, 0.003)
@@ -276,7 +276,7 @@ class Replicas:
                     station.held.append((effect.to, effect.message))
                 case SendSnapshot():
                     self._send_snapshot(station, effect)
-                case Committed() | Owned() | Lost() | Confirmed() | RosterChanged():
+                case Committed() | Owned() | Lost() | ReadConfirmed() | RosterChanged():
                     self.seen.append(Told(self.queue.now, station.name, effect))
             if isinstance(effect, Persist | InstallSnapshot | Drop):
                 station.mark = effect.mark

@@ -29,7 +29,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from durable.copies.effects import Committed, Confirmed, Effect, Lost, Owned, RosterChanged
+from durable.copies.effects import Committed, Effect, Lost, Owned, ReadConfirmed, RosterChanged
 from durable.copies.messages import (
     Ack,
     Append,
@@ -38,6 +38,7 @@ from durable.copies.messages import (
     BaseHeld,
     Behind,
     Confirm,
+    Confirmed,
     Digest,
     DigestAnswer,
     Fetch,
@@ -54,14 +55,13 @@ from durable.copies.messages import (
     Superseded,
     Sync,
 )
-from durable.copies.messages import Confirmed as ConfirmedMessage
 from durable.copies.rows import decode_entry, decode_seal, is_seal
 from durable.errors import DurableError
 from durable.figures.replicas import RANGE, P, Replicas, Said, Told
 from durable.membership.member import NodeId
 from durable.replication import ROSTER, ZERO, Epoch, Message, ReplicationTuning
 
-QUIET = (Digest, DigestAnswer, AskChange, Plan, PlanReady, Confirm, ConfirmedMessage)
+QUIET = (Digest, DigestAnswer, AskChange, Plan, PlanReady, Confirm, Confirmed)
 """Said every second, whatever happens."""
 ENTRIES_SHOWN = 3
 """How many of a log's last entries ``copies`` shows."""
@@ -128,7 +128,7 @@ def effect_words(effect: Effect) -> str:
             return f"has lost it: {why}"
         case Committed(index=index):
             return f"committed up to {index}"
-        case Confirmed():
+        case ReadConfirmed():
             return "confirmed: a majority knows of no other owner"
         case RosterChanged(roster=roster):
             return f"roster {roster.version} is decided"

@@ -31,7 +31,7 @@ from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
 from durable.membership.messages import decode, encode
 from durable.membership.swim import Swim
 from durable.membership.tuning import Tuning
-from durable.sim.events import EventQueue
+from durable.sim.eventqueue import EventQueue
 from durable.sim.network import Faults, SimNetwork
 from durable.sim.records import Belief, Sent
 

@@ -4,7 +4,8 @@ A function declares the type of its result, but not the types of its exceptions'
 is written with the name of its type, and with its own JSON as text: ``{"$type": "decimal:Decimal", "$value": "\\"9.90\\""}``. Only
 types that hold data are built from such a name: those in `PLAIN_DATA`, enums, dataclasses, `msgspec.Struct`, attrs and pydantic
 models, and subclasses of text and of numbers. An exception among the values is recorded like any other exception. Of an HTTP
-request, only the method and the address are recorded, and of a response, only the status and the headers (`Exchange`). Contents and
+request, only the method and the address are recorded, and of a response, only the status and the headers (`HttpSummary`).
+Contents and
 cookies are left out, and so are the headers of requests, because they may hold a key.
 
 `durable.journal.forms` writes the names of classes without their modules, ``{"Approved": {…}}``: the declared type says which class
@@ -47,7 +48,7 @@ _OF_ITEMS = {kind.__name__: kind for kind in (tuple, deque)}
 _OF_PAIRS = {kind.__name__: kind for kind in (dict, Counter, OrderedDict)}
 
 
-class Exchange(types.SimpleNamespace):
+class HttpSummary(types.SimpleNamespace):
     """Replaces the request and the response that HTTP clients attach to their errors, as in ``error.response.status_code``."""
 
     FIELDS = ("method", "url", "real_url", "status_code", "reason", "reason_phrase", "headers")
@@ -57,7 +58,7 @@ class Exchange(types.SimpleNamespace):
 
 
 class Headers(UserDict[str, str]):
-    """The headers of an `Exchange`. Their names may be written in upper or lower case."""
+    """The headers of an `HttpSummary`. Their names may be written in upper or lower case."""
 
     def __getitem__(self, name: str) -> str:
         return self.data[name.lower()]
@@ -135,7 +136,7 @@ def _data(value: Any) -> Any:
 def _exchange(value: Any) -> Any:
     """The JSON form of an HTTP request or response of any client library; None for any other value."""
     told: dict[str, Any] = {}
-    for name in Exchange.FIELDS:
+    for name in HttpSummary.FIELDS:
         try:
             part = getattr(value, name)
         except Exception:  # httpx raises a `RuntimeError` for the address of a response without a request
@@ -176,7 +177,7 @@ def _read(form: Any) -> Any:
 
         return failures.rebuild(msgspec.convert(form[_VALUE], Failure))
     if name == _EXCHANGE:
-        return Exchange(**{name: _read(part) for name, part in form[_VALUE].items()})
+        return HttpSummary(**{name: _read(part) for name, part in form[_VALUE].items()})
     if name == _HEADERS:
         return Headers(form[_VALUE])
     kind = find_class(name)

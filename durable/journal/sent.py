@@ -14,10 +14,10 @@ from collections.abc import Iterable, Mapping
 from durable.journal.entries import Completion, Row
 
 
-class Sent:
+class SendIndex:
     """The SENDs of one run, by sequence number.
 
-    >>> sent = Sent()
+    >>> sent = SendIndex()
     >>> sent.add("box", 0), sent.add("box", 1), sent.add("other", 2)      # the one before: None is the first
     (None, 0, None)
     >>> sent.answered(1, accepted=False)

@@ -20,7 +20,7 @@ GAP_PX, BETWEEN_PX = 11.0, 18.0
 
 
 @dataclass(eq=False)
-class Place:
+class Cell:
     """A box, a label or a bend, in a column. ``y`` is its middle, ``x`` its left side, in pixels."""
 
     key: Hashable
@@ -29,8 +29,8 @@ class Place:
     height: float
     y: float = 0.0
     x: float = 0.0
-    before: list[Place] = field(default_factory=list)
-    after: list[Place] = field(default_factory=list)
+    before: list[Cell] = field(default_factory=list)
+    after: list[Cell] = field(default_factory=list)
 
 
 @dataclass
@@ -39,8 +39,8 @@ class Route:
 
     source: Hashable
     target: Hashable
-    places: list[Place]
-    label: Place
+    places: list[Cell]
+    label: Cell
 
 
 def columns_of(nodes: Sequence[Hashable], edges: Sequence[tuple[Hashable, Hashable]]) -> dict[Hashable, int]:
@@ -76,14 +76,14 @@ def arrange(
     boxes: Mapping[Hashable, tuple[float, float]],
     edges: Mapping[tuple[Hashable, Hashable], tuple[float, float]],
     columns: Mapping[Hashable, int] | None = None,
-) -> tuple[dict[Hashable, Place], list[Route], float, float]:
+) -> tuple[dict[Hashable, Cell], list[Route], float, float]:
     """Places of all boxes, routes of all edges, and the size of the whole.
 
     ``boxes`` and ``edges`` give (width, height) of each box and of each edge's label; ``columns`` overrides the columns.
     """
     column = dict(columns) if columns is not None else columns_of(list(boxes), list(edges))
-    places = {key: Place(key, 2 * column[key], *size) for key, size in boxes.items()}
-    ranks: list[list[Place]] = [[] for _ in range(2 * max(column.values(), default=0) + 1)]
+    places = {key: Cell(key, 2 * column[key], *size) for key, size in boxes.items()}
+    ranks: list[list[Cell]] = [[] for _ in range(2 * max(column.values(), default=0) + 1)]
     for place in places.values():
         ranks[place.rank].append(place)
     routes = [_route(places, edge, size, ranks) for edge, size in edges.items() if column[edge[0]] != column[edge[1]]]
@@ -99,15 +99,15 @@ def arrange(
 
 
 def _route(
-    places: Mapping[Hashable, Place],
+    places: Mapping[Hashable, Cell],
     edge: tuple[Hashable, Hashable],
     size: tuple[float, float],
-    ranks: Sequence[list[Place]],
+    ranks: Sequence[list[Cell]],
 ) -> Route:
     source, target = places[edge[0]], places[edge[1]]
     step = 1 if source.rank < target.rank else -1
-    label = Place(edge, source.rank + step, *size)
-    chain = [label, *(Place(edge, rank, 0, 8) for rank in range(source.rank + 2 * step, target.rank, step))]
+    label = Cell(edge, source.rank + step, *size)
+    chain = [label, *(Cell(edge, rank, 0, 8) for rank in range(source.rank + 2 * step, target.rank, step))]
     for place in chain:
         ranks[place.rank].append(place)
     passed = [source, *chain, target]
@@ -118,7 +118,7 @@ def _route(
     return Route(edge[0], edge[1], passed, label)
 
 
-def _order(ranks: list[list[Place]]) -> None:
+def _order(ranks: list[list[Cell]]) -> None:
     """Sort each column by the mean place of its neighbours, to and fro, and keep the best that was seen."""
     best, fewest = [list(rank) for rank in ranks], _crossings(ranks)
     for sweep in range(SWEEPS):
@@ -126,7 +126,7 @@ def _order(ranks: list[list[Place]]) -> None:
         for index in range(1, len(ranks)) if forward else range(len(ranks) - 2, -1, -1):
             beside = {id(place): number for number, place in enumerate(ranks[index - 1 if forward else index + 1])}
 
-            def mean(place: Place, beside: dict[int, int] = beside, forward: bool = forward) -> float:
+            def mean(place: Cell, beside: dict[int, int] = beside, forward: bool = forward) -> float:
                 near = [beside[id(other)] for other in (place.before if forward else place.after)]
                 return sum(near) / len(near) if near else len(beside) / 2
 
@@ -137,7 +137,7 @@ def _order(ranks: list[list[Place]]) -> None:
     ranks[:] = best
 
 
-def _crossings(ranks: Sequence[Sequence[Place]]) -> int:
+def _crossings(ranks: Sequence[Sequence[Cell]]) -> int:
     total = 0
     for left, right in itertools.pairwise(ranks):
         beside = {id(place): number for number, place in enumerate(right)}
@@ -146,7 +146,7 @@ def _crossings(ranks: Sequence[Sequence[Place]]) -> int:
     return total
 
 
-def _settle(ranks: Sequence[Sequence[Place]]) -> None:
+def _settle(ranks: Sequence[Sequence[Cell]]) -> None:
     """Draw each place towards the mean of its neighbours, without changing the order or coming too near to the next."""
     for rank in ranks:
         y = 0.0
@@ -169,12 +169,12 @@ def _settle(ranks: Sequence[Sequence[Place]]) -> None:
                 place.y = (low + high) / 2
 
 
-def _pull(one: Place, other: Place) -> int:
+def _pull(one: Cell, other: Cell) -> int:
     """How strongly two places want to be level: the parts of one edge most, so that it runs straight."""
     return 8 if one.key == other.key else 1
 
 
-def _across(ranks: Sequence[Sequence[Place]]) -> float:
+def _across(ranks: Sequence[Sequence[Cell]]) -> float:
     x = 4.0
     for rank in ranks:
         width = max((place.width for place in rank), default=0.0)

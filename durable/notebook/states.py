@@ -12,7 +12,7 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
 from durable.notebook.figure import Figure, svg, tag, text
-from durable.notebook.layers import Place, Route, arrange
+from durable.notebook.layers import Cell, Route, arrange
 
 LINE_PX, CHAR_PX, WIDE_PX = 15, 6.1, 8.0
 Edge = tuple[Hashable, Hashable]
@@ -97,7 +97,7 @@ def _label_size(lines: Sequence[str]) -> tuple[float, float]:
     return max(_width(line) for line in lines) + 8, LINE_PX * len(lines)
 
 
-def _state(place: Place, name: str, loops: Sequence[str], kind: str) -> str:
+def _state(place: Cell, name: str, loops: Sequence[str], kind: str) -> str:
     top = place.y - place.height / 2
     middle = place.x + place.width / 2
     parts = [tag("rect", x=place.x, y=round(top, 1), width=place.width, height=place.height, rx=8, class_=kind)]
@@ -147,7 +147,7 @@ def _edge(route: Route, routes: Iterable[Route], lines: Sequence[str], taken: bo
     return tag("g", "".join(parts), class_="durable-dim" if dim and not taken else None)
 
 
-def _port(place: Place, route: Route, routes: Iterable[Route], right: bool) -> tuple[float, float]:
+def _port(place: Cell, route: Route, routes: Iterable[Route], right: bool) -> tuple[float, float]:
     """Where an edge touches a box: edges on one side share it evenly, in the order in which they come."""
     beside = []
     for other in routes:

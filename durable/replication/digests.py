@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from durable.copies.lines import Lines, checksum
-from durable.copies.messages import Digest, DigestAnswer, Row
+from durable.copies.messages import Digest, DigestAnswer, DigestLine
 from durable.membership.member import NodeId
 from durable.replication import following
 from durable.replication.home import Home
@@ -54,12 +54,12 @@ class Digests:
 
     def send(self, peers: Iterable[NodeId]) -> None:
         """To each of them, and to whoever has a copy of ours."""
-        rows: dict[NodeId, list[Row]] = {node: [] for node in peers}
+        rows: dict[NodeId, list[DigestLine]] = {node: [] for node in peers}
         self._list(rows)
         for node, mine in rows.items():
             self._send(node, mine)
 
-    def _list(self, rows: dict[NodeId, list[Row]], only: NodeId | None = None) -> None:
+    def _list(self, rows: dict[NodeId, list[DigestLine]], only: NodeId | None = None) -> None:
         """The lines that have to be said."""
         said = self._home.quiet.said
         for partition, replica in self._home.quiet.restless.items():
@@ -73,7 +73,7 @@ class Digests:
                     peer.listed = listed
                     rows.setdefault(node, []).append(row)
 
-    def _send(self, node: NodeId, rows: list[Row]) -> None:
+    def _send(self, node: NodeId, rows: list[DigestLine]) -> None:
         lines = self._home.quiet.said.get(node)
         self._home.send(node, Digest(rows, len(lines.rows), lines.total) if lines is not None else Digest(rows))
 
@@ -88,7 +88,7 @@ class Digests:
             if replica is not None and replica.owner is not None:
                 replica.owner.on_answer(sender, row)
         if not answer.known:
-            rows: dict[NodeId, list[Row]] = {sender: []}
+            rows: dict[NodeId, list[DigestLine]] = {sender: []}
             self._list(rows, sender)
             self._send(sender, rows[sender])
 
@@ -109,7 +109,7 @@ class Digests:
         for row in digest.rows:
             replica = self._replicas.get(row[0])
             answers.append(following.on_row(replica, sender, row))
-            if replica is not None and following.is_so(replica, row):
+            if replica is not None and following.matches_line(replica, row):
                 lines.put(row[0], checksum(row))
         if (answers or (digest.quiet and known)) and not self._home.suspect:
             self._home.send_synced(sender, DigestAnswer(answers, True))

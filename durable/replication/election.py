@@ -88,7 +88,7 @@ class Election:
 
     def may_campaign(self) -> bool:
         replica, home = self.replica, self.replica.home
-        if not home.standing or home.me in home.witnesses or replica.owner is not None:
+        if not home.electable or home.me in home.witnesses or replica.owner is not None:
             return False
         return replica.may_vote()
 

@@ -18,18 +18,18 @@ from __future__ import annotations
 
 from durable.copies.messages import (
     ZERO,
-    Answer,
     Append,
     Base,
     BaseHeld,
     Behind,
+    DigestLine,
     Epoch,
+    LineAnswer,
     Members,
     Piece,
     Prepare,
     Promise,
     Refused,
-    Row,
     SnapshotPiece,
     Superseded,
     Sync,
@@ -116,7 +116,7 @@ def catch_up(replica: Replica, last: int) -> None:
         Transfer(replica, Kind.CATCH_UP, epoch[1], replica.generation, replica.members, epoch, last).begin()
 
 
-def on_row(replica: Replica | None, sender: NodeId, row: Row) -> Answer:
+def on_row(replica: Replica | None, sender: NodeId, row: DigestLine) -> LineAnswer:
     """A line of an owner's digest, and its answer."""
     partition, generation, epoch, last, commit = row
     if replica is None:
@@ -132,7 +132,7 @@ def on_row(replica: Replica | None, sender: NodeId, row: Row) -> Answer:
     return partition, replica.known_generation, replica.promised, replica.log_epoch, replica.log.last
 
 
-def is_so(replica: Replica, row: Row) -> bool:
+def matches_line(replica: Replica, row: DigestLine) -> bool:
     """Whether a line says what is here."""
     _, generation, epoch, last, commit = row
     here = (replica.known_generation, replica.promised, replica.log_epoch, replica.log.last, replica.commit)

@@ -55,9 +55,9 @@ class Home:
         self.witnesses: tuple[NodeId, ...] = ()
         self.suspect = ""
         """R7. Why this node's disk is not to be trusted, if it is not."""
-        self.standing = True
+        self.electable = True
         """False: it campaigns for nothing more, because it leaves, or is a witness."""
-        self.resting: dict[NodeId, None] = {}
+        self.unelectable: dict[NodeId, None] = {}
         """The others of whom the same is so."""
         self.busy: Callable[[], Container[int]] = tuple
         """Partitions in which something is under way that a change of owner would begin again."""
@@ -79,8 +79,8 @@ class Home:
 
     def may_own(self, node: NodeId) -> bool:
         """Whether a node is alive, and would own a partition."""
-        standing = self.standing if node == self.me else node not in self.resting
-        return standing and node in self.live and node not in self.witnesses
+        electable = self.electable if node == self.me else node not in self.unelectable
+        return electable and node in self.live and node not in self.witnesses
 
     def is_busy(self, partition: int) -> bool:
         """By what was said at the first question of this call."""

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING
 from durable.copies.effects import Committed, Owned
 from durable.copies.frames import ENTRY_BYTES_MAX, FRAME_BYTES
 from durable.copies.lines import Lines, checksum
-from durable.copies.messages import ZERO, Ack, Answer, Append, Epoch, HandOver, Members, Row, Sync
+from durable.copies.messages import ZERO, Ack, Append, DigestLine, Epoch, HandOver, LineAnswer, Members, Sync
 from durable.copies.rows import Seal, encode_entry, encode_row
 from durable.errors import NoQuorum, NotOwner, Overloaded, ValueTooLarge
 from durable.membership.member import NodeId
@@ -107,7 +107,7 @@ class Owner:
             sync = Sync(replica.partition, replica.generation, self.epoch, replica.members, self.floor, replica.commit)
             replica.home.send(node, sync)
 
-    def row(self) -> Row:
+    def row(self) -> DigestLine:
         replica = self.replica
         return replica.partition, replica.generation, self.epoch, replica.log.last, replica.commit
 
@@ -131,7 +131,7 @@ class Owner:
             append = Append(replica.partition, replica.generation, self.epoch, last, entries, replica.commit)
             replica.home.send(node, append)
 
-    def on_answer(self, sender: NodeId, answer: Answer) -> None:
+    def on_answer(self, sender: NodeId, answer: LineAnswer) -> None:
         """How far it is, by its answer to the digest."""
         partition, generation, promised, log_epoch, last = answer
         peer = self.peers.get(sender)

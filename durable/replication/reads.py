@@ -12,7 +12,7 @@ Source: the ReadIndex of Ongaro, "Consensus: Bridging Theory and Practice" (2014
 
 from __future__ import annotations
 
-from durable.copies.effects import Confirmed as ConfirmedEffect
+from durable.copies.effects import ReadConfirmed
 from durable.copies.messages import Confirm, Confirmed, Epoch
 from durable.membership.member import NodeId
 from durable.replication.home import Home
@@ -100,7 +100,7 @@ class Reads:
             have.add(node)
             if len(have) >= replica.quorum():
                 del round.partitions[partition]
-                self._home.effects.append(ConfirmedEffect(partition, number))
+                self._home.effects.append(ReadConfirmed(partition, number))
         if not round.partitions:
             del self._rounds[number]
 

@@ -37,8 +37,8 @@ from durable.copies.log import LogTail
 from durable.copies.messages import ZERO, Ack, Epoch, Promise, Superseded
 from durable.copies.rows import (
     ROSTER,
+    ReplicaState,
     Seal,
-    State,
     applied_row,
     decode_entry,
     decode_seal,
@@ -59,7 +59,7 @@ from durable.replication.owner import Owner
 if TYPE_CHECKING:
     from durable.replication.transfer import Transfer
 
-NOTHING = State()
+NOTHING = ReplicaState()
 EPOCH_LEAP_MAX = 2**32
 """How far above what was promised here an epoch may be. With an election a second a copy misses so many in a century; and whoever
 holds the key cannot use up the numbers, which go to 2**64, with a few messages, so that nobody could campaign any more."""
@@ -77,7 +77,7 @@ class Replica:
     )  # fmt: skip
 
     def __init__(
-        self, home: Home, partition: int, state: State = NOTHING, applied: int = 0, entries: Sequence[tuple[int, bytes]] = ()
+        self, home: Home, partition: int, state: ReplicaState = NOTHING, applied: int = 0, entries: Sequence[tuple[int, bytes]] = ()
     ) -> None:
         self.home = home
         self.partition = partition
@@ -189,7 +189,7 @@ class Replica:
     # State
 
     def state_row(self) -> Write:
-        state = State(
+        state = ReplicaState(
             self.generation, self.members, self.promised, self.log_epoch, self.log.base, self.ready,
             self.next_generation, self.next_members,
         )  # fmt: skip

@@ -50,7 +50,7 @@ from durable.replication.home import Home
 from durable.replication.owner import Owner
 from durable.replication.reads import Reads
 from durable.replication.replica import Replica
-from durable.replication.standing import Role, copies_of, role_of
+from durable.replication.roles import Role, copies_of, role_of
 from durable.replication.transfer import serve
 from durable.replication.voters import Voters
 
@@ -277,7 +277,7 @@ class Replication:
     def hand_over_all(self, now: float) -> None:
         """Own nothing more: each partition goes to another of its replica set as soon as that holds everything."""
         self.home.now = now
-        self.home.standing = False
+        self.home.electable = False
         self._hand_over(len(self.replicas))
 
     def distrust(self, now: float, why: str) -> None:
@@ -449,7 +449,7 @@ class Replication:
 
     def _hand_over(self, count_max: int) -> None:
         home, count = self.home, 0
-        if home.standing and self._content == home.changes:
+        if home.electable and self._content == home.changes:
             return
         self._content = home.changes
         for replica in list(self.replicas.values()):
@@ -460,9 +460,9 @@ class Replication:
             heirs = [node for node in replica.order if home.may_own(node)]
             if heirs[:1] != [home.me]:
                 self._content = -1
-            if count >= count_max or not (owner.is_settled() or not home.standing):
+            if count >= count_max or not (owner.is_settled() or not home.electable):
                 continue
-            for node in heirs[:1] if home.standing else heirs:
+            for node in heirs[:1] if home.electable else heirs:
                 if node != home.me and owner.may_hand_over_to(node) and not owner.puts_off():
                     owner.hand_over(node)
                     count += 1

@@ -34,9 +34,9 @@ from durable.membership.member import NodeId
 from durable.replication.birth import Birth
 from durable.replication.home import Home
 from durable.replication.replica import Replica
+from durable.replication.roles import needed_copies
 from durable.replication.roster import FRESH_INTERVALS, Planner, is_sound, replica_sets
 from durable.replication.rosterlog import begin_roster_generation, first_states
-from durable.replication.standing import needed_copies
 
 NEWS_INTERVALS = 0.25
 """A node that is behind is told at most so often."""
@@ -64,7 +64,7 @@ class Voters:
         self.replicas = replicas
         self.replica_class = replica_class
         self.witness = witness
-        home.standing = not witness
+        home.electable = not witness
         self.roster: Roster | None = None
         self.sets: list[Members] = []
         self.wishes: dict[NodeId, AskChange] = {}
@@ -129,7 +129,7 @@ class Voters:
     def hello(self) -> Hello:
         """The first message of every frame."""
         home, roster = self.home, self.roster
-        stands = home.standing and not self.witness
+        stands = home.electable and not self.witness
         return Hello(home.store_id, roster.cluster_id if roster else b"", self._saved_version(), stands)
 
     def _saved_version(self) -> int:
@@ -283,7 +283,7 @@ class Voters:
         for node in {*home.stores, *self.foreign, *home.quiet.said} - needed:
             home.quiet.forget(node, self.replicas)
             home.stores.pop(node, None)
-            home.resting.pop(node, None)
+            home.unelectable.pop(node, None)
             self._told_at.pop(node, None)
             self.planner.forget_node(node)
             self.foreign.discard(node)
@@ -301,12 +301,12 @@ class Voters:
         self.foreign.discard(sender)
         if hello.roster_version and roster is not None and roster.voters.get(sender) == hello.store_id:
             self.planner.begun[sender] = None
-        if hello.stands == (sender in home.resting):
+        if hello.stands == (sender in home.unelectable):
             home.changes += 1
         if hello.stands:
-            home.resting.pop(sender, None)
+            home.unelectable.pop(sender, None)
         else:
-            home.resting[sender] = None
+            home.unelectable[sender] = None
         known = home.stores.get(sender)
         if known != hello.store_id and sender != home.me:
             home.stores[sender] = hello.store_id

@@ -29,7 +29,7 @@ from durable.storage.card import (
     say_busy,
     write_card,
 )
-from durable.storage.engine import DiskStore, EngineLeft
+from durable.storage.diskstore import DiskStore, EngineLeft
 from durable.storage.holding import is_held, locked
 from durable.storage.names import engine_and_path, named_folder
 from durable.transports.door import Door

@@ -2,7 +2,7 @@
 
 Read in this order:
 
-1. `network` (what may happen to a packet), `events` (what happens next), `loop` (an event loop that is told the time);
+1. `network` (what may happen to a packet), `eventqueue` (what happens next), `loop` (an event loop that is told the time);
 2. `disk`, `process`, `sockets`, `links`, `places` (a machine, and the ports of its processes), `world` (all of it: whole nodes);
 3. `records` (what is written down), `checks` (what must hold whatever happens), `faults` (a storm of them), `__main__` (seeds, as
    many as one likes).

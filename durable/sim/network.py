@@ -5,7 +5,7 @@ times, and a failure must happen again.
 
 **How it works.** `SimNetwork` holds no queue and no clock: asked for a packet from one host to another, it
 answers with the delays of its copies, none for a lost packet. Whoever drives the world schedules them, be it
-`durable.sim.events.EventQueue`.
+`durable.sim.eventqueue.EventQueue`.
 
 ============  ==================================================  ===========================================
 fault         datagrams                                           streams
@@ -19,7 +19,7 @@ cut           nothing passes, one way or both                     nothing passes
 
 **Limits.** No bandwidth and no queueing; packets are independent of each other.
 
-Read next: `events`.
+Read next: `eventqueue`.
 """
 
 from __future__ import annotations

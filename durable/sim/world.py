@@ -47,7 +47,7 @@ from durable.cluster.config import ClusterConfig
 from durable.cluster.node import ClusterNode
 from durable.errors import ClusterError, StoreError
 from durable.membership.member import NodeAddress, NodeId
-from durable.sim.events import EventQueue
+from durable.sim.eventqueue import EventQueue
 from durable.sim.network import Faults, SimNetwork
 from durable.sim.process import Machine, MakeNode, SimNode, SimProcess, Watcher
 from durable.sim.records import Note, Said, Sent, packet_of

@@ -36,9 +36,9 @@ from typing import Any, Self
 
 from durable.errors import StoreError
 from durable.ports import Batch
-from durable.storage.engine import DiskSnapshot, DiskStore
+from durable.storage.afterfork import keep_for_ever
+from durable.storage.diskstore import DiskSnapshot, DiskStore
 from durable.storage.folder import typed_error
-from durable.storage.forks import keep_for_ever
 from durable.storage.holding import Hold
 from durable.storage.torn import logs_of
 

@@ -32,7 +32,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from durable.copies.messages import Epoch
-from durable.copies.rows import PREFIX, ROSTER, Loaded, State, decode_entry, decode_seal, is_seal
+from durable.copies.rows import PREFIX, ROSTER, Loaded, ReplicaState, decode_entry, decode_seal, is_seal
 from durable.errors import StoreError
 from durable.journal import keys
 from durable.ports import Batch, Reader, Write
@@ -64,7 +64,7 @@ class Copy:
 
     store_id: bytes | None
     reader: Reader
-    state: State
+    state: ReplicaState
     applied: int
     entries: Sequence[tuple[int, bytes]]
 

@@ -14,7 +14,7 @@ import msgspec
 
 from durable.journal.entries import EntryType
 from durable.testing.lives import Ending
-from durable.testing.tables import html_table, text_table
+from durable.testing.plaintables import html_table, text_table
 
 PROBLEMS_SHOWN_MAX = 10
 

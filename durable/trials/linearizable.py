@@ -32,7 +32,7 @@ State = TypeVar("State", bound=Hashable)
 Key = TypeVar("Key", bound=Hashable)
 
 
-class Operation(Protocol):
+class Timed(Protocol):
     """What the checker must know of an operation; the model knows the rest."""
 
     @property
@@ -42,7 +42,7 @@ class Operation(Protocol):
     def ended(self) -> float: ...
 
 
-One = TypeVar("One", bound=Operation)
+One = TypeVar("One", bound=Timed)
 
 
 def parts(operations: Iterable[One], key: Callable[[One], Key]) -> dict[Key, list[One]]:

@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from durable.copies.messages import ZERO, Epoch
-from durable.copies.rows import PREFIX, ROSTER, State, applied_key, decode_seal, is_seal, log_key, log_prefix, state_key
+from durable.copies.rows import PREFIX, ROSTER, ReplicaState, applied_key, decode_seal, is_seal, log_key, log_prefix, state_key
 from durable.journal.keys import STORE_ID
 from durable.membership.member import COUNTER_MAX
 from durable.sim.checks import LawBroken
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from durable.sim.world import SimWorld
 
 STATES, LOGS, APPLIED = PREFIX + b"s", PREFIX + b"l", PREFIX + b"a"
-_state = lru_cache(maxsize=512)(msgspec.msgpack.Decoder(State).decode)  # each row is looked at again with what follows it
+_state = lru_cache(maxsize=512)(msgspec.msgpack.Decoder(ReplicaState).decode)  # each row is looked at again with what follows it
 
 
 class Logs:
@@ -90,7 +90,7 @@ class Logs:
         for number, entries in found.items():
             self._look(machine, number, self._state(machine, number, fresh), sorted(entries), fresh)
 
-    def _goes(self, machine: Machine, number: int, before: State) -> None:
+    def _goes(self, machine: Machine, number: int, before: ReplicaState) -> None:
         """Judge the deletion of the copy on this disk."""
         others = [other for other in self._world.machines.values() if other is not machine]
         states = {other.name: self._state(other, number) for other in others}
@@ -107,10 +107,10 @@ class Logs:
                 return
         raise LawBroken("others have what goes", self._world, machine.name, f"partition {number}", before)
 
-    def _state(self, machine: Machine, number: int, fresh: dict[bytes, bytes | None] | None = None) -> State:
+    def _state(self, machine: Machine, number: int, fresh: dict[bytes, bytes | None] | None = None) -> ReplicaState:
         key = state_key(number)
         row = (fresh.get(key) if fresh is not None else None) or machine.disk.get(key)
-        return State() if row is None else _state(row)
+        return ReplicaState() if row is None else _state(row)
 
     def _was_applied(self, machine: Machine, number: int, index: int, fresh: dict[bytes, bytes | None]) -> None:
         state = self._state(machine, number, fresh)
@@ -130,7 +130,7 @@ class Logs:
         applied = fresh.get(applied_key(number)) or machine.disk.get(applied_key(number)) or b""
         return int.from_bytes(applied, "big")
 
-    def _adopts(self, machine: Machine, number: int, state: State, fresh: dict[bytes, bytes | None]) -> None:
+    def _adopts(self, machine: Machine, number: int, state: ReplicaState, fresh: dict[bytes, bytes | None]) -> None:
         """Its log is of another epoch from now on: look at all of it."""
         rows: dict[bytes, bytes | None] = {**machine.disk.rows(log_prefix(number))}
         rows |= {key: value for key, value in fresh.items() if key.startswith(log_prefix(number))}
@@ -150,7 +150,7 @@ class Logs:
             raise LawBroken("every later owner has it", self._world, machine.name, *facts)
 
     def _look(
-        self, machine: Machine, number: int, state: State, entries: list[tuple[int, bytes]], fresh: dict[bytes, bytes | None]
+        self, machine: Machine, number: int, state: ReplicaState, entries: list[tuple[int, bytes]], fresh: dict[bytes, bytes | None]
     ) -> None:
         epoch = state.log_epoch
         owned = self._owned.setdefault((number, epoch), {})

@@ -37,7 +37,7 @@ from durable.journal import keys
 from durable.journal.entries import Command, Completion, EntryType, Status, StatusRow
 from durable.ports import Reader
 from durable.storage.node import NodeStorage
-from durable.trials.story import Operation
+from durable.trials.story import ClientCall
 
 TAKEOVER_S = 10.0
 """A fault may still cause a body to run again for so long after it was taken back."""
@@ -211,7 +211,7 @@ def _read(found: Journals, storage: NodeStorage, workflow_id: str, status: Statu
             found.calls[workflow_id] = found.calls.get(workflow_id, 0) + 1
 
 
-def longest_wait_s(operations: Iterable[Operation], hits: Sequence[Hit]) -> float:
+def longest_wait_s(operations: Iterable[ClientCall], hits: Sequence[Hit]) -> float:
     """How long a client at most waited for a submit to be accepted, over all its tries, while nothing was done to the cluster."""
     began: dict[tuple[str, str], float] = {}
     ended: dict[tuple[str, str], float] = {}

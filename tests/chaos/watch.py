@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from durable.errors import ClusterError
-from durable.replication.standing import Role
+from durable.replication.roles import Role
 from durable.routing.partitions import PARTITIONS, PartitionRing, first_hash
 
 REPLICAS = 3

@@ -12,7 +12,7 @@ from stores import DISK_ENGINES, LEVELDB, NO_LEVELDB, open_engine
 
 from durable.errors import StoreClosed, StoreCorrupted, StoreError
 from durable.storage import beside, open_read_only
-from durable.storage.engine import DiskStore
+from durable.storage.diskstore import DiskStore
 
 OWNER = """
     import sys

@@ -14,7 +14,7 @@ from chaos.report import Report, owed
 from chaos.watch import FAILOVER_BOUND_S, Failover, PartialCut, cuts_to_choose, sets_of, until_taken, whole_sets
 
 from durable.membership.member import MemberStatus
-from durable.replication.standing import Role
+from durable.replication.roles import Role
 
 INF = float("inf")
 ALIVE, DEAD = MemberStatus.ALIVE, MemberStatus.DEAD

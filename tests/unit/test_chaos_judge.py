@@ -23,12 +23,12 @@ from durable.journal import keys
 from durable.journal.entries import Status, StatusRow
 from durable.storage.memory import InMemoryStore
 from durable.storage.node import NodeStorage
-from durable.trials.story import ACCEPTED, CREATED, FINISHED, NOT_FOUND, REFUSED, UNFINISHED, Operation, Seen
+from durable.trials.story import ACCEPTED, CREATED, FINISHED, NOT_FOUND, REFUSED, UNFINISHED, ClientCall, Seen
 
 INF = float("inf")
 
 
-def explains(operations: list[Operation], state: Seen, step: Callable[[Seen, Operation], Seen | None]) -> bool:
+def explains(operations: list[ClientCall], state: Seen, step: Callable[[Seen, ClientCall], Seen | None]) -> bool:
     """By trying every order: the yardstick, for the few operations of a test."""
     must = [one for one in operations if one.known]
     if not must:
@@ -45,7 +45,7 @@ def explains(operations: list[Operation], state: Seen, step: Callable[[Seen, Ope
 
 def told(*lines: tuple[str, tuple[Any, ...], float, float, Any], target: str = "w") -> History:
     made = History()
-    made.operations = [Operation(f"c{n}", what, target, given, *rest) for n, (what, given, *rest) in enumerate(lines)]
+    made.operations = [ClientCall(f"c{n}", what, target, given, *rest) for n, (what, given, *rest) in enumerate(lines)]
     return made
 
 
@@ -358,8 +358,8 @@ def test_rows_of_a_copy_are_read_as_a_store_is() -> None:
 
 
 def test_the_longest_wait_does_not_count_the_time_of_faults() -> None:
-    def submit(client: str, target: str, began: float, ended: float, told: str | None = "created") -> history.Operation:
-        return history.Operation(client, "submit", target, (), began, ended, told)
+    def submit(client: str, target: str, began: float, ended: float, told: str | None = "created") -> history.ClientCall:
+        return history.ClientCall(client, "submit", target, (), began, ended, told)
 
     hits = [Hit("kill", ("node-1",), 1.0, 4.0), Hit("pause", ("node-2",), 3.0, 5.0), Hit("loss", ("node-3",), 6.0, 7.0)]
     waits = [

@@ -12,7 +12,7 @@ import durable
 from durable.cluster import ClusterClient, ClusterConfig, ClusterNode
 from durable.cluster.folder import NAME_KEY, claim
 from durable.copies.messages import Members, Roster
-from durable.copies.rows import ROSTER_KEY, State, encode_row, state_key
+from durable.copies.rows import ROSTER_KEY, ReplicaState, encode_row, state_key
 from durable.errors import JoinRejected, Unreachable
 from durable.journal.keys import STORE_ID
 from durable.membership.member import NodeId
@@ -179,7 +179,7 @@ def core_on(store: Store, name: NodeId, disk: bytes) -> Replication:
     return Replication(name, disk, tuning=TUNING, random=Random(1), rows=store.scan(PREFIX))
 
 
-def older_store(disk: bytes, voters: Members, *copies: State) -> InMemoryStore:
+def older_store(disk: bytes, voters: Members, *copies: ReplicaState) -> InMemoryStore:
     """What a version that kept no name has left."""
     store = InMemoryStore.open()
     roster = Roster(3, b"cluster", voters, (), TUNING.settings)
@@ -202,7 +202,7 @@ def whose(store: Store, disk: bytes) -> str | None:
 
 
 def test_an_older_store_is_whose_disk_the_roster_or_a_copy_knows() -> None:
-    copy = State(2, {A: b"1", B: b"2"}, ready=True)
+    copy = ReplicaState(2, {A: b"1", B: b"2"}, ready=True)
     assert whose(older_store(b"1", {A: b"1", B: b"2"}), b"1") == "a"
     assert whose(older_store(b"1", {B: b"2", C: b"3"}, copy), b"1") == "a", "it was replaced while it was dead"
     assert whose(older_store(b"1", {A: b"1", B: b"2"}), b"marked") == "a", "the roster knows it by the id before the mark"

@@ -5,16 +5,16 @@ from itertools import pairwise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from durable.notebook.layers import Place, arrange, columns_of
+from durable.notebook.layers import Cell, arrange, columns_of
 
 NAMES = "abcdefgh"
 edges_of = st.lists(st.tuples(st.sampled_from(NAMES), st.sampled_from(NAMES)), max_size=16, unique=True)
 
 
-def layout(edges: list[tuple[str, str]]) -> tuple[dict[str, Place], list[list[Place]]]:
+def layout(edges: list[tuple[str, str]]) -> tuple[dict[str, Cell], list[list[Cell]]]:
     boxes = dict.fromkeys(NAMES, (80.0, 34.0))
     places, routes, _, _ = arrange(boxes, {edge: (50.0, 15.0) for edge in edges if edge[0] != edge[1]})
-    ranks: dict[int, dict[int, Place]] = {}
+    ranks: dict[int, dict[int, Cell]] = {}
     for place in [*places.values(), *(place for route in routes for place in route.places)]:
         ranks.setdefault(place.rank, {})[id(place)] = place
     return places, [list(rank.values()) for rank in ranks.values()]

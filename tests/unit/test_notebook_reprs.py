@@ -25,7 +25,7 @@ from durable.notebook import (
     table,
 )
 from durable.notebook.figure import Figure, esc
-from durable.notebook.timeline import Piece, pieces
+from durable.notebook.timeline import Segment, pieces
 from durable.notebook.words import duration, label
 from durable.runtime.transitions import TRANSITIONS
 
@@ -156,19 +156,19 @@ def test_operations_read_as_an_author_would_say_them() -> None:
 def test_a_call_that_died_with_its_process_is_cut_and_a_sleep_is_not() -> None:
     dead = [(T0 + 30.0, T0 + 80.0)]
     assert pieces(entry(), T0 + 200, dead) == [
-        Piece(T0, T0 + 30, "lost"),
-        Piece(T0 + 80, T0 + 120, "run"),
+        Segment(T0, T0 + 30, "lost"),
+        Segment(T0 + 80, T0 + 120, "run"),
     ]
     sleep = entry(0, EntryType.SLEEP, "delay_ms", input_json="120")
-    assert pieces(sleep, T0 + 200, dead) == [Piece(T0, T0 + 120, "wait")]
+    assert pieces(sleep, T0 + 200, dead) == [Segment(T0, T0 + 120, "wait")]
 
 
 def test_an_attempt_runs_fails_and_waits() -> None:
     attempt = Attempt(0, 1, T0, T0 + 80, failed("no"), T0 + 20)
     assert pieces(entry(attempts=(attempt,)), T0 + 200) == [
-        Piece(T0, T0 + 20, "lost"),
-        Piece(T0 + 20, T0 + 80, "wait"),
-        Piece(T0 + 80, T0 + 120, "run"),
+        Segment(T0, T0 + 20, "lost"),
+        Segment(T0 + 20, T0 + 80, "wait"),
+        Segment(T0 + 80, T0 + 120, "run"),
     ]
 
 

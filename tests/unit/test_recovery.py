@@ -25,8 +25,8 @@ from durable.copies.rows import (
     FOUND_KEY,
     PREFIX,
     Loaded,
+    ReplicaState,
     Seal,
-    State,
     applied_row,
     decode_entry,
     encode_entry,
@@ -368,7 +368,7 @@ def copy(
     entries = [(index, encode_entry([])) for index in range(1, last + 1)]
     if seal:
         entries.append((last + 1, encode_row(Seal(seal, {}))))
-    state = State(
+    state = ReplicaState(
         generation=generation, members={NodeId(one): one.encode() for one in members}, log_epoch=log_epoch, ready=True,
         next_generation=leads,
     )  # fmt: skip
@@ -403,7 +403,7 @@ def test_the_furthest_is_of_the_newest_generation_then_of_the_highest_epoch_then
 def test_a_copy_that_was_never_filled_or_has_a_hole_is_none() -> None:
     def rows(*indexes: int, ready: bool = True, applied: int = 2) -> dict[bytes, bytes]:
         held = {log_key(P, index): encode_entry([]) for index in indexes}
-        state = State(generation=1, base=2, ready=ready)
+        state = ReplicaState(generation=1, base=2, ready=ready)
         return dict([*held.items(), (state_key(P), encode_row(state)), applied_row(P, applied)])
 
     assert copy_in(rows(3, 4), b"a") is not None

@@ -38,7 +38,7 @@ from durable.copies.messages import (
     decode,
     encode,
 )
-from durable.copies.rows import ROSTER, Seal, State, applied_row, encode_entry, encode_row, state_key
+from durable.copies.rows import ROSTER, ReplicaState, Seal, applied_row, encode_entry, encode_row, state_key
 from durable.membership.member import NodeId
 from durable.replication import ZERO, Replication, ReplicationTuning, Roster
 from durable.replication.replica import EPOCH_LEAP_MAX
@@ -213,7 +213,7 @@ def test_a_suspect_disk_does_not_say_that_it_holds_a_base() -> None:
 def test_a_disk_that_lost_something_neither_holds_nor_offers_what_its_rows_say() -> None:
     """R7, R8. Loaded under another id, the rows are no member's: an old replica set must not be deleted on their word."""
     members = {A: b"what a had before", B: MEMBERS[B], C: MEMBERS[C]}
-    rows = [(state_key(0), encode_row(State(2, members, (1, A), ZERO, 0, ready=True))), applied_row(0, 0)]
+    rows = [(state_key(0), encode_row(ReplicaState(2, members, (1, A), ZERO, 0, ready=True))), applied_row(0, 0)]
     lost, same = (Replication(A, disk, tuning=TUNING, random=Random(1), rows=rows) for disk in (b"another", members[A]))
     for core, said in ((lost, []), (same, [BaseHeld(0, 2)])):
         core.receive(0.0, D, Hello(b"disk-d", b"", 1, True))

@@ -12,8 +12,8 @@ from durable.copies.log import LogTail
 from durable.copies.rows import (
     PREFIX,
     Loaded,
+    ReplicaState,
     Seal,
-    State,
     applied_index,
     applied_row,
     decode_entry,
@@ -50,7 +50,7 @@ def test_a_seal_is_told_from_a_batch_by_its_first_byte() -> None:
 
 
 def test_what_was_written_is_what_is_loaded() -> None:
-    state = State(2, {A: b"disk"}, (7, A), (6, A), 10, True)
+    state = ReplicaState(2, {A: b"disk"}, (7, A), (6, A), 10, True)
     rows = [(state_key(5), encode_row(state)), applied_row(5, 11), (log_key(5, 11), b"\x90"), (log_key(5, 12), b"\x90")]
     loaded = Loaded(sorted((key, value or b"") for key, value in rows))
     assert (loaded.states, loaded.applied, loaded.logs) == ({5: state}, {5: 11}, {5: [(11, b"\x90"), (12, b"\x90")]})
@@ -61,7 +61,7 @@ def core_with(rows: list[tuple[bytes, bytes]]) -> Replication:
     return Replication(A, b"disk", tuning=ReplicationTuning(partitions=2), random=Random(1), rows=rows)
 
 
-BASE_1 = (state_key(1), encode_row(State(base=1)))
+BASE_1 = (state_key(1), encode_row(ReplicaState(base=1)))
 APPLIED = PREFIX + b"a\0\1"
 
 

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from durable.sim.events import EventQueue
+from durable.sim.eventqueue import EventQueue
 from durable.sim.network import Faults, SimNetwork
 
 

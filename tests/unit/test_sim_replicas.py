@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from durable.copies.effects import Committed, Confirmed, Owned
+from durable.copies.effects import Committed, Owned, ReadConfirmed
 from durable.copies.messages import Ack, Append
 from durable.errors import NotOwner
 from durable.figures.replicas import Replicas, Said, Told
@@ -86,7 +86,7 @@ def test_an_owner_is_asked_and_one_that_is_none_refuses() -> None:
     replicas = owned()
     replicas.confirm(B)
     replicas.run(0.1)
-    assert [one.node for one in replicas.seen if isinstance(one, Told) and isinstance(one.effect, Confirmed)] == [B]
+    assert [one.node for one in replicas.seen if isinstance(one, Told) and isinstance(one.effect, ReadConfirmed)] == [B]
     assert [one.node for one in replicas.seen if isinstance(one, Told) and isinstance(one.effect, Owned)] == [B]
     with pytest.raises(NotOwner):
         replicas.append(A, "x")

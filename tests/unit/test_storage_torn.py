@@ -14,7 +14,7 @@ from stores import DISK_ENGINES, LEVELDB, NO_LEVELDB, open_engine
 
 from durable.errors import StoreCorrupted
 from durable.storage import open_read_only
-from durable.storage.engine import MARK_BYTES, DiskStore
+from durable.storage.diskstore import MARK_BYTES, DiskStore
 from durable.storage.holding import SYNCED
 from durable.storage.torn import _masked, crc32c, logs_of, read_mark, records
 

@@ -20,7 +20,7 @@ from durable.runtime.execution import Execution
 from durable.runtime.operations import BEGIN, begin_call
 from durable.storage import InMemoryStore
 from durable.testing import Send, crash_everywhere, crash_everywhere_async, virtual
-from durable.testing.lives import MortalLog, Plan, Witness, live
+from durable.testing.lives import MortalLog, Scenario, Witness, live
 from durable.workflows.work import CallWork
 
 world: dict[str, int] = {}
@@ -126,7 +126,7 @@ def test_a_life_that_goes_round_in_circles_is_ended() -> None:
             await ctx.sleep(60)
 
     witness, store = Witness(), InMemoryStore.open()
-    life = virtual.in_own_thread_if_needed(lambda: live(Plan(endless, (), "e"), store, witness, writes_max=50))
+    life = virtual.in_own_thread_if_needed(lambda: live(Scenario(endless, (), "e"), store, witness, writes_max=50))
     assert life.endings is not None
     assert not life.endings["e"].status.finished
     assert witness.faults == ["it came to no end within 50 journal writes"]

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from durable.copies.messages import Epoch, Members
-from durable.copies.rows import Seal, State, applied_row, encode_entry, encode_row, log_key, state_key
+from durable.copies.rows import ReplicaState, Seal, applied_row, encode_entry, encode_row, log_key, state_key
 from durable.membership.member import NodeId
 from durable.sim.checks import LawBroken
 from durable.sim.process import Machine
@@ -34,7 +34,7 @@ def writes() -> Writes:
     logs = Logs(cast(SimWorld, SimpleNamespace(seed=0, now=0.0)))
     disks: dict[str, dict[bytes, bytes]] = {}
 
-    def write(name: NodeId, state: State, *entries: bytes, applied: int | None = None, gone: Sequence[int] = ()) -> None:
+    def write(name: NodeId, state: ReplicaState, *entries: bytes, applied: int | None = None, gone: Sequence[int] = ()) -> None:
         disk = disks.setdefault(name, {})
         machine = SimpleNamespace(name=name, disk=SimpleNamespace(get=disk.get, rows=lambda prefix: rows(disk, prefix)))
         batch: dict[bytes, bytes | None] = {log_key(PARTITION, index): None for index in gone}
@@ -54,12 +54,12 @@ def rows(disk: dict[bytes, bytes], prefix: bytes) -> dict[bytes, bytes]:
     return {key: value for key, value in disk.items() if key.startswith(prefix)}
 
 
-def old(epoch: Epoch) -> State:
-    return State(1, OLD, promised=epoch, log_epoch=epoch, ready=True)
+def old(epoch: Epoch) -> ReplicaState:
+    return ReplicaState(1, OLD, promised=epoch, log_epoch=epoch, ready=True)
 
 
-def new(promised: Epoch) -> State:
-    return State(2, NEW, promised=promised, ready=True)
+def new(promised: Epoch) -> ReplicaState:
+    return ReplicaState(2, NEW, promised=promised, ready=True)
 
 
 def test_who_wins_late_may_lack_what_a_later_epoch_applied_as_the_next_generation_began(writes: Writes) -> None:
@@ -81,7 +81,7 @@ def test_who_wins_may_not_lack_what_an_earlier_epoch_applied_as_the_next_generat
 
 def test_what_one_alone_applied_before_there_was_an_epoch_is_in_every_epoch(writes: Writes) -> None:
     """A store that founds a cluster: nobody else can tell of what it holds."""
-    writes(A, State(1, OLD, ready=True), applied=1)
+    writes(A, ReplicaState(1, OLD, ready=True), applied=1)
     with pytest.raises(LawBroken, match="every later owner has it"):
         writes(C, old(LATE))
 
