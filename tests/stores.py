@@ -16,14 +16,17 @@ import pytest
 from durable.errors import StoreError, StoreFull
 from durable.ports import Batch, Snapshot, Store
 from durable.storage import InMemoryStore, open_store
+from durable.storage.engines import BY_SCHEME
 
 LEVELDB = find_spec("plyvel")
 NO_LEVELDB = "plyvel is not installed here (it has no wheel for Python 3.13 and later)"
 
 DISK_ENGINES = [
-    pytest.param("rocksdb", id="rocksdb"),
-    pytest.param("leveldb", id="leveldb", marks=pytest.mark.skipif(LEVELDB is None, reason=NO_LEVELDB)),
+    pytest.param(scheme, id=scheme, marks=pytest.mark.skipif(scheme == "leveldb" and LEVELDB is None, reason=NO_LEVELDB))
+    for scheme in BY_SCHEME
 ]
+LOG_ENGINES = [engine for engine in DISK_ENGINES if engine.id in ("rocksdb", "leveldb")]
+"""For tests that look at, or damage, logs and tables in LevelDB's format."""
 ENGINES = [pytest.param("memory", id="memory"), *DISK_ENGINES]
 
 

@@ -30,6 +30,7 @@ from durable.storage.card import (
     write_card,
 )
 from durable.storage.diskstore import DiskStore, EngineLeft
+from durable.storage.engines import DEFAULT_SCHEME
 from durable.storage.holding import is_held, locked
 from durable.storage.names import engine_and_path, named_folder
 from durable.transports.door import Door
@@ -65,7 +66,7 @@ class FolderPlace:
 
     def take(self) -> Store:
         name = self._name
-        self._name = f"{engine_and_path(name)[0] or 'rocksdb'}:{self.folder}"  # by the next time, the working directory may differ
+        self._name = f"{engine_and_path(name)[0] or DEFAULT_SCHEME}:{self.folder}"  # the working directory may change
         try:
             with no_fork:  # a child would keep the lock of a store that is half open
                 self._store = open_store(name)

@@ -37,6 +37,7 @@ from typing import Any, Self
 from durable.errors import StoreError
 from durable.ports import Batch
 from durable.storage.afterfork import keep_for_ever
+from durable.storage.beside import copy_tables_and_logs
 from durable.storage.diskstore import DiskSnapshot, DiskStore
 from durable.storage.folder import typed_error
 from durable.storage.holding import Hold
@@ -81,6 +82,12 @@ class LevelDBStore(DiskStore):
         return cls(folder, _open(folder), hold)
 
     @classmethod
+    def open_copy(cls, source: Path, copy: Path) -> Self:
+        cls.check_fork(copy)
+        copy_tables_and_logs(source, copy, share_tables=False)  # LevelDB always writes a little when it opens
+        return cls._make(copy, Hold(copy))
+
+    @classmethod
     def check_fork(cls, folder: Path) -> None:
         """LevelDB starts its thread with the first table that it writes, so a fork before that loses nothing."""
         if cls.ran_in not in (None, os.getpid()) and _writes_tables(os.getpid()):
@@ -122,13 +129,6 @@ class LevelDBStore(DiskStore):
 
     def _close(self) -> None:
         self._db.close()
-
-
-def open_files(folder: Path) -> LevelDBStore:
-    """A private copy of a store's files, opened to read. LevelDB always writes a little: into the copy."""
-    LevelDBStore.check_fork(folder)
-    hold = Hold(folder)
-    return LevelDBStore(folder, _open(folder), hold)
 
 
 class _LevelDBSnapshot(DiskSnapshot):

@@ -26,7 +26,9 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import TypeGuard
 
-ENGINES = ("memory", "rocksdb", "leveldb")
+from durable.storage.engines import BY_SCHEME
+
+SCHEMES = ("memory", *BY_SCHEME)
 _SCHEME = re.compile(r"(?P<scheme>:?[a-zA-Z][a-zA-Z0-9+.-]*):(?P<rest>.*)", re.DOTALL)
 _URL = re.compile(r"(?P<scheme>[^/]*//)(?P<user>[^@/?]*@)?(?P<place>[^@?]*)(?:\?(?P<query>[^@]*))?")
 split_url = _URL.fullmatch
@@ -62,7 +64,7 @@ def engine_and_path(url_or_path: str | bytes | os.PathLike[str]) -> tuple[str, s
     """
     text = os.fsdecode(url_or_path)
     scheme, colon, rest = text.partition(":")
-    if not isinstance(url_or_path, str) or not colon or scheme not in ENGINES:
+    if not isinstance(url_or_path, str) or not colon or scheme not in SCHEMES:
         return "", _path(url_or_path)
     path = rest.removeprefix("//")
     if scheme == "memory" and path:
@@ -96,8 +98,9 @@ def _path(path: str | bytes | os.PathLike[str]) -> str:
         return text
     if not text or (_looks_like_a_url(text) and not Path(text).exists()):
         shown = without_password(text)  # an error is logged, and a password must not be
+        urls = ", ".join(f"'{scheme}:PATH'" for scheme in BY_SCHEME)
         raise ValueError(
-            f"{shown!r} is not the name of a store. Give the path of a folder, or 'rocksdb:PATH', 'leveldb:PATH' or 'memory:'. "
+            f"{shown!r} is not the name of a store. Give the path of a folder, or {urls} or 'memory:'. "
             "(Put './' before the name of a new folder that looks like a URL.) Workers and clients also take 'postgresql://...'."
         )
     return _at_home(text)
@@ -111,7 +114,7 @@ def _looks_like_a_url(text: str) -> bool:
     if len(scheme) == 1 and os.name == "nt":
         return False
     is_drive = len(scheme) == 1 and rest.startswith(("\\", "/"))
-    return is_drive or not rest or rest.startswith("//") or bool(get_close_matches(scheme.strip(":").lower(), ENGINES, cutoff=0.8))
+    return is_drive or not rest or rest.startswith("//") or bool(get_close_matches(scheme.strip(":").lower(), SCHEMES, cutoff=0.8))
 
 
 def _at_home(path: str) -> str:

@@ -12,7 +12,6 @@ from stores import DISK_ENGINES, LEVELDB, NO_LEVELDB, open_engine
 
 from durable.errors import StoreClosed, StoreCorrupted, StoreError
 from durable.storage import beside, open_read_only
-from durable.storage.diskstore import DiskStore
 
 OWNER = """
     import sys
@@ -112,14 +111,16 @@ def test_no_file_of_a_leveldb_copy_is_the_owners(tmp_path: Path, monkeypatch: py
     store.write([(b"%06d" % number, b"v" * 1000) for number in range(10_000)])
     store._db.compact_range()  # type: ignore[attr-defined]
     assert list(tmp_path.glob("*.ldb"))
-    open_files = beside._open_files
+    from durable.storage import leveldb
+
+    open_files = leveldb._open
     links: list[int] = []
 
-    def look_then_open(engine: str, copy: Path) -> DiskStore:
+    def look_then_open(copy: Path) -> object:
         links.extend(path.stat().st_nlink for path in copy.iterdir())
-        return open_files(engine, copy)
+        return open_files(copy)
 
-    monkeypatch.setattr(beside, "_open_files", look_then_open)
+    monkeypatch.setattr(leveldb, "_open", look_then_open)
     open_read_only(tmp_path).close()
     assert set(links) == {1}
     store.close()

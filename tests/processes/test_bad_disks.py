@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from children import child, output_of
 from nodes import asynchronous
-from stores import DISK_ENGINES
+from stores import LOG_ENGINES
 
 import durable
 from durable import Context, Status, StoreError, StoreLocked, workflow
@@ -75,7 +75,7 @@ HOLDS = (
 )
 
 
-@pytest.mark.parametrize("engine", DISK_ENGINES)
+@pytest.mark.parametrize("engine", LOG_ENGINES)
 @asynchronous
 async def test_a_full_disk_stops_the_node_and_loses_nothing_that_was_acknowledged(engine: str, tmp_path: Path) -> None:
     url = f"{engine}:{tmp_path / 'db'}"
@@ -88,7 +88,7 @@ async def test_a_full_disk_stops_the_node_and_loses_nothing_that_was_acknowledge
             assert await runtime.handle(workflow_id).result(timeout=10) == 5_000
 
 
-@pytest.mark.parametrize("engine", DISK_ENGINES)
+@pytest.mark.parametrize("engine", LOG_ENGINES)
 @asynchronous
 async def test_a_store_that_another_process_holds_names_it_and_opens_when_it_is_gone(engine: str, tmp_path: Path) -> None:
     url = f"{engine}:{tmp_path / 'db'}"
@@ -102,7 +102,7 @@ async def test_a_store_that_another_process_holds_names_it_and_opens_when_it_is_
         assert await runtime.handle("held").result(timeout=10) == 4
 
 
-@pytest.mark.parametrize("engine", DISK_ENGINES)
+@pytest.mark.parametrize("engine", LOG_ENGINES)
 @asynchronous
 async def test_a_damaged_table_file_is_an_error_and_no_strange_result(engine: str, tmp_path: Path) -> None:
     """Bytes flipped in the middle of the store's files: whatever is read, it is what was written, or an error."""

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from children import child, output_of
-from stores import DISK_ENGINES, LEVELDB, NO_LEVELDB, open_engine
+from stores import LEVELDB, LOG_ENGINES, NO_LEVELDB, open_engine
 
 from durable.errors import StoreCorrupted, StoreError, StoreLocked
 from durable.ports import Store
@@ -27,7 +27,7 @@ HOLDER = """
 """
 
 
-@pytest.fixture(params=DISK_ENGINES)
+@pytest.fixture(params=LOG_ENGINES)
 def engine(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 

@@ -10,7 +10,7 @@ from random import Random
 from struct import Struct
 
 import pytest
-from stores import DISK_ENGINES, LEVELDB, NO_LEVELDB, open_engine
+from stores import LEVELDB, LOG_ENGINES, NO_LEVELDB, open_engine
 
 from durable.errors import StoreCorrupted
 from durable.storage import open_read_only
@@ -29,7 +29,7 @@ POWER_CUTS: dict[str, Damage] = {
 }
 
 
-@pytest.fixture(params=DISK_ENGINES)
+@pytest.fixture(params=LOG_ENGINES)
 def engine(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
