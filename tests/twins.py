@@ -14,14 +14,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from delayed import DelayedLog
+from msgspec.structs import replace
 
 from durable import NodeConfig, NodeStorage
 from durable.desk.face import Face
-from durable.desk.listing import merge
+from durable.desk.requests import OfMany, SendMessage, Wait
 from durable.errors import ClusterError, NotOwner, OutcomeUnknown, Unreachable
 from durable.journal import keys
-from durable.journal.entries import Envelope, Failure, Status, WorkflowMetadata
+from durable.journal.entries import Envelope, Failure
 from durable.ports import Clock
+from durable.rpc.by_name import ByName
 from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
 from durable.storage import InMemoryStore
@@ -152,48 +154,29 @@ class Twins:
             await node.engine.close()
 
 
-class RoutedDesk:
+class RoutedDesk(ByName):
     """Implements `durable.desk.desk.Desk` by asking whoever owns the execution, again and again."""
 
     def __init__(self, twins: Twins) -> None:
         self._twins = twins
 
-    def __getattr__(self, question: str) -> Callable[..., Awaitable[Any]]:
-        async def ask(workflow_id: str, *args: Any) -> Any:
-            return await self._ask(question, workflow_id, workflow_id, *args)
-
-        return ask
-
-    async def submit(
-        self, workflow: str, version: int | None, input_json: bytes, workflow_id: str, module: str = ""
-    ) -> None:
-        await self._ask("submit", workflow_id, workflow, version, input_json, workflow_id, module)
-
-    async def send(self, workflow_id: str, channel: str, value_json: bytes, key: str | None) -> None:
-        key = key or self._twins.random.randbytes(8).hex()
-        await self._ask("send", workflow_id, workflow_id, channel, value_json, key)
-
-    async def outcome(self, workflow_id: str, timeout_s: float | None) -> Any:
-        while (row := await self._ask("outcome", workflow_id, workflow_id, 2.0)) is None:
+    async def ask(self, request: Any) -> Any:
+        if isinstance(request, OfMany):
+            return request.merged([await node.desk.ask(request) for node in self._twins.nodes.values()], {})
+        if isinstance(request, SendMessage):
+            request = replace(request, key=request.key or self._twins.random.randbytes(8).hex())
+        if not isinstance(request, Wait):
+            return await self._ask(request)
+        timeout_s = request.timeout_s
+        while (answer := await self._ask(replace(request, timeout_s=2.0))) is None:
             if timeout_s is not None and (timeout_s := timeout_s - 2.0) <= 0:
                 return None
-        return row
+        return answer
 
-    async def _ask(self, question: str, workflow_id: str, *args: Any) -> Any:
+    async def _ask(self, request: Any) -> Any:
         while True:
-            desk = self._twins.node(workflow_id).desk
+            desk = self._twins.node(request.about).desk
             try:
-                return await self._twins.over_network(lambda: getattr(desk, question)(*args))  # noqa: B023
+                return await self._twins.over_network(lambda: desk.ask(request))  # noqa: B023
             except (ClusterError, OutcomeUnknown):
                 await asyncio.sleep(0.05)
-
-    async def listing(
-        self, partitions: Sequence[int] | None, status: Status | None, workflow: str | None, limit: int, after: str | None
-    ) -> list[WorkflowMetadata]:
-        listings = [
-            await node.desk.listing(None, status, workflow, limit, after) for node in self._twins.nodes.values()
-        ]
-        return merge(listings, limit)
-
-    async def purge(self, partitions: Sequence[int] | None, older_than_s: float, request_id: str) -> list[str]:
-        return [each for node in self._twins.nodes.values() for each in await node.desk.purge(None, older_than_s, request_id)]

@@ -37,6 +37,7 @@ from durable.cluster.remembered import KEY, Remembered
 from durable.cluster.replicated import ReplicatedLog
 from durable.copies.messages import Epoch, Roster
 from durable.copies.rows import PREFIX
+from durable.desk.requests import Post
 from durable.errors import ClusterError, JoinRejected, NoQuorum, NotOwner, ProtocolError, StoreError, StoreFull
 from durable.journal.entries import Envelope, Failure, StatusRow
 from durable.journal.keys import PARTITIONS
@@ -290,7 +291,7 @@ class Host:
 
     async def carry(self, envelope: Envelope) -> Failure | None:
         """Bring an envelope to the owner of its receiver. Raises `ClusterError`: not yet."""
-        return await self.desk.post(envelope)
+        return await self.desk.ask(Post(envelope))
 
     def _elsewhere(self, partition: int) -> ClusterError:
         return self.core.error(partition)

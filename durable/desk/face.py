@@ -10,7 +10,6 @@ Read next: `durable.desk.handle`.
 
 from __future__ import annotations
 
-import hashlib
 from datetime import timedelta
 from typing import Any, TypeVar, overload
 
@@ -18,21 +17,14 @@ from durable.desk.arguments import check_id, check_number, check_text, checked_s
 from durable.desk.desk import Desk
 from durable.desk.handle import WorkflowHandle
 from durable.desk.listing import Executions, Purged
+from durable.desk.requests import Export, Listing, Purge, Submit
 from durable.errors import (
-    DurableError,
-    JournalCorrupted,
     NotRegistered,
-    OutcomeUnknown,
-    WorkflowCancelled,
-    WorkflowError,
-    WorkflowFailed,
 )
-from durable.journal import failures, keys
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
-from durable.journal.entries import Row, Status, StatusRow, WorkflowMetadata
+from durable.journal.entries import Status, WorkflowMetadata
 from durable.ports import Entropy
 from durable.workflows.definition import REGISTRY, Workflow
-from durable.workflows.work import seconds
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
@@ -64,9 +56,9 @@ class Face:
         another workflow or input raises `WorkflowAlreadyExists`. Raises `Overloaded` past ``max_pending``, `NotRegistered`,
         and `EncodingError` for an input that cannot be recorded; then nothing was accepted.
         """
-        arguments, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._needs_code())
-        await self._desk.submit(*arguments)
-        return WorkflowHandle(self, arguments[3], result_type)
+        request, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._needs_code())
+        await self._desk.ask(request)
+        return WorkflowHandle(self, request.workflow_id, result_type)
 
     def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
         """A handle of an execution that may or may not exist; asking it raises `WorkflowNotFound` if it does not."""
@@ -90,7 +82,7 @@ class Face:
         check_text("workflow", workflow, or_none=True)
         check_number("limit", limit, least=0)
         check_text("after", after, or_none=True)
-        found = await self._desk.listing(None, wanted, workflow, limit, after)
+        found = await self._desk.ask(Listing(None, wanted, workflow, limit, after))
         return found if isinstance(found, Executions) else Executions(found)
 
     async def purge(self, older_than: float | timedelta = 0.0, *, request_id: str | None = None) -> Purged:
@@ -102,50 +94,17 @@ class Face:
         """
         check_text("request_id", request_id, or_none=True)
         request_id = self._entropy.random_bytes(8).hex() if request_id is None else request_id
-        purged = await self._desk.purge(None, checked_seconds(older_than), request_id)
+        purged = await self._desk.ask(Purge(None, checked_seconds(older_than), request_id))
         return purged if isinstance(purged, Purged) else Purged(purged, request_id)
 
     async def export(self, workflow_id: str) -> str:
         """The execution's current run as JSON lines, for `durable.testing` and ``durable replay``."""
         check_id(workflow_id)
-        return await self._desk.export(workflow_id)
+        return await self._desk.ask(Export(workflow_id))
 
     def _needs_code(self) -> bool:
         """Whether a workflow that is submitted by name must be registered in this process."""
         return self._runs_code
-
-    # --- behind the handles
-
-    async def _result(self, workflow_id: str, result_type: ValueType[Any], timeout: float | timedelta | None) -> Any:
-        row = await self._desk.outcome(workflow_id, None if timeout is None else seconds(timeout))
-        if row is None:
-            raise TimeoutError(f"{workflow_id!r} has not finished within {timeout}; it goes on")
-        return result_of(workflow_id, row, result_type)
-
-    async def _send(self, workflow_id: str, channel: str, value: Any, key: str | None) -> None:
-        value_json = encode_value(value, f"message to {workflow_id}/{channel}", self._value_bytes_max)
-        await self._desk.send(workflow_id, channel, value_json, key)
-
-    async def _fork(self, workflow_id: str, at: int, new_id: str | None) -> str:
-        if fresh := new_id is None:
-            new_id = f"{workflow_id}.fork-{self._entropy.random_bytes(4).hex()}"
-        keys.id_bytes(new_id)
-        rows: list[Row] = []
-        problem: DurableError | None = None
-        try:
-            rows = await self._desk.rows_before(workflow_id, at)
-        except (WorkflowError, JournalCorrupted) as error:
-            if fresh:
-                raise
-            problem = error  # unless it was forked before: whoever has the new id knows, and the origin may be gone since
-        try:
-            await self._desk.fork(new_id, at, rows, _fork_request(workflow_id, at, new_id))
-        except OutcomeUnknown as error:
-            again = f"The id is that of the new execution: fork({at}, workflow_id={new_id!r}) is recognised."
-            raise OutcomeUnknown(f"{error}. {again}", new_id) from error
-        except WorkflowError as error:
-            raise problem or error from None
-        return new_id
 
     def _glance(self, workflow_id: str) -> WorkflowMetadata | str:
         """What a repr shows of an execution, without waiting; or in words why there is nothing to show."""
@@ -154,8 +113,8 @@ class Face:
 
 def submission(
     workflow: Workflow[Any, Any] | str, input: Any, workflow_id: str | None, entropy: Entropy, value_bytes_max: int, runs_code: bool
-) -> tuple[tuple[str, int | None, bytes, str, str], ValueType[Any]]:
-    """Check and encode a submit. Returns the arguments of `Desk.submit`, and the type of the result."""
+) -> tuple[Submit, ValueType[Any]]:
+    """Check and encode a submit. Returns the request, and the type of the result."""
     try:
         definition = REGISTRY.workflow(workflow)
     except NotRegistered:
@@ -170,22 +129,4 @@ def submission(
     if workflow_id is None:
         workflow_id = f"{name}-{entropy.random_bytes(8).hex()}"
     check_id(workflow_id)
-    return (name, version, input_json, workflow_id, module), result_type
-
-
-def _fork_request(workflow_id: str, at: int, new_id: str) -> str:
-    """The same for the same fork, whoever asks for it, and however often."""
-    return hashlib.blake2b(f"fork {at} {workflow_id}\0{new_id}".encode(), digest_size=12).hexdigest()
-
-
-def result_of(workflow_id: str, row: StatusRow, result_type: ValueType[Any]) -> Any:
-    """The result, or the exception, that a finished (or stopped) execution has for whoever asks."""
-    if row.status is Status.COMPLETED:
-        return result_type.decode(row.output_json or b"null", f"the result of {workflow_id}")
-    if row.status is Status.CANCELLED:
-        raise WorkflowCancelled(f"{workflow_id!r} was cancelled")
-    assert row.error is not None
-    cause = failures.told(row.error)
-    if row.status is Status.DIVERGED:
-        raise cause
-    raise WorkflowFailed(f"{workflow_id!r} failed: {row.error.error_type}: {row.error.message}") from cause
+    return Submit(name, version, input_json, workflow_id, module), result_type

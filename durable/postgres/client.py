@@ -22,7 +22,9 @@ import psycopg
 from psycopg.rows import tuple_row
 
 from durable.desk.arguments import check_id, check_text, checked_seconds
-from durable.desk.face import result_of, submission
+from durable.desk.face import submission
+from durable.desk.handle import result_of
+from durable.desk.requests import Cancel, OfOne, SendMessage
 from durable.errors import MailRefused, NotAllowedHere
 from durable.journal import keys
 from durable.journal.codec import ANY, MISSING, VALUE_BYTES_MAX, encode_value
@@ -32,7 +34,6 @@ from durable.postgres.reading import Reading
 from durable.postgres.requests import INSERT, Slip, columns
 from durable.postgres.rows import LOAD
 from durable.postgres.schema import check_version
-from durable.rpc.requests import Cancel, Request, SendMessage, Submit
 from durable.workflows.definition import Workflow
 from durable.world import SystemEntropy
 
@@ -56,10 +57,10 @@ def submit(
 ) -> str:
     """Start an execution when the transaction commits, and return its id. Raises `WorkflowAlreadyExists` as ``runtime.submit``
     does; the transaction stays usable."""
-    arguments, _ = submission(workflow, input, workflow_id, _ENTROPY, VALUE_BYTES_MAX, runs_code=False)
-    request, tables = Submit(*arguments), _Tables(connection, schema)
+    request, _ = submission(workflow, input, workflow_id, _ENTROPY, VALUE_BYTES_MAX, runs_code=False)
+    tables = _Tables(connection, schema)
     if not tables.read(request.workflow_id).knows(request):
-        tables.leave(request, request.workflow_id)
+        tables.leave(request)
     return request.workflow_id
 
 
@@ -75,15 +76,14 @@ def send(
     if row is None or (row.status.finished and key is None):
         why = "does not exist" if row is None else "has finished"
         raise MailRefused(f"{workflow_id!r} {why}: the message to its channel {channel!r} was not accepted")
-    key = _ENTROPY.random_bytes(12).hex() if key is None else key
-    tables.leave(SendMessage(workflow_id, channel, value_json, key), workflow_id)
+    tables.leave(SendMessage(workflow_id, channel, value_json, key).repeatable(_ENTROPY))
 
 
 def cancel(connection: Connection, workflow_id: str, *, schema: str = "durable") -> None:
     """Ask an execution to stop when the transaction commits. Raises `WorkflowNotFound`."""
     tables = _Tables(connection, schema)
     tables.read(workflow_id).existing(workflow_id)
-    tables.leave(Cancel(workflow_id), workflow_id)
+    tables.leave(Cancel(workflow_id))
 
 
 def result(connection: Connection, workflow_id: str, timeout: float | timedelta | None = None, *, schema: str = "durable") -> Any:
@@ -125,5 +125,5 @@ class _Tables:
         check_id(workflow_id)
         return Reading(self.run(LOAD, [[workflow_id], False]))
 
-    def leave(self, request: Request, workflow_id: str) -> None:
-        self.run(INSERT, columns([Slip.of(request, _ENTROPY.random_bytes(16), keys.partition_of(workflow_id), workflow_id)]))
+    def leave(self, request: OfOne[Any]) -> None:
+        self.run(INSERT, columns([Slip.of(request, _ENTROPY.random_bytes(16), keys.partition_of(request.about), request.about)]))

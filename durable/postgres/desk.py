@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from hashlib import blake2b
@@ -18,6 +18,16 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from durable.desk.listing import Purged
+from durable.desk.requests import (
+    A,
+    Change,
+    Metadata,
+    Outcome,
+    Post,
+    Purge,
+    Request,
+    Submit,
+)
 from durable.errors import ClusterError, JournalCorrupted, OutcomeUnknown, Unreachable
 from durable.journal import forks, keys
 from durable.journal.entries import Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
@@ -29,7 +39,6 @@ from durable.postgres.near import NearRows
 from durable.postgres.reading import Reading
 from durable.postgres.requests import Asking, Slip, value_of
 from durable.postgres.rows import LOAD, text, whole_tables
-from durable.rpc.requests import Cancel, Fork, Metadata, Outcome, Pause, Post, Purge, Request, Resume, SendMessage, Submit
 from durable.runtime import admin, births
 from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
@@ -91,6 +100,10 @@ class PostgresDesk:
         self._journals = Gathering(chores, partial(self._load, whole=True))
         self._owners = Gathering(chores, self._load_owners)
         self._endings = Watch(chores, self._ended)
+
+    def ask(self, request: Request[A]) -> Awaitable[A]:
+        """A change to one execution goes to its owner. Every other request has a method here."""
+        return self._change(request.repeatable(self._entropy)) if isinstance(request, Change) else request.of(self)
 
     # --- reading
 
@@ -174,25 +187,6 @@ class PostgresDesk:
 
     # --- changing
 
-    async def submit(self, workflow: str, version: int | None, input_json: bytes, workflow_id: str, module: str = "") -> None:
-        await self._change(Submit(workflow, version, input_json, workflow_id, module), workflow_id, workflow_id)
-
-    async def send(self, workflow_id: str, channel: str, value_json: bytes, key: str | None) -> None:
-        key = self._entropy.random_bytes(12).hex() if key is None else key
-        await self._change(SendMessage(workflow_id, channel, value_json, key), workflow_id, key)
-
-    async def cancel(self, workflow_id: str) -> None:
-        await self._change(Cancel(workflow_id), workflow_id, workflow_id)
-
-    async def pause(self, workflow_id: str) -> None:
-        await self._change(Pause(workflow_id), workflow_id, workflow_id)
-
-    async def resume(self, workflow_id: str) -> None:
-        await self._change(Resume(workflow_id), workflow_id, workflow_id)
-
-    async def fork(self, new_id: str, at: int, rows: list[Row], request_id: str) -> None:
-        await self._change(Fork(new_id, at, rows, request_id), new_id, new_id)
-
     async def post(self, envelope: Envelope) -> Failure | None:
         token = blake2b(msgpack.encode(envelope), digest_size=16).digest()  # however often it is carried, it has one row
         async with self._patiently():
@@ -217,16 +211,17 @@ class PostgresDesk:
                 return Purged(purged, request_id, dict.fromkeys(wanted[begin:], error))
         return Purged(purged, request_id)
 
-    async def _change(self, request: Request, workflow_id: str, request_id: str) -> None:
-        partition = keys.partition_of(workflow_id)
-        async with self._patiently(request_id):
+    async def _change(self, request: Change[Any]) -> Any:
+        workflow_id, partition = request.about, keys.partition_of(request.about)
+        async with self._patiently(request.repeat_id):
             if not isinstance(request, Submit):
-                await self._ask(request, partition, workflow_id)
-            elif not (await self._heads.add(workflow_id)).knows(request):
+                return await self._ask(request, partition, workflow_id)
+            if not (await self._heads.add(workflow_id)).knows(request):
                 await self.asking.leave(Slip.of(request, self._entropy.random_bytes(16), partition, workflow_id))
                 (await self._heads.add(workflow_id)).knows(request)  # another caller may have taken the id meanwhile
+            return None
 
-    async def _ask(self, request: Request, partition: int, workflow_id: str = "", token: bytes = b"") -> Any:
+    async def _ask(self, request: Request[Any], partition: int, workflow_id: str = "", token: bytes = b"") -> Any:
         slip = Slip.of(request, token or self._entropy.random_bytes(16), partition, workflow_id, self._asker())
         return value_of(await self.asking.ask(slip), type(request))
 
@@ -269,7 +264,7 @@ class WorkerDesk(PostgresDesk):
         self._local = LocalDesk(engine)
         self._queues = Gathering(chores, self._with_requests)
 
-    async def here(self, request: Request, workflow_id: str) -> Any:
+    async def here(self, request: Request[Any], workflow_id: str) -> Any:
         """Put a request to this worker's engine. Raises a `ClusterError` if the partition is elsewhere."""
         if isinstance(request, Purge):
             return [each for partition in request.partitions or () for each in await self._purge_here(partition, request)]
@@ -312,18 +307,18 @@ class WorkerDesk(PostgresDesk):
                     return found
         return await super().metadata(workflow_id)
 
-    async def _change(self, request: Request, workflow_id: str, request_id: str) -> None:
+    async def _change(self, request: Change[Any]) -> Any:
+        workflow_id = request.about
         self._log.check(keys.partition_of(workflow_id))
         if self._engine.tenures.runs(workflow_id):
-            async with self._patiently(request_id):
+            async with self._patiently(request.repeat_id):
                 with suppress(ClusterError, OutcomeUnknown), self._near.holding([workflow_id]):
                     # The short cut must not overtake requests in the table. For a new id, bringing it has just looked there.
                     is_new = isinstance(request, Submit) and not self._near.at_hand(workflow_id)
                     await self._near.bring_all([workflow_id])
                     if workflow_id not in (self._near.queued if is_new else await self._queues.add(workflow_id)):
-                        await request.of(self._local)
-                        return
-        await super()._change(request, workflow_id, request_id)
+                        return await request.of(self._local)
+        return await super()._change(request)
 
     async def _with_requests(self, ids: list[str]) -> set[str]:
         return {workflow_id for (workflow_id,) in await self._line.run(_QUEUED, [ids])}

@@ -9,13 +9,13 @@ from collections.abc import Iterable
 
 from msgspec import msgpack
 
+from durable.desk.requests import Submit
 from durable.errors import WorkflowAlreadyExists
 from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import ENCODING, Start, Status, StatusRow
 from durable.postgres import rows
 from durable.postgres.requests import value_of
-from durable.rpc.requests import Submit
 from durable.runtime.desk import difference, not_found, purged_lately
 from durable.runtime.execution import PYTHON
 from durable.storage.memory import InMemoryStore

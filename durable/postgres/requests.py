@@ -1,6 +1,6 @@
 """Requests as rows: how any process reaches the owner of an execution without a port.
 
-`Asking` inserts a struct of `durable.rpc.requests` into ``durable.requests``. The owner's `Serving` puts it to its desk, and
+`Asking` inserts a struct of `durable.desk.requests` into ``durable.requests``. The owner's `Serving` puts it to its desk, and
 answers or deletes the row only after the effect is durable. If the owner dies in between, the next one repeats the request, and
 every verb recognises a repetition.
 
@@ -19,13 +19,14 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import msgpack
 
+from durable.desk.requests import Request, Submit
 from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.postgres.chores import AT_ONCE_MAX, Chores, Gathering, Watch, nap
 from durable.postgres.database import Line
 from durable.postgres.log import GROUP_BYTES, PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.rows import text
-from durable.rpc.requests import ANSWERS, Answer, Request, Submit, error_of, fault_of
+from durable.rpc.requests import ANSWERS, Answer, AnyRequest, error_of, fault_of
 from durable.runtime.engine import Engine
 
 log = logging.getLogger("durable")
@@ -69,7 +70,7 @@ class Slip(NamedTuple):
     asker: int | None
 
     @classmethod
-    def of(cls, request: Request, token: bytes, partition: int, workflow_id: str, asker: int | None = None) -> Slip:
+    def of(cls, request: Request[Any], token: bytes, partition: int, workflow_id: str, asker: int | None = None) -> Slip:
         workflow = text(request.workflow) if isinstance(request, Submit) else None
         return cls(token, partition, workflow_id, workflow, msgpack.encode(request), asker)
 
@@ -79,7 +80,7 @@ def columns(table: Sequence[tuple[Any, ...]]) -> list[list[Any]]:
     return [list(column) for column in zip(*table, strict=True)]
 
 
-def value_of(answer: bytes, kind: type[Request]) -> Any:
+def value_of(answer: bytes, kind: type[Request[Any]]) -> Any:
     """Return the value of an answer, or raise its error."""
     said = msgpack.decode(answer, type=Answer)
     if said.fault is not None:
@@ -132,7 +133,7 @@ class Serving:
         engine: Engine,
         durable_log: PostgresLog,
         near: NearRows,
-        do: Callable[[Request, str], Awaitable[Any]],
+        do: Callable[[Request[Any], str], Awaitable[Any]],
     ) -> None:
         self.bell = asyncio.Event()
         self._line = line
@@ -169,7 +170,7 @@ class Serving:
             try:
                 if workflow_id in put_off:
                     return
-                value = await self._do(msgpack.decode(body, type=Request), workflow_id)
+                value = await self._do(msgpack.decode(body, type=AnyRequest), workflow_id)
             except (ClusterError, OutcomeUnknown, Overloaded, StoreClosed):
                 put_off.add(workflow_id)  # the row stays for later or for the next owner, and so do those behind it
                 return

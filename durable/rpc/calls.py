@@ -2,7 +2,7 @@
 
 **How it works.** The caller numbers its requests on a link; an answer bears the number of its request and comes whenever it is
 ready, so the result of an hour's work waits beside questions of a millisecond. Who waits no more, because its deadline has come
-or its task was cancelled, says `Forget`, and the far side stops too.
+or its task was cancelled, says `Withdraw`, and the far side stops too.
 
 =================================  ==========================================================================================
 what happens                       what the caller sees
@@ -38,23 +38,11 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
 
+from durable.desk.requests import Outcome, Request, Wait
 from durable.errors import ClusterError, DurableError, EncodingError, Overloaded, Unanswered, Unreachable
 from durable.rpc.frames import ANSWER, REQUEST
 from durable.rpc.peers import Peers
-from durable.rpc.requests import (
-    ANSWERS,
-    Answer,
-    Ask,
-    Fault,
-    Forget,
-    Numbered,
-    Outcome,
-    Owned,
-    Owners,
-    Request,
-    error_of,
-    fault_of,
-)
+from durable.rpc.requests import ANSWERS, Answer, Ask, Fault, Numbered, Owned, Owners, Withdraw, error_of, fault_of
 from durable.world import begin_later
 
 if TYPE_CHECKING:
@@ -83,15 +71,15 @@ class _UnderWay(dict[int, T], Generic[T]):
         super().__init__()
         self._waits: set[int] = set()
 
-    def full(self, request: Request) -> str:
+    def full(self, request: Request[Any]) -> str:
         """Of what there is too much for one more; empty if there is room."""
-        if isinstance(request, Outcome):
+        if isinstance(request, Wait):
             return f"{WAITS_MAX:,} waits for results" if len(self._waits) >= WAITS_MAX else ""
         return f"{CALLS_MAX:,} requests" if len(self) - len(self._waits) >= CALLS_MAX else ""
 
-    def begin(self, number: int, request: Request, one: T) -> None:
+    def begin(self, number: int, request: Request[Any], one: T) -> None:
         self[number] = one
-        if isinstance(request, Outcome):
+        if isinstance(request, Wait):
             self._waits.add(number)
 
     def end(self, number: int) -> T | None:
@@ -107,7 +95,7 @@ class Questions:
         self._number = 0
         self._under_way: dict[Link, _UnderWay[tuple[type, asyncio.Future[Any]]]] = {}
 
-    async def ask(self, link: Link, request: Request, within_s: float) -> Any:
+    async def ask(self, link: Link, request: Request[Any], within_s: float) -> Any:
         """Return the answer, of the type that `ANSWERS` says. Raises what the table above says."""
         number, future = self._send(link, request)
         try:
@@ -118,7 +106,7 @@ class Questions:
         finally:
             self._forget(link, number)
 
-    def _send(self, link: Link, request: Request) -> tuple[int, asyncio.Future[Any]]:
+    def _send(self, link: Link, request: Request[Any]) -> tuple[int, asyncio.Future[Any]]:
         waiting = self._under_way.setdefault(link, _UnderWay())
         if full := waiting.full(request):
             raise Overloaded(f"{full} at {link.peer} are under way. Nothing was sent: ask again later")
@@ -138,7 +126,7 @@ class Questions:
     def _forget(self, link: Link, number: int) -> None:
         waiting = self._under_way.get(link)
         if waiting is not None and waiting.end(number) is not None:  # it has not been answered
-            link.send(REQUEST + _encoder.encode(Ask(number, Forget())))
+            link.send(REQUEST + _encoder.encode(Ask(number, Withdraw())))
 
     def frame(self, link: Link, data: bytes) -> None:
         """An answer, without its first byte."""
@@ -176,7 +164,7 @@ class RpcClient(Questions):
         self.refuses = ""
         self._peers = peers
 
-    async def call(self, to: NodeAddress, request: Request, within_s: float) -> Any:
+    async def call(self, to: NodeAddress, request: Request[Any], within_s: float) -> Any:
         """The answer, of the type that `ANSWERS` says. Raises what the table above says."""
         self.check()
         sent: tuple[Link, int] | None = None
@@ -253,7 +241,7 @@ class RpcServer:
             return
         tasks = self._under_way.setdefault(link, _UnderWay())
         under_way = tasks.get(ask.number)
-        if isinstance(ask.request, Forget):
+        if isinstance(ask.request, Withdraw):
             if under_way is not None:
                 under_way.cancel()
         elif under_way is not None:
@@ -300,14 +288,14 @@ class RpcServer:
             log.exception("a request could not be answered")
             self._say(link, Answer(ask.number, _NOTHING, Fault("", (), f"{type(error).__name__}: {error}")))
 
-    async def _answer(self, request: Request) -> Any:
+    async def _answer(self, request: Request[Any]) -> Any:
         if isinstance(request, Owners):
             return self._owners() if self._owners is not None else []
         if isinstance(request, Outcome) and self._copy is not None:
             row = self._copy(request.workflow_id)
             if row is not None:
                 return row
-        return await request.of(self._desk)
+        return await self._desk.ask(request)
 
     def _say(self, link: Link, answer: Answer) -> None:
         try:
@@ -328,7 +316,7 @@ def refuse(link: Link, data: bytes, who: str) -> bool:
         ask = _asks.decode(data)
     except _BROKEN:
         return False
-    if not isinstance(ask.request, Forget):
+    if not isinstance(ask.request, Withdraw):
         why = Unreachable(f"{who} keeps no journals, and runs nothing. Nothing was done")
         link.send(ANSWER + _encoder.encode(Answer(ask.number, _NOTHING, fault_of(why))))
     return True

@@ -1,159 +1,57 @@
-"""What one node can ask of another: the questions of a `Desk`, declared, so that nothing else can be asked.
+"""How the requests of `durable.desk.requests`, their answers and their errors travel between processes.
 
-**Why it exists.** What arrives from a network is bytes. They are decoded into these types or refused; no name in them is ever
-looked up, imported or called that does not stand in a table here.
+Bytes from a network are decoded into these types, or refused. No name in them is ever looked up, imported or called unless it is in
+one of the tables here. Two requests are not meant for a desk: `Owners` and `Withdraw`.
 
-**How it works.** A request is a struct whose tag is the name of the method of `durable.desk.desk.Desk` and whose fields are its
-arguments, in order. `ANSWERS` says which type the answer is decoded into. Two have no method: `Owners` (which partitions are
-whose, as far as that node knows) and `Forget` (the caller waits no more).
-
-**Errors** travel as a `Fault`: the name of a class of `durable.errors`, and its arguments. What is not of that module, or does
-not come apart so, arrives as a `ClusterError` with its text.
+An error travels as a `Fault`: the name of a class of `durable.errors`, and its arguments. Any other error arrives as a
+`ClusterError` with its text.
 
 Read next: `durable.rpc.calls`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+from functools import reduce
+from operator import or_
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import msgspec
 
 from durable import errors
+from durable.desk import requests
+from durable.desk.requests import Request
 from durable.errors import ClusterError, DurableError, FunctionFailed
-from durable.journal.entries import Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
-
-if TYPE_CHECKING:
-    from durable.desk.desk import Desk
 
 Owned: TypeAlias = tuple[int, str, int]
 """A partition, its owner, and the epoch's counter."""
 
 
-class _Request(msgspec.Struct, frozen=True, array_like=True):
-    def of(self, desk: Desk) -> Awaitable[Any]:
-        """The question, put to a desk."""
-        answer: Awaitable[Any] = getattr(desk, str(self.__struct_config__.tag))(*msgspec.structs.astuple(self))
-        return answer
+class Owners(Request[list[Owned]], frozen=True, tag="owners"):
+    """Which node owns each partition, as far as the receiver knows."""
 
 
-class Submit(_Request, frozen=True, array_like=True, tag="submit"):
-    workflow: str
-    version: int | None
-    input_json: bytes
-    workflow_id: str
-    module: str = ""
+class Withdraw(Request[None], frozen=True, tag="forget"):
+    """The caller no longer waits for the request with this number. There is no answer."""
 
 
-class Outcome(_Request, frozen=True, array_like=True, tag="outcome"):
-    workflow_id: str
-    timeout_s: float | None
+ANSWERS: dict[type[Request[Any]], Any] = {**requests.ANSWERS, Owners: list[Owned]}
+"""The type of the answer to each request."""
 
-
-class Metadata(_Request, frozen=True, array_like=True, tag="metadata"):
-    workflow_id: str
-
-
-class JournalOf(_Request, frozen=True, array_like=True, tag="journal"):
-    workflow_id: str
-
-
-class SendMessage(_Request, frozen=True, array_like=True, tag="send"):
-    workflow_id: str
-    channel: str
-    value_json: bytes
-    key: str | None
-
-
-class Cancel(_Request, frozen=True, array_like=True, tag="cancel"):
-    workflow_id: str
-
-
-class Pause(_Request, frozen=True, array_like=True, tag="pause"):
-    workflow_id: str
-
-
-class Resume(_Request, frozen=True, array_like=True, tag="resume"):
-    workflow_id: str
-
-
-class RowsBefore(_Request, frozen=True, array_like=True, tag="rows_before"):
-    workflow_id: str
-    at: int
-
-
-class Fork(_Request, frozen=True, array_like=True, tag="fork"):
-    new_id: str
-    at: int
-    rows: list[Row]
-    request_id: str
-
-
-class Export(_Request, frozen=True, array_like=True, tag="export"):
-    workflow_id: str
-
-
-class Listing(_Request, frozen=True, array_like=True, tag="listing"):
-    partitions: list[int] | None
-    status: Status | None
-    workflow: str | None
-    limit: int
-    after: str | None
-
-
-class Purge(_Request, frozen=True, array_like=True, tag="purge"):
-    partitions: list[int] | None
-    older_than_s: float
-    request_id: str = ""
-
-
-class Post(_Request, frozen=True, array_like=True, tag="post"):
-    envelope: Envelope
-
-
-class Owners(_Request, frozen=True, array_like=True, tag="owners"):
-    pass
-
-
-class Forget(_Request, frozen=True, array_like=True, tag="forget"):
-    pass
-
-
-Request: TypeAlias = (
-    Submit | Outcome | Metadata | JournalOf | SendMessage | Cancel | Pause | Resume | RowsBefore | Fork | Export | Listing
-    | Purge | Post | Owners | Forget
-)  # fmt: skip
-
-ANSWERS: dict[type[_Request], Any] = {
-    Submit: None,
-    Outcome: StatusRow | None,
-    Metadata: WorkflowMetadata,
-    JournalOf: tuple[list[Row], list[Attempt]],
-    SendMessage: None,
-    Cancel: None,
-    Pause: None,
-    Resume: None,
-    RowsBefore: list[Row],
-    Fork: None,
-    Export: str,
-    Listing: list[WorkflowMetadata],
-    Purge: list[str],
-    Post: Failure | None,
-    Owners: list[Owned],
-}
-"""What a request is answered with."""
+if TYPE_CHECKING:
+    AnyRequest: TypeAlias = Request[Any]
+else:
+    AnyRequest = reduce(or_, ANSWERS, Withdraw)
 
 
 class Ask(msgspec.Struct, frozen=True, array_like=True):
     """A request, as it travels. ``number`` is the caller's, on that link."""
 
     number: int
-    request: Request
+    request: AnyRequest
 
 
 class Numbered(msgspec.Struct, frozen=True, array_like=True):
-    """An `Ask` of which only the number is read."""
+    """An `Ask` whose request is left undecoded."""
 
     number: int
     request: msgspec.Raw

@@ -22,16 +22,15 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from msgspec.structs import replace
 
+from durable.desk.requests import A, Request, Submit, Wait
 from durable.errors import DurableError, NotRegistered, OutcomeUnknown, Overloaded, StoreClosed, Unanswered, Unreachable
 from durable.rpc.asker import LinksOnly
 from durable.rpc.calls import Questions
 from durable.rpc.frames import ANSWER, CARD
-from durable.rpc.remote import KEY_BYTES, SLICE_S
-from durable.rpc.requests import ANSWERS, Cancel, Fork, Outcome, Pause, Purge, Request, Resume, SendMessage, Submit
+from durable.rpc.remote import SLICE_S
 from durable.sharing.host import Welcome
 
 if TYPE_CHECKING:
-    from durable.journal.entries import StatusRow
     from durable.ports import Link
     from durable.sharing.seat import Seat
 
@@ -40,7 +39,6 @@ AGAIN_S = 0.05
 """The pause before a request is repeated."""
 LATE_S = 1.0
 """How long after its timeout a wait for a result ends if the host is silent."""
-_REQUESTS: dict[object, Any] = {kind.__struct_config__.tag: kind for kind in ANSWERS}
 
 
 class Guest(LinksOnly):
@@ -95,15 +93,17 @@ class Guest(LinksOnly):
 
     # --- requests
 
-    async def ask(self, method: str, *arguments: Any) -> Any:
-        """Call a method of the host's `Desk`."""
-        request = _REQUESTS[method](*arguments)
-        if isinstance(request, SendMessage) and request.key is None:
-            request = replace(request, key=self._seat.entropy.random_bytes(KEY_BYTES).hex())
-        return await self._insist(request, self._seat.patience_s)
+    async def ask(self, request: Request[A], began: float) -> A:
+        """Ask the host. The timeout of a wait counts from ``began``."""
+        answer: A
+        if isinstance(request, Wait):
+            answer = await self._wait(request, None if request.timeout_s is None else began + request.timeout_s)
+        else:
+            answer = await self._insist(request.repeatable(self._seat.entropy), self._seat.patience_s)
+        return answer
 
-    async def outcome(self, workflow_id: str, deadline: float | None) -> StatusRow | None:
-        """Wait for a result until ``deadline``, on the event loop's clock. It asks in slices, so the wait outlives any host."""
+    async def _wait(self, request: Wait[Any], deadline: float | None) -> Any:
+        """Wait until ``deadline``, on the event loop's clock. It asks in slices, so the wait outlives any host."""
         now = self._seat.loop.time
         while True:
             slice_s = SLICE_S if deadline is None else min(SLICE_S, max(0.0, deadline - now()))
@@ -112,17 +112,17 @@ class Guest(LinksOnly):
             if deadline is not None and is_last:
                 within_s = max(0.0, deadline - now()) + LATE_S
             try:
-                row: StatusRow | None = await self._insist(Outcome(workflow_id, slice_s), within_s)
+                answer = await self._insist(replace(request, timeout_s=slice_s), within_s)
             except Unreachable:
                 if is_last:
                     return None
                 raise
-            if row is not None or (deadline is not None and now() >= deadline):
-                return row
+            if answer is not None or (deadline is not None and now() >= deadline):
+                return answer
 
-    async def _insist(self, request: Request, within_s: float) -> Any:
+    async def _insist(self, request: Request[Any], within_s: float) -> Any:
         """Repeat a request until it is answered."""
-        seat, request_id = self._seat, _id_of(request)
+        seat, request_id = self._seat, request.repeat_id
         deadline = seat.loop.time() + within_s
         in_doubt, refusal = False, None
         seat.check_open()
@@ -136,8 +136,8 @@ class Guest(LinksOnly):
                 if not self._may_pass(error, is_harmless=request_id is None or in_doubt):
                     break
             seat.check_open()
-            if isinstance(request, Outcome):
-                request = replace(request, timeout_s=0.0)  # the rest of its slice is unknown here; `outcome` begins another
+            if isinstance(request, Wait):
+                request = replace(request, timeout_s=0.0)  # the rest of its slice is unknown here; `_wait` begins another
             await asyncio.sleep(AGAIN_S)
             if seat.loop.time() >= deadline:
                 break
@@ -154,7 +154,7 @@ class Guest(LinksOnly):
         running = self._seat.running
         return self.welcome is not None if running is None else not running.engine.closed
 
-    async def _ask_once(self, request: Request, within_s: float) -> Any:
+    async def _ask_once(self, request: Request[Any], within_s: float) -> Any:
         if self._seat.running is not None:
             return await request.of(self._seat.running.desk)
         assert self._link is not None
@@ -162,17 +162,3 @@ class Guest(LinksOnly):
             self._submits[request.workflow] = request.version
             self._introduce(self._link)  # first, so that an invitation arrives before the refusal that it explains
         return await self._questions.ask(self._link, request, within_s)
-
-
-def _id_of(request: Request) -> str | None:
-    """Return the id by which a host recognises a repeated write, or None if the request only reads."""
-    match request:
-        case Submit() | Cancel() | Pause() | Resume():
-            return request.workflow_id
-        case SendMessage():
-            return request.key
-        case Fork():
-            return request.new_id
-        case Purge():
-            return request.request_id
-    return None

@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from msgspec.structs import replace
 
+from durable.desk.requests import Request, Submit
 from durable.errors import NotRegistered, StoreError
 from durable.rpc.asker import LinksOnly
 from durable.rpc.calls import RpcServer
 from durable.rpc.frames import CARD, REQUEST
-from durable.rpc.requests import Request, Submit
 from durable.sharing.succession import HostCard, better_host, heir_of
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ class Host(LinksOnly, RpcServer):
         super().link_lost(link)
         self.guests.pop(link, None)
 
-    async def _answer(self, request: Request) -> Any:
+    async def _answer(self, request: Request[Any]) -> Any:
         try:
             if isinstance(request, Submit) and not self._card.has(request.workflow, request.version):
                 self._check_code(request)

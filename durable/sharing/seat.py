@@ -21,10 +21,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -34,7 +34,7 @@ from durable.world import begin_later, check_loop, no_fork
 
 if TYPE_CHECKING:
     from durable.desk.desk import Desk
-    from durable.journal.entries import StatusRow
+    from durable.desk.requests import A, Request
     from durable.ports import Entropy, Place, Receiver, Store
     from durable.runtime.running import Running
     from durable.sharing.guest import Guest
@@ -52,7 +52,7 @@ INVITED_S = 10.0
 
 
 class Seat:
-    """Implements `durable.runtime.running.Backing`. Call `open` first.
+    """Implements `durable.runtime.running.Backing` and `durable.desk.desk.Desk`. Call `open` first.
 
     Args:
         place: where the processes meet.
@@ -74,7 +74,7 @@ class Seat:
         self.entropy = entropy
         self.patience_s = patience_s
         self.loop = asyncio.get_running_loop()
-        self.desk: Desk = _SeatDesk(self)
+        self.desk: Desk = self
         self.running: Running | None = None
         """The workflows, while they run here. It stays set after `close`."""
         self.closed = False
@@ -122,6 +122,20 @@ class Seat:
                 await asyncio.gather(self._task, return_exceptions=True)
         finally:
             await self._let_go()
+
+    async def ask(self, request: Request[A]) -> A:
+        """Ask whichever process hosts. A request that a hand-over interrupts goes to the next host."""
+        began = self.loop.time()
+        if self.running is not None:
+            try:
+                return await request.of(self.running.desk)
+            except StoreClosed:
+                if not self._has_handed_over():
+                    raise
+        return await self.guest.ask(request, began)
+
+    def _has_handed_over(self) -> bool:
+        return not self.closed and (self.running is None or self.running.engine.closed)
 
     # --- the task
 
@@ -292,42 +306,3 @@ class Seat:
             return f"guest of {host}" if (host := self.host) else "waiting for a host"
         count = len(self.guests())
         return f"hosted here, {count} guest{'s' * (count != 1)}" if count else "hosted here"
-
-
-def _forward(method: str) -> Callable[..., Coroutine[Any, Any, Any]]:
-    async def ask(self: _SeatDesk, *arguments: Any) -> Any:
-        seat = self.seat
-        if seat.running is not None:
-            try:
-                return await getattr(seat.running.desk, method)(*arguments)
-            except StoreClosed:
-                if not self.has_handed_over():
-                    raise
-        return await seat.guest.ask(method, *arguments)
-
-    return ask
-
-
-class _SeatDesk:
-    """The `Desk` of whichever process hosts. A request that a hand-over interrupts goes to the next host."""
-
-    def __init__(self, seat: Seat) -> None:
-        self.seat = seat
-
-    def has_handed_over(self) -> bool:
-        return not self.seat.closed and (self.seat.running is None or self.seat.running.engine.closed)
-
-    submit, fork, send, post = map(_forward, ("submit", "fork", "send", "post"))
-    cancel, pause, resume, purge = map(_forward, ("cancel", "pause", "resume", "purge"))
-    metadata, journal, rows_before, export, listing = map(_forward, ("metadata", "journal", "rows_before", "export", "listing"))
-
-    async def outcome(self, workflow_id: str, timeout_s: float | None) -> StatusRow | None:
-        seat = self.seat
-        deadline = None if timeout_s is None else seat.loop.time() + timeout_s
-        if seat.running is not None:
-            try:
-                return await seat.running.desk.outcome(workflow_id, timeout_s)
-            except StoreClosed:
-                if not self.has_handed_over():
-                    raise
-        return await seat.guest.outcome(workflow_id, deadline)

@@ -13,7 +13,7 @@ from nodes import asynchronous, turns, until
 from stations import LOOPBACK, ScriptedDesk, stations
 
 from durable import errors
-from durable.desk.desk import Desk
+from durable.desk.requests import Cancel, Export, Fork, Listing, Metadata, Outcome, SendMessage, Submit
 from durable.errors import (
     ClusterError,
     DurableError,
@@ -32,23 +32,8 @@ from durable.membership.member import NodeAddress
 from durable.rpc import calls as rpc
 from durable.rpc import peers
 from durable.rpc.frames import ANSWER, REQUEST
-from durable.rpc.requests import (
-    ANSWERS,
-    KINDS,
-    Cancel,
-    Export,
-    Fault,
-    Fork,
-    Listing,
-    Metadata,
-    Outcome,
-    Owners,
-    Request,
-    SendMessage,
-    Submit,
-    error_of,
-    fault_of,
-)
+from durable.rpc.requests import ANSWERS, KINDS, AnyRequest, Fault, Owners, error_of, fault_of
+from durable.runtime.desk import LocalDesk
 
 SOON = 10.0
 
@@ -62,13 +47,13 @@ def row(status: Status, output: bytes | None = None) -> StatusRow:
 
 
 def test_every_question_of_a_desk_can_be_asked_and_nothing_else() -> None:
-    methods = {name for name in vars(Desk) if not name.startswith("_")}
+    methods = {name for name in vars(LocalDesk) if not name.startswith("_")} - {"ask"}
     tags = {str(kind.__struct_config__.tag) for kind in ANSWERS}
     assert tags == methods | {"owners"}
     for kind in ANSWERS:
         name = str(kind.__struct_config__.tag)
         if name != "owners":
-            code = getattr(Desk, name).__code__
+            code = getattr(LocalDesk, name).__code__
             assert kind.__struct_fields__ == code.co_varnames[1 : code.co_argcount], f"{name}: the arguments, in order"
 
 
@@ -508,7 +493,7 @@ async def test_a_peer_that_is_down_is_not_knocked_at_for_every_word(monkeypatch:
 
 
 def test_a_request_is_one_of_the_declared() -> None:
-    assert set(ANSWERS) | {rpc.Forget} == set(Request.__args__)  # type: ignore[attr-defined]
+    assert set(ANSWERS) | {rpc.Withdraw} == set(AnyRequest.__args__)  # type: ignore[attr-defined]
     for wrong in (b"", b"\x92\x01\x91\xa4open", msgspec.msgpack.encode([1, ["submit", 1, 2, 3, 4]])):
         with pytest.raises(msgspec.MsgspecError):
             rpc._asks.decode(wrong)

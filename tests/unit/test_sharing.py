@@ -35,6 +35,7 @@ from durable import (
     workflow,
 )
 from durable.cli import main
+from durable.desk.requests import Submit
 from durable.errors import Unreachable
 from durable.runtime.config import NodeConfig
 from durable.storage import open_store
@@ -104,7 +105,7 @@ async def test_a_workflow_that_the_host_does_not_know_is_refused(tmp_path: Path,
     async with durable.open(tmp_path), durable.connect(tmp_path) as guest:
         monkeypatch.delitem(REGISTRY.workflows, "sharing-doubling")  # as if only the guest had its module
         with pytest.raises(NotRegistered, match=f"pid {os.getpid()}"):
-            await guest._desk.submit("sharing-doubling", 1, b"1", "one", doubling.module)
+            await guest._desk.ask(Submit("sharing-doubling", 1, b"1", "one", doubling.module))
         assert await guest.list() == []
 
 

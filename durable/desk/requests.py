@@ -1,0 +1,246 @@
+"""Everything that can be asked about executions, each question declared once.
+
+A request is a struct of plain data, so it can cross a network or wait in a table. Its base class says how it travels, and its type
+argument says what the answer is. The desks in between (a guest's, a cluster's, a database's) look only at the base class:
+
+=========== ==============================================================================================
+`OfOne`     goes to the owner of one execution
+`Wait`      the same, but it may take long, so it is asked in slices; the answer is None after a timeout
+`OfMany`    goes to the owners of many partitions, whose answers are then merged
+=========== ==============================================================================================
+
+To add a question, declare it here and give `durable.runtime.desk.LocalDesk` a method that is named like its tag. If it only reads,
+`durable.postgres.desk.PostgresDesk` needs that method too. Other versions decode these structs, so a new field goes last and has a
+default. Values are JSON, and times are milliseconds since 1970.
+
+Read next: `durable.desk.desk`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine, Mapping
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, get_args
+
+import msgspec
+from msgspec.structs import astuple, replace
+
+from durable.desk.listing import Executions, Purged, merge
+from durable.errors import DurableError
+from durable.journal.entries import Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
+
+if TYPE_CHECKING:
+    from durable.ports import Entropy
+
+A = TypeVar("A")
+KEY_BYTES = 12
+"""The length of a random key or request id."""
+
+
+class Request(msgspec.Struct, Generic[A], frozen=True, array_like=True):
+    """A question whose answer is an ``A``."""
+
+    @property
+    def repeat_id(self) -> str | None:
+        """The id by which the owner recognises this write if it is repeated. None if the request only reads."""
+        return None
+
+    def repeatable(self, entropy: Entropy) -> Self:
+        """Return the request in a form that is safe to send twice."""
+        return self
+
+    def of(self, answerer: object) -> Coroutine[Any, Any, A]:
+        """Call the method that is named like this request's tag, with the fields as its arguments."""
+        answer: Coroutine[Any, Any, A] = getattr(answerer, _METHODS[type(self)])(*astuple(self))
+        return answer
+
+
+class OfOne(Request[A], frozen=True):
+    """A request about one execution."""
+
+    @property
+    def about(self) -> str:
+        """The id of that execution: the field ``workflow_id``, unless the request says otherwise."""
+        workflow_id: str = self.workflow_id  # type: ignore[attr-defined]
+        return workflow_id
+
+
+class Change(OfOne[A], frozen=True):
+    """A request that writes, and is answered when that is durable."""
+
+    @property
+    def repeat_id(self) -> str | None:
+        return self.about
+
+
+class Wait(OfOne[A], frozen=True):
+    """A request that waits for something. It is answered with None if that takes longer than ``timeout_s``."""
+
+    workflow_id: str
+    timeout_s: float | None
+
+
+class OfMany(Request[A], frozen=True):
+    """A request about the executions of some partitions. None stands for all that the desk can reach."""
+
+    partitions: list[int] | None
+
+    def merged(self, answers: list[A], missing: Mapping[int, DurableError]) -> A:
+        """Combine the answers of several owners. ``missing`` has an error for each partition that did not answer."""
+        raise NotImplementedError
+
+
+# --- new executions
+
+
+class Submit(Change[None], frozen=True, tag="submit"):
+    """Start an execution. An existing one with the same workflow and input is left as it is.
+
+    ``module`` defines the caller's workflow; another module may have one of the same name. Without a ``version``, the owner uses
+    the one that it has registered. Raises `WorkflowAlreadyExists`, `Overloaded` or `NotRegistered`.
+    """
+
+    workflow: str
+    version: int | None
+    input_json: bytes
+    workflow_id: str
+    module: str = ""
+
+
+class RowsBefore(OfOne[list[Row]], frozen=True, tag="rows_before"):
+    """The rows before command ``at``, with which a fork begins. Raises `WorkflowError` if there are fewer commands."""
+
+    workflow_id: str
+    at: int
+
+
+class Fork(Change[None], frozen=True, tag="fork"):
+    """Start an execution with these rows of another one. Raises `WorkflowAlreadyExists`.
+
+    Without rows, it starts nothing: it returns if this request was accepted before, and raises `WorkflowNotFound` otherwise.
+    """
+
+    new_id: str
+    at: int
+    rows: list[Row]
+    request_id: str
+
+    @property
+    def about(self) -> str:
+        return self.new_id
+
+
+# --- looking at one; each of these raises `WorkflowNotFound`
+
+
+class Outcome(Wait[StatusRow | None], frozen=True, tag="outcome"):
+    """The last status row, once the execution has finished or diverged."""
+
+
+class Metadata(OfOne[WorkflowMetadata], frozen=True, tag="metadata"):
+    """Where the execution stands, with the owner that answers and its epoch."""
+
+    workflow_id: str
+
+
+class JournalOf(OfOne[tuple[list[Row], list[Attempt]]], frozen=True, tag="journal"):
+    """The rows of the current run, in order, and its failed attempts."""
+
+    workflow_id: str
+
+
+class Export(OfOne[str], frozen=True, tag="export"):
+    """The current run as JSON lines."""
+
+    workflow_id: str
+
+
+# --- steering one
+
+
+class SendMessage(Change[None], frozen=True, tag="send"):
+    """Put a message into the execution's mailbox. Raises `MailRefused`."""
+
+    workflow_id: str
+    channel: str
+    value_json: bytes
+    key: str | None
+
+    @property
+    def repeat_id(self) -> str | None:
+        return self.key
+
+    def repeatable(self, entropy: Entropy) -> Self:
+        return self if self.key is not None else replace(self, key=random_key(entropy))
+
+
+class Cancel(Change[None], frozen=True, tag="cancel"):
+    """Ask the execution to stop. Does nothing if it has finished."""
+
+    workflow_id: str
+
+
+class Pause(Change[None], frozen=True, tag="pause"):
+    """Stop running the execution's code. Raises `WorkflowError` if it has finished or diverged."""
+
+    workflow_id: str
+
+
+class Resume(Change[None], frozen=True, tag="resume"):
+    """Continue after a pause."""
+
+    workflow_id: str
+
+
+class Post(OfOne[Failure | None], frozen=True, tag="post"):
+    """Accept an envelope from another node's outbox. The answer is None once it is durable, or the reason for refusing it.
+
+    It travels like a read: an envelope is numbered, and its sender repeats it after any error.
+    """
+
+    envelope: Envelope
+
+    @property
+    def about(self) -> str:
+        return self.envelope.receiver
+
+
+# --- many
+
+
+class Listing(OfMany[list[WorkflowMetadata]], frozen=True, tag="listing"):
+    """At most ``limit`` executions, by partition and id, beginning after the id ``after``."""
+
+    status: Status | None
+    workflow: str | None
+    limit: int
+    after: str | None
+
+    def merged(self, answers: list[list[WorkflowMetadata]], missing: Mapping[int, DurableError]) -> Executions:
+        return Executions(merge(answers, self.limit), missing)
+
+
+class Purge(OfMany[list[str]], frozen=True, tag="purge"):
+    """Delete executions that finished more than ``older_than_s`` ago. The answer includes what this request deleted before."""
+
+    older_than_s: float
+    request_id: str = ""
+
+    @property
+    def repeat_id(self) -> str:
+        return self.request_id
+
+    def merged(self, answers: list[list[str]], missing: Mapping[int, DurableError]) -> Purged:
+        return Purged(dict.fromkeys(workflow_id for ids in answers for workflow_id in ids), self.request_id, missing)
+
+
+def random_key(entropy: Entropy) -> str:
+    return entropy.random_bytes(KEY_BYTES).hex()
+
+
+_METHODS: dict[type[Request[Any]], str] = {
+    kind: tag
+    for kind in list(globals().values())
+    if isinstance(kind, type) and issubclass(kind, Request) and isinstance(tag := kind.__struct_config__.tag, str)
+}
+ANSWERS: dict[type[Request[Any]], Any] = {kind: get_args(vars(kind)["__orig_bases__"][0])[0] for kind in _METHODS}
+"""Every request of this module, with the type of its answer."""
