@@ -1,7 +1,8 @@
-"""Chapter 6: what the copies of a partition say to each other, keep on disk, and ask of their shell.
+"""Chapter 6: what the replicas of a partition send to each other, keep on disk, and ask of their shell.
 
-Read in this order: `messages` (what travels), `frames` (how much of it at once), `rows` (what is kept), `log` (the entries of
-one copy), `lines` (what two nodes know to be alike), `tuning` (the numbers), `effects` (what a shell is asked to do).
+Read in this order: `messages` (the wire format), `frames` (size limits), `rows` (the disk format), `log` (one replica's
+entries in memory), `lines` (what two nodes already agree on), `tuning` (the settings), `effects` (the shell's
+instructions).
 
-Who may say what, and when, is decided in `durable.replication`.
+The protocol itself is in `durable.replication`, which also gives Raft's words for ours.
 """

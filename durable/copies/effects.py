@@ -1,28 +1,30 @@
-"""Effects: what the replication core wants done. A shell carries them out in order, and decides nothing.
+"""Effects: the replication core's instructions, like etcd's ``Ready``. A shell carries them out in order and decides nothing.
 
-===============  =======================================================================================================
+===============  =================================================================================================================
 effect           the shell
-===============  =======================================================================================================
-Persist          writes it to the store; all writes of a turn may share a batch, kept in order; then one fsync, and
+===============  =================================================================================================================
+Persist          writes it to the store (a turn's writes may share one batch, in order), calls fsync once, and then calls
                  `Replication.synced` with the last ``mark``
-Apply            writes it like a Persist (its rows hold the applied index too); needs no fsync of its own
-InstallSnapshot  deletes what begins with ``clear`` and writes the rows, in ONE batch; marked like a Persist
-Drop             the same without rows: a copy that the members of its partition do not need
-Send             sends it at once: an Append leaves while the own fsync runs
-SendSynced       sends it when everything before it in the list is on stable storage
-SendSnapshot     reads the partition's applied range and its state at one instant of the store, be it later, and sends
-                 what `snapshot_pieces` makes of them
-Committed        answers whoever appended up to that index (its Apply came before)
-Owned, Lost      tells the engine: this partition is ours in this epoch, its applied rows are complete; or no longer
-ReadConfirmed    answers whoever asked for the round
+Apply            writes it like a Persist; its rows include the applied index, and it needs no fsync of its own
+InstallSnapshot  deletes the key prefixes in ``clear`` and writes the rows, in ONE batch; marked like a Persist
+Drop             does the same, to delete a copy that the partition's members no longer need
+Send             sends it at once, so that an Append travels while the local fsync runs
+SendSynced       sends it once every earlier effect is on stable storage
+SendSnapshot     reads the partition's applied range and state from one snapshot of the store, now or later, and sends the
+                 messages that `snapshot_pieces` builds from them
+Committed        answers the callers that appended entries up to that index (the Apply always comes first)
+Owned            tells the engine that this node owns the partition in this epoch, and that its rows are complete
+Lost             tells the engine that this node no longer owns the partition
+ReadConfirmed    answers the readers that are waiting for the round
 RosterChanged    puts the voters on the ring
 Kept             tells the operator
-===============  =======================================================================================================
+===============  =================================================================================================================
 
-**The one rule about disks.** Writes reach stable storage in the order of the effects: after a crash the store holds a prefix
-of them. So what truncates a log, or claims an index, need not wait for the fsync of what it rests on: it comes after it.
+**The one rule about disks.** Writes reach stable storage in the order of the effects, so after a crash the store holds a
+prefix of them. A write that truncates a log or records an index therefore need not wait for the fsync of the writes that it
+depends on. It only has to come after them.
 
-Read next: `log`.
+Read next: `durable.replication`.
 """
 
 from __future__ import annotations
@@ -39,14 +41,14 @@ from durable.ports import Batch, Write
 
 
 class Persist(Struct):
-    """Rows under the node's own prefix. ``mark`` grows by one with every Persist, InstallSnapshot and Drop."""
+    """Write rows under the node's own prefix. ``mark`` grows by one with every Persist, InstallSnapshot and Drop."""
 
     writes: Sequence[Write]
     mark: int
 
 
 class Apply(Struct):
-    """Committed up to ``index``: rows of the applied range, and the row of the applied index."""
+    """Apply the committed entries up to ``index``. ``writes`` holds their rows and the new applied index."""
 
     partition: int
     index: int
@@ -54,7 +56,7 @@ class Apply(Struct):
 
 
 class InstallSnapshot(Struct):
-    """Rows that replace everything that begins with one of ``clear``."""
+    """Replace every row under the key prefixes in ``clear`` with ``writes``."""
 
     partition: int
     index: int
@@ -64,7 +66,7 @@ class InstallSnapshot(Struct):
 
 
 class Drop(Struct):
-    """Delete everything that begins with one of ``clear``, then write the row that says that we did."""
+    """Delete every row under the key prefixes in ``clear``, then write the rows that record the deletion."""
 
     partition: int
     clear: tuple[bytes, ...]
@@ -73,21 +75,21 @@ class Drop(Struct):
 
 
 class Send(Struct):
-    """A message, at once."""
+    """Send a message at once."""
 
     to: NodeId
     message: Message
 
 
 class SendSynced(Struct):
-    """A message that says something about the disk."""
+    """Send a message once all earlier writes are on stable storage, because it vouches for them."""
 
     to: NodeId
     message: Message
 
 
 class SendSnapshot(Struct):
-    """The applied range of a partition, to ``to``."""
+    """Send the applied range of a partition to the node ``to``."""
 
     to: NodeId
     partition: int
@@ -96,21 +98,21 @@ class SendSnapshot(Struct):
 
 
 class Committed(Struct):
-    """Everything up to ``index`` is on stable storage at a majority, and applied here."""
+    """Everything up to ``index`` is on stable storage on a majority, and has been applied here."""
 
     partition: int
     index: int
 
 
 class Owned(Struct):
-    """This node owns the partition; everything that was committed before is applied here."""
+    """This node owns the partition, and has applied everything that earlier owners committed."""
 
     partition: int
     epoch: Epoch
 
 
 class Lost(Struct):
-    """It does no longer. What was appended and not reported as committed may be committed or not."""
+    """This node no longer owns the partition. Entries not yet reported as committed may or may not be committed."""
 
     partition: int
     epoch: Epoch
@@ -118,7 +120,7 @@ class Lost(Struct):
 
 
 class ReadConfirmed(Struct):
-    """When the round was asked for, nobody else owned the partition."""
+    """No other node owned the partition when this round of reads began."""
 
     partition: int
     round: int
@@ -131,8 +133,9 @@ class RosterChanged(Struct):
 
 
 class Kept(Struct):
-    """This node keeps its copies of so many ``partitions`` although it is no longer a member of them, because too few members have
-    confirmed that they hold them. ``silent`` are the members that have not.
+    """This node keeps copies of partitions that it is no longer a member of, because too few members have confirmed theirs.
+
+    ``partitions`` counts these copies, and ``silent`` names the members that have not confirmed.
     """
 
     partitions: int
@@ -151,8 +154,10 @@ def snapshot_pieces(
     rows: Iterable[tuple[bytes, bytes]],
     piece_bytes: int,
 ) -> Iterator[SnapshotPiece]:
-    """The messages that carry a snapshot, the last with ``more`` off; none at all if the partition has moved on since it was
-    ordered. ``get`` and ``rows`` read one instant of the store.
+    """Yield the messages that carry a snapshot. ``more`` is false in the last one.
+
+    Yields nothing if the partition has moved since the order was given. ``get`` and ``rows`` must read the same snapshot of
+    the store.
 
     >>> order = SendSnapshot(NodeId("b"), 7, 0, (1, NodeId("a")))
     >>> from durable.copies.rows import applied_row

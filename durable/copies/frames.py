@@ -1,13 +1,13 @@
-"""How much travels at once: in one entry of a log, one Append, one frame.
+"""Size limits for a log entry, an Append and a frame.
 
-**Why it exists.** A link takes no frame above `durable.transports.links.LINK_FRAME_BYTES_MAX`. What no frame can carry must not
-get into a log: no copy would ever have it.
+**Why it exists.** A link refuses frames larger than `durable.transports.links.LINK_FRAME_BYTES_MAX`. An entry that does not
+fit in a frame must never enter a log, because it could not be replicated.
 
-**How it works.** A frame is cut where it would become longer than `FRAME_BYTES`, and a message that is longer by itself travels
-alone. The one thing that makes a message long is the entries in it, and of those a long message has one: so the longest frame is
-about as long as the longest entry, `ENTRY_BYTES_MAX`.
+**How it works.** A frame is split where it would exceed `FRAME_BYTES`, and a message that is larger than that travels
+alone. Only entries make a message large, and an oversized message holds just one. So the largest frame is about the size of
+the largest entry, `ENTRY_BYTES_MAX`.
 
-Read next: `messages`.
+Read next: `rows`.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from durable.copies.messages import Append, Hello, Message, Piece, encode
 _WITH_ENTRIES = (Append, Piece)
 FRAME_MESSAGES_MAX = 512
 FRAME_BYTES = 4 << 20
-"""What is longer holds up the short ones behind it, and is not kept while a link is dialled."""
+"""A larger frame delays the small ones behind it, and is not buffered while a link is connecting."""
 ENTRY_BYTES_MAX = 36 << 20
-"""Twice the largest value that a journal takes by default (a message stands in the journal and in the outbox), and its keys."""
+"""Twice the default limit on a value (a message is stored in both the journal and the outbox), plus room for the keys."""
 
 
 def frames(hello: Hello, messages: Sequence[Message]) -> Iterator[bytes]:
-    """What is said to a peer in a turn. It is seldom much: so it is encoded first, and cut when it has become too long."""
+    """Encode one turn's messages to a peer. They usually fit in one frame, so encode first and split only if necessary."""
     for begin in range(0, len(messages), FRAME_MESSAGES_MAX):
         part = messages[begin : begin + FRAME_MESSAGES_MAX]
         frame = encode([hello, *part])
@@ -37,7 +37,7 @@ def frames(hello: Hello, messages: Sequence[Message]) -> Iterator[bytes]:
 
 
 def cut(messages: Sequence[Message]) -> Iterator[Sequence[Message]]:
-    """The messages of each frame, in order: at least one in each.
+    """Split the messages into frames, in order. Every frame gets at least one.
 
     >>> [len(part) for part in cut([Piece(7, 1, (3, "a"), n, [bytes(3 << 20)], 0) for n in range(3)])]
     [1, 1, 1]

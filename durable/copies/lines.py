@@ -1,6 +1,6 @@
-"""The lines of a digest that two nodes know to be alike: what is compared in their place is how many they are, and a sum.
+"""The digest lines that two nodes already agree on. The nodes compare a count and a checksum instead of the lines.
 
-Why, and when a line comes in, is said in `durable.replication.quiet`. Read next: `tuning`.
+`durable.replication.quiet` explains why, and when a line is added. Read next: `tuning`.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 def checksum(row: DigestLine) -> int:
-    """The same on every machine."""
+    """A checksum of the line that is the same on every machine."""
     return crc32(_encode(row))
 
 
 class Lines:
-    """Their checksums by partition, and the sum of these.
+    """The lines that this node and one peer agree on.
 
     >>> lines = Lines(); lines.put(7, 100); lines.put(8, 20); lines.put(7, 1); lines.total
     21
@@ -30,9 +30,11 @@ class Lines:
 
     def __init__(self) -> None:
         self.rows: dict[int, int] = {}
+        """The checksum of each line, by partition."""
         self.total = 0
+        """The sum of the checksums."""
         self.at = float("-inf")
-        """When the peer was heard, and so each of them."""
+        """When the peer was last heard from. This counts as a heartbeat for every line."""
 
     def put(self, partition: int, sum_of_row: int) -> None:
         self.total += sum_of_row - self.rows.get(partition, 0)

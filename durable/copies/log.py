@@ -1,12 +1,12 @@
 """The tail of one log, in memory: entries by absolute index, counted from 1.
 
-**Why it exists.** Indices are absolute, never a length: what lies at or below ``base`` was truncated, its effect is in the
-applied range, and the numbers of what follows do not change.
+**Why it exists.** Indices must survive truncation (Raft's log compaction). Entries at or below ``base`` are gone and their
+effects are in the applied range, but the remaining entries keep their numbers.
 
-**How it works.** A list, and the index of the entry before its first. Truncation cuts the list in strides, so that its cost is
-shared by many appends.
+**How it works.** The tail is a list, plus the index of the entry just before it. Callers truncate many entries at a time,
+which spreads the cost over many appends.
 
-Read next: `replica`.
+Read next: `lines`.
 """
 
 from __future__ import annotations
@@ -32,12 +32,15 @@ class LogTail:
 
     def __init__(self, base: int = 0, entries: Sequence[bytes] = ()) -> None:
         self.base = base
+        """The index of the last entry that was truncated."""
         self.entries = list(entries)
         self.last = base + len(self.entries)
+        """The index of the last entry. Always ``base + len(entries)``."""
         self.bytes = sum(map(len, self.entries))
+        """The total size of the entries."""
 
     def extend(self, entries: Sequence[bytes]) -> None:
-        """Append."""
+        """Append entries."""
         self.entries += entries
         self.last += len(entries)
         self.bytes += sum(map(len, entries))
@@ -47,7 +50,7 @@ class LogTail:
         return self.entries[index - self.base - 1]
 
     def slice(self, start: int, bytes_max: int) -> list[bytes]:
-        """Entries from ``start`` on, as many as ``bytes_max`` allows and one at least, if there is one."""
+        """Return the entries from ``start`` on that fit in ``bytes_max``. The first is included whatever its size."""
         found: list[bytes] = []
         size = 0
         for position in range(start - self.base - 1, len(self.entries)):
@@ -59,14 +62,14 @@ class LogTail:
         return found
 
     def truncate(self, base: int) -> None:
-        """Forget what lies at or below ``base``."""
+        """Discard the entries at or below ``base``."""
         count = base - self.base
         self.bytes -= sum(map(len, self.entries[:count]))
         del self.entries[:count]
         self.base = base
 
     def replace_after(self, index: int, entries: Sequence[bytes]) -> None:
-        """Cut behind ``index``, and append."""
+        """Discard the entries after ``index``, and append ``entries`` in their place."""
         self.bytes -= sum(map(len, self.entries[index - self.base :]))
         del self.entries[index - self.base :]
         self.last = index
@@ -74,5 +77,5 @@ class LogTail:
 
     @property
     def sealed(self) -> bool:
-        """Whether the last entry is a seal. (One that lies below it is of an older generation.)"""
+        """Whether the last entry is a seal. (Any earlier seal belongs to an older generation.)"""
         return bool(self.entries) and is_seal(self.entries[-1])

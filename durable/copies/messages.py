@@ -1,33 +1,35 @@
-"""What replicas say to each other, and how it is written.
+"""The messages that replicas exchange, and their encoding.
 
-**How it works.** A frame is one version byte, then a msgpack array of messages: everything that one node has for another in
-a turn, of however many partitions. Every frame begins with a `Hello`, so that the receiver knows which disk speaks. All
-messages about a partition name its generation; an epoch is ``(counter, node)``, an index counts entries from 1.
+**How it works.** A frame is one version byte followed by a msgpack array of messages: everything that one node has for
+another in a turn, across all partitions. Every frame begins with a `Hello`, which identifies the sender's disk. Every
+message about a partition names its generation. An epoch is ``(counter, node)``, and indices count entries from 1.
 
-=================  ========================================================  ==========================================
-message            says                                                      is answered by
-=================  ========================================================  ==========================================
-Hello              this is my disk, my cluster, the newest roster I know     RosterNews, if that is an old one
-PreVote            would you promise, if I asked?                            PreVoted
-Prepare            promise to follow nobody older than this epoch            Promise, or Refused
-Fetch              give me your entries from here on                         Piece, SnapshotPiece, or Refused
-Sync               I own this epoch: adopt my log                            Ack, or Fetch
-Append             the next entries of my epoch                              Ack, Behind, Fetch, or Refused
-Digest             all that I own, and how far each is                       DigestAnswer
-Confirm            do you still know me as the owner of these?               Confirmed
-HandOver           take over from me                                         (a candidacy)
-Base               that generation was sealed; I have what it ends with      BaseHeld, or Fetch
-Superseded         what you speak of is over: the partition has moved        (nothing)
-Found, Accepted    the birth of a cluster
-RosterNews         the newest decided roster                                 (nothing)
-AskChange          let me in, or out                                         (a Plan)
-Plan, PlanReady    the next roster, if copies are made / they are made
-=================  ========================================================  ==========================================
+==========  ====================================================  ==========================================
+message     says                                                  is answered by
+==========  ====================================================  ==========================================
+Hello       here are my disk, my cluster and my roster's version  RosterNews, if that version is out of date
+PreVote     would you promise, if I asked?                        PreVoted
+Prepare     promise to reject every epoch below this one          Promise, or Refused
+Fetch       give me your entries from here on                     Piece, SnapshotPiece, or Refused
+Sync        I own this epoch: adopt my log                        Ack, or Fetch
+Append      here are the next entries of my epoch                 Ack, Behind, Fetch, or Refused
+Digest      here is what I own, and where each log ends           DigestAnswer
+Confirm     am I still the owner of these partitions?             Confirmed
+HandOver    take over from me                                     (an election)
+Base        the last generation was sealed, and I have its log    BaseHeld, or Fetch
+Superseded  that generation is over: the partition has moved      (nothing)
+Found       let us found a cluster                                Accepted, or RosterNews
+RosterNews  here is the newest decided roster                     (nothing)
+AskChange   add this voter, or remove it                          (a Plan)
+Plan        make the copies that the next roster needs            PlanReady
+==========  ====================================================  ==========================================
 
-**Limits.** What does not fit the declared types raises `ProtocolError` and changes nothing. The length of a frame is
-bounded by the transport; a piece of a log by ``ReplicationTuning.piece_bytes``.
+**Limits.** A frame that does not match the declared types raises `ProtocolError` and changes nothing. The transport limits
+the size of a frame, and ``ReplicationTuning.piece_bytes`` limits the size of a piece of a log.
 
-Source: the exchange of Viewstamped Replication (Liskov, Cowling 2012, section 4.2), on durable state. Read next: `rows`.
+R1 to R8 refer to the rules in `durable.replication.replica`.
+
+Source: the view change of Viewstamped Replication (Liskov, Cowling 2012, section 4.2), on durable state. Read next: `frames`.
 """
 
 from __future__ import annotations
@@ -48,27 +50,30 @@ _Name = Annotated[NodeId, Meta(max_length=NAME_CHARS_MAX)]
 _Store = Annotated[bytes, Meta(max_length=64)]
 
 Epoch: TypeAlias = tuple[_Number, _Name]
-"""Ownership of a partition: a counter, and who counts. Compared in that order."""
+"""A period of ownership: a counter (Raft's term) and the node that campaigned for it, compared in that order."""
 
 Members: TypeAlias = dict[_Name, _Store]
-"""A replica set in the order of the ring: each node with the id of the disk that was let in."""
+"""A replica set in ring order. Maps each node to the store id with which it was admitted."""
 
 ZERO: Epoch = (0, NodeId(""))
-"""Before any epoch."""
+"""Lower than every real epoch."""
 
 
 class Roster(Struct, frozen=True, array_like=True):
-    """Who may vote: decided by a majority of the version before. ``voters`` stand in the order of their names."""
+    """The cluster's configuration: which nodes may vote. A majority of the previous version's voters decides it."""
 
     version: _Number
     cluster_id: _Store
     voters: Members
+    """The store id of each voter, sorted by name."""
     witnesses: tuple[_Name, ...]
+    """The voters that keep copies but never own a partition."""
     settings: dict[str, str]
+    """The settings that were fixed when the cluster was founded."""
 
 
 class Hello(Struct, frozen=True, array_like=True, tag=1):
-    """The first message of every frame. ``stands``: I would own a partition; no, if I leave, or am a witness."""
+    """The first message of every frame. ``stands`` (for election) is false if the sender is leaving or is a witness."""
 
     store_id: _Store
     cluster_id: _Store
@@ -77,7 +82,7 @@ class Hello(Struct, frozen=True, array_like=True, tag=1):
 
 
 class PreVote(Struct, frozen=True, array_like=True, tag=2):
-    """Would you promise? Changes nothing at the one who is asked."""
+    """Would you promise? Asking does not change the receiver's state."""
 
     partition: _Partition
     generation: _Number
@@ -85,7 +90,7 @@ class PreVote(Struct, frozen=True, array_like=True, tag=2):
 
 
 class PreVoted(Struct, frozen=True, array_like=True, tag=3):
-    """``granted``: I hear no owner either. ``promised``: the candidate's epoch must be above it."""
+    """The reply to `PreVote`. If ``granted``, I cannot hear an owner either. Your epoch must exceed ``promised``."""
 
     partition: _Partition
     generation: _Number
@@ -95,7 +100,7 @@ class PreVoted(Struct, frozen=True, array_like=True, tag=3):
 
 
 class Prepare(Struct, frozen=True, array_like=True, tag=4):
-    """R2. Promise this epoch."""
+    """R2. Promise this epoch (Raft's RequestVote)."""
 
     partition: _Partition
     generation: _Number
@@ -103,7 +108,8 @@ class Prepare(Struct, frozen=True, array_like=True, tag=4):
 
 
 class Promise(Struct, frozen=True, array_like=True, tag=5):
-    """R2. On stable storage: nothing below ``epoch`` will be accepted here. My log is of ``log_epoch`` and ends at ``last``."""
+    """R2. A vote: I have durably promised to reject epochs below ``epoch``. My log belongs to ``log_epoch`` and ends at ``last``.
+    """
 
     partition: _Partition
     generation: _Number
@@ -114,7 +120,7 @@ class Promise(Struct, frozen=True, array_like=True, tag=5):
 
 
 class Refused(Struct, frozen=True, array_like=True, tag=6):
-    """R1. ``epoch`` is over: ``promised`` is above it."""
+    """R1. ``epoch`` is over, because I have promised the higher epoch ``promised``."""
 
     partition: _Partition
     generation: _Number
@@ -123,7 +129,7 @@ class Refused(Struct, frozen=True, array_like=True, tag=6):
 
 
 class Fetch(Struct, frozen=True, array_like=True, tag=7):
-    """Entries from ``start`` on, for the one who campaigns for, or follows, ``epoch`` (`ZERO`: for a base)."""
+    """Send me your entries from ``start`` on. I am campaigning for or following ``epoch``; `ZERO` asks for a generation's base."""
 
     partition: _Partition
     generation: _Number
@@ -132,7 +138,7 @@ class Fetch(Struct, frozen=True, array_like=True, tag=7):
 
 
 class Piece(Struct, frozen=True, array_like=True, tag=8):
-    """Entries from ``start`` on, as many as fit."""
+    """The reply to `Fetch`: as many entries from ``start`` on as fit in one message."""
 
     partition: _Partition
     generation: _Number
@@ -143,7 +149,8 @@ class Piece(Struct, frozen=True, array_like=True, tag=8):
 
 
 class SnapshotPiece(Struct, frozen=True, array_like=True, tag=9):
-    """Rows of the applied range as it was at ``index``: piece ``number``, counted from 0; ``more`` follow or not."""
+    """Part of the applied range as of ``index`` (Raft's InstallSnapshot). ``number`` counts from 0; ``more`` is false at the end.
+    """
 
     partition: _Partition
     generation: _Number
@@ -155,7 +162,7 @@ class SnapshotPiece(Struct, frozen=True, array_like=True, tag=9):
 
 
 class Sync(Struct, frozen=True, array_like=True, tag=10):
-    """I own ``epoch``. Its log began with everything up to ``floor``; adopt it."""
+    """I own ``epoch``: adopt my log. It ended at ``floor`` when the epoch began."""
 
     partition: _Partition
     generation: _Number
@@ -166,7 +173,7 @@ class Sync(Struct, frozen=True, array_like=True, tag=10):
 
 
 class Append(Struct, frozen=True, array_like=True, tag=11):
-    """The entries behind ``prev``, of ``epoch``."""
+    """The entries that follow index ``prev`` in the log of ``epoch`` (Raft's AppendEntries)."""
 
     partition: _Partition
     generation: _Number
@@ -177,7 +184,7 @@ class Append(Struct, frozen=True, array_like=True, tag=11):
 
 
 class Ack(Struct, frozen=True, array_like=True, tag=12):
-    """R4. On stable storage: my log is of ``epoch`` and ends at ``last``."""
+    """R4. My log belongs to ``epoch`` and is on stable storage up to ``last``."""
 
     partition: _Partition
     generation: _Number
@@ -186,7 +193,7 @@ class Ack(Struct, frozen=True, array_like=True, tag=12):
 
 
 class Behind(Struct, frozen=True, array_like=True, tag=13):
-    """R3. My log is not of ``epoch`` yet: send a Sync."""
+    """R3. I have not adopted the log of ``epoch`` yet: send me a Sync."""
 
     partition: _Partition
     generation: _Number
@@ -197,11 +204,14 @@ DigestLine: TypeAlias = tuple[_Partition, _Number, Epoch, _Number, _Number]
 """A line of a digest: partition, generation, epoch, last index, commit."""
 
 LineAnswer: TypeAlias = tuple[_Partition, _Number, Epoch, Epoch, _Number]
-"""The answer to a line: partition, generation, promised, epoch of the log, last index: on stable storage."""
+"""A follower's durable state, in answer to a line: partition, generation, promised epoch, log epoch, last index."""
 
 
 class Digest(Struct, frozen=True, array_like=True, tag=14):
-    """Every ``gossip_interval``: what I own, but for ``quiet`` lines of checksum ``total`` that you know. Also a sign of life."""
+    """An owner's heartbeat, sent every ``gossip_interval``, with a line for each partition that it owns.
+
+    Lines that the receiver already knows are left out. ``quiet`` counts them, and ``total`` is the sum of their checksums.
+    """
 
     rows: list[DigestLine]
     quiet: _Number = 0
@@ -209,28 +219,28 @@ class Digest(Struct, frozen=True, array_like=True, tag=14):
 
 
 class DigestAnswer(Struct, frozen=True, array_like=True, tag=15):
-    """Where each of those stands here. ``known``: the lines that were not listed are what I know."""
+    """My state for each partition that you listed. ``known`` says whether I agree about the lines that you left out."""
 
     rows: list[LineAnswer]
     known: bool = True
 
 
 class Confirm(Struct, frozen=True, array_like=True, tag=16):
-    """Is none of these (partition, generation, epoch) superseded at your place? Asked for reads."""
+    """Is each of these (partition, generation, epoch) still current for you? Sent before a read (Raft's ReadIndex)."""
 
     round: _Number
     rows: list[tuple[_Partition, _Number, Epoch]]
 
 
 class Confirmed(Struct, frozen=True, array_like=True, tag=17):
-    """Those of the round that nobody has superseded here."""
+    """The reply to `Confirm`: the partitions for which I know of no newer epoch."""
 
     round: _Number
     partitions: list[_Partition]
 
 
 class HandOver(Struct, frozen=True, array_like=True, tag=18):
-    """I have stopped and everything of ``epoch`` is committed: campaign, without a pre-vote."""
+    """I have stopped appending and all of ``epoch`` is committed: campaign without a pre-vote (Raft's TimeoutNow)."""
 
     partition: _Partition
     generation: _Number
@@ -238,9 +248,10 @@ class HandOver(Struct, frozen=True, array_like=True, tag=18):
 
 
 class Base(Struct, frozen=True, array_like=True, tag=19):
-    """R8. The generation before this one was sealed, and that is committed; it ended at ``index``. ``held``: I can give it.
+    """R8. The previous generation ended with a committed seal at ``index``. If ``held``, you can fetch its log from me.
 
-    With a ``log_epoch``: the generation has had an owner since, and this is its log up to ``index``, not only what it began with.
+    That log is the *base* of ``generation``. If ``log_epoch`` is set, the generation has already had an owner, and the
+    offer is that owner's log up to ``index`` rather than just the base.
     """
 
     partition: _Partition
@@ -253,7 +264,7 @@ class Base(Struct, frozen=True, array_like=True, tag=19):
 
 
 class BaseHeld(Struct, frozen=True, array_like=True, tag=20):
-    """R8. What ``generation`` begins with is on stable storage here."""
+    """R8. I have the base of ``generation`` on stable storage."""
 
     partition: _Partition
     generation: _Number
@@ -268,7 +279,7 @@ class Superseded(Struct, frozen=True, array_like=True, tag=21):
 
 
 class Found(Struct, frozen=True, array_like=True, tag=22):
-    """Birth: these are our seeds, and these the nodes at them. Are you empty, and were you told the same?"""
+    """A proposal to found a cluster from the nodes at these seeds. Is your disk empty, and do you have the same seeds?"""
 
     seeds: tuple[str, ...]
     founders: tuple[_Name, ...]
@@ -276,7 +287,7 @@ class Found(Struct, frozen=True, array_like=True, tag=22):
 
 
 class Accepted(Struct, frozen=True, array_like=True, tag=23):
-    """Birth: on stable storage, I will be in no other first roster than that of this list. ``asked_by``: the disk of who asked."""
+    """The reply to `Found`: I have durably promised to found no cluster with others. ``asked_by`` is the proposer's store id."""
 
     founders: tuple[_Name, ...]
     witness: bool
@@ -290,7 +301,7 @@ class RosterNews(Struct, frozen=True, array_like=True, tag=24):
 
 
 class AskChange(Struct, frozen=True, array_like=True, tag=25):
-    """To the owner of the roster: let ``node`` in with the disk ``store_id``, or (None) let it go."""
+    """Ask the roster's owner to add ``node`` with the disk ``store_id``, or to remove it if that is None."""
 
     node: _Name
     store_id: _Store | None
@@ -298,15 +309,16 @@ class AskChange(Struct, frozen=True, array_like=True, tag=25):
 
 
 class Plan(Struct, frozen=True, array_like=True, tag=26):
-    """The next roster, not decided yet: make copies for those whom it brings in. ``number``: the how manieth plan of its maker."""
+    """The proposed next roster: make copies for the members that it adds. ``number`` counts the plans that the sender has made."""
 
     roster: Roster
     number: _Number
 
 
 class PlanReady(Struct, frozen=True, array_like=True, tag=27):
-    """Of these partitions, which I own, a majority of the replica set that would come with this plan holds a copy, and all of it
-    that is alive. ``owned``: all that I own.
+    """The reply to `Plan`. I own the partitions in ``owned``, and those in ``partitions`` are ready.
+
+    A partition is ready when a majority of its planned replica set holds a copy, including every member that is alive.
     """
 
     version: _Number
@@ -327,22 +339,22 @@ _VERSION_BYTE = bytes((VERSION,))
 
 
 def encode(messages: Sequence[Message]) -> bytes:
-    """A frame: all that one node has for another in a turn."""
+    """Encode messages as one frame."""
     return _VERSION_BYTE + _encoder.encode(messages)
 
 
 def decode(data: bytes) -> list[Message]:
-    """The messages of a frame.
+    """Decode the messages of a frame.
 
     >>> decode(encode([Ack(7, 1, (3, NodeId("node-2")), 41)]))
     [Ack(partition=7, generation=1, epoch=(3, 'node-2'), last=41)]
 
     Raises:
-        ProtocolError: it is of another version, or does not hold what a frame holds. Nothing of it is used.
+        ProtocolError: the frame is malformed or has another version. None of it is used.
     """
     if not data or data[0] != VERSION:
         spoken = f"version {data[0]}" if data else "nothing"
-        raise ProtocolError(f"a peer's replicas speak {spoken}, ours version {VERSION}; the frame was dropped. Run one version")
+        raise ProtocolError(f"a peer's replicas speak {spoken}, not version {VERSION}; frame dropped. Run one version everywhere")
     try:
         return _decoder.decode(memoryview(data)[1:])
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -1,6 +1,6 @@
-"""The numbers that replication runs by. Times follow from ``gossip_interval_s`` and ``rpc_timeout_s``.
+"""The settings of replication. Timeouts are derived from ``gossip_interval_s`` and ``rpc_timeout_s``.
 
-Read next: `messages`.
+Read next: `effects`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, kw_only=True)
 class ReplicationTuning:
-    """What may differ from cluster to cluster; ``replicas``, ``partitions`` and ``virtual_nodes_per_node`` are fixed at its birth.
+    """A cluster's settings. ``replicas``, ``partitions`` and ``virtual_nodes_per_node`` are fixed when it is founded.
 
     >>> ReplicationTuning(gossip_interval_s=0.5).owner_timeout_s
     1.5
@@ -20,26 +20,29 @@ class ReplicationTuning:
     """
 
     replicas: int = 3
-    """R: how many nodes keep a copy of each partition, if there are as many."""
+    """The replication factor R: how many nodes keep a copy of each partition, if the cluster has that many."""
     partitions: int = 256
+    """How many partitions there are, each with its own log."""
     virtual_nodes_per_node: int = 150
+    """How many positions each voter has on the hash ring."""
     gossip_interval_s: float = 1.0
     """How often an owner sends its digest."""
     rpc_timeout_s: float = 30.0
-    """An owner that has not heard a majority for a third of it resigns."""
+    """An owner steps down if it has not heard from a majority for a third of this time."""
     replace_after_s: float = 300.0
     """How long a voter must be dead before a spare takes its place."""
     tail_entries: int = 512
     """Entries kept below the applied index, so that a copy that lags a little needs no snapshot."""
     tail_bytes: int = 1 << 20
+    """The tail is also truncated once it is twice this size."""
     in_flight_entries_max: int = 4_096
-    """Entries of a partition that are appended and not committed; past it `append` raises Overloaded."""
+    """How many uncommitted entries a partition may have before `append` raises Overloaded."""
     piece_bytes: int = 256 << 10
-    """How much of a log or a snapshot one message carries, about."""
+    """Roughly how much of a log or snapshot one message carries."""
     snapshot_bytes_max: int = 1 << 30
-    """How much a node stages in memory, of all partitions together; a larger snapshot is given up, and asked for again."""
+    """How much a node may stage in memory, across all partitions. A larger snapshot is discarded and requested again."""
     handovers_max: int = 16
-    """Partitions that an owner hands over in one gossip interval."""
+    """The most partitions that a node hands over in one gossip interval."""
 
     def __post_init__(self) -> None:
         for name in ("gossip_interval_s", "rpc_timeout_s", "replace_after_s"):
@@ -53,26 +56,26 @@ class ReplicationTuning:
 
     @property
     def owner_timeout_s(self) -> float:
-        """Three digests missed: the owner is not heard."""
+        """How long an owner may be silent before it is presumed gone: three digests (Raft's election timeout)."""
         return 3 * self.gossip_interval_s
 
     @property
     def handover_patience_s(self) -> float:
-        """How long an owner puts off to hand over a partition in which something is under way."""
+        """How long an owner postpones handing over a partition that has work in progress."""
         return self.rpc_timeout_s / 10
 
     @property
     def planning_patience_s(self) -> float:
-        """How long a change of the roster may come no nearer before another has its turn."""
+        """How long a roster change may go without progress before another gets its turn."""
         return self.rpc_timeout_s / 3
 
     @property
     def stagger_s(self) -> float:
-        """How much later each next place on the ring campaigns."""
+        """How much later a node campaigns than the one before it on the ring."""
         return self.gossip_interval_s / 2
 
     @property
     def settings(self) -> dict[str, str]:
-        """What was fixed at birth, as it stands in a roster."""
+        """The settings that are fixed when the cluster is founded, as a roster stores them."""
         names = ("replicas", "partitions", "virtual_nodes_per_node")
         return {name: str(getattr(self, name)) for name in names}

@@ -1,23 +1,24 @@
 """How a cluster is born: once, by all of its founders, or not at all.
 
-**Why it exists.** Nodes that start with empty disks cannot know whether a cluster exists. If some of them may found one, two
-halves of a cut network found two. So *all* nodes of the seed list must be there, be empty, and have been told the same list.
+**Why it exists.** Nodes that start with empty disks cannot know whether a cluster already exists. If a subset could found
+one, the two halves of a split network would found two. So *every* node on the seed list must be present, be empty, and have
+been given the same list.
 
-========================  =====================================================================================
-step                      who
-========================  =====================================================================================
-1. Found to all           the first founder by name, every gossip interval
-2. Accepted               each that is empty and has the same seeds; on stable storage first: from here on it is
-                          in no other first roster
-3. the cluster's id       minted by the first founder when all have accepted; roster 1 on its stable storage
-4. RosterNews             tells the others: with it they begin as members of every partition that is theirs
-========================  =====================================================================================
+===================  =============================================================================================================
+step                 what happens
+===================  =============================================================================================================
+1. Found             the founder whose name sorts first sends it to the others, every gossip interval
+2. Accepted          each founder that is empty and has the same seeds makes its answer durable and sends it; from then on it
+                     joins no other first roster
+3. the cluster's id  once all have accepted, the first founder generates the id and makes roster 1 durable
+4. RosterNews        the others learn the roster, and become members of the partitions that it assigns to them
+===================  =============================================================================================================
 
-Any node that knows a roster answers with it, which ends the birth. A node that nobody answers waits; an operator can say
-``bootstrap``. Without seeds a node is a cluster of one at once.
+A node that already knows a roster answers with it, which ends the attempt. A node that gets no answer waits, unless an
+operator tells it to ``bootstrap``. A node without seeds becomes a cluster of one at once.
 
-**Limits.** A founder that loses its disk between steps 2 and 4 holds the birth up until an operator steps in. Read next:
-`roster`.
+**Limits.** A founder that loses its disk between steps 2 and 4 blocks the birth until an operator steps in. Read next:
+`rosterlog`.
 """
 
 from __future__ import annotations
@@ -29,31 +30,34 @@ from durable.replication.home import Home
 
 
 class Birth:
-    """A node's part in it. ``decided`` is the first roster, when this node has made it."""
+    """One node's part in founding a cluster."""
 
     def __init__(self, home: Home, found: Found | None, *, witness: bool) -> None:
         self._home = home
         self._witness = witness
         self._promised = found
-        """On stable storage, or on its way: the list that was accepted."""
+        """The proposal that this node has accepted. It is on stable storage, or on its way there."""
         self._wanted: Found | None = None
+        """The proposal that matches this node's own seeds and settings."""
         self._accepted: dict[NodeId, tuple[bool, bytes]] = {}
-        """Whether it is a witness, and the disk that it has promised with."""
+        """For each founder that has accepted: whether it is a witness, and its store id at the time."""
         self._mark = 0
+        """The mark of the write that stores ``_promised``."""
         self.decided: Roster | None = None
+        """The first roster, if this node has created it."""
 
     @property
     def founders(self) -> tuple[NodeId, ...]:
-        """Who is to be in the first roster."""
+        """The nodes that are to form the first roster."""
         return self._wanted.founders if self._wanted is not None else ()
 
     def want(self, seeds: tuple[str, ...], founders: tuple[NodeId, ...]) -> None:
-        """All seeds answer membership's calls, under these names."""
+        """Start founding a cluster. Membership has reached every seed, and ``founders`` are their names."""
         self._wanted = Found(tuple(sorted(seeds)), tuple(sorted(founders)), self._home.tuning.settings)
         self.beat()
 
     def beat(self) -> None:
-        """Every gossip interval: the first founder asks who has not accepted."""
+        """Called every gossip interval. The first founder asks the nodes that have not accepted yet."""
         found, home = self._wanted, self._home
         if found is None or home.me != found.founders[0] or not self._accept(found):
             return
@@ -68,7 +72,7 @@ class Birth:
         return self._promised == found
 
     def on_found(self, sender: NodeId, found: Found) -> None:
-        """Only the same list, from its first founder."""
+        """Accept a proposal only if it matches our own and comes from its first founder."""
         home = self._home
         if found != self._wanted or sender != found.founders[0]:
             home.dropped["another birth"] += 1
@@ -78,13 +82,13 @@ class Birth:
     def on_accepted(self, sender: NodeId, accepted: Accepted) -> None:
         home = self._home
         if accepted.asked_by != home.store_id:
-            home.dropped["another birth"] += 1  # an earlier disk of this node asked, and may have founded a cluster
+            home.dropped["another birth"] += 1  # this node asked with an earlier disk, which may have founded a cluster
         elif self._wanted is not None and accepted.founders == self._wanted.founders and sender in self.founders:
             self._accepted[sender] = accepted.witness, home.stores.get(sender, b"")
             self.settle(self._mark)
 
     def settle(self, synced_mark: int) -> None:
-        """If all have accepted, and this node's own word is on stable storage: the first roster."""
+        """Create the first roster if all founders have accepted and this node's own acceptance is durable."""
         found, home = self._wanted, self._home
         if found is None or self._promised != found or home.me != found.founders[0] or synced_mark < self._mark:
             return

@@ -1,18 +1,19 @@
-"""The digests of a node: every gossip interval one to each peer, about all partitions together, and its answer.
+"""Digests are heartbeats: every gossip interval, a node sends each peer one message that covers all its partitions.
 
-**Why it exists.** An owner must know that a majority still follows it, a copy that its owner is there, and both what was
-missed. One message a peer says it for all partitions: line by line for those of which something is new, by number and checksum
-for those that rest (`quiet`).
+**Why it exists.** An owner must know that a majority still follows it, a follower must know that its owner is alive, and
+both must notice lost messages. A digest has a line for each partition that has changed, and only a count and a checksum for
+the idle ones (`quiet`).
 
-==========================  ================================================================================================
-the copy finds              then
-==========================  ================================================================================================
-a line that says what is    it is known from here on, and not listed again before something changes
-another line                it answers with how it stands, and fetches what it lacks: `following`
-another checksum            it forgets all lines, and says so before anything is on disk: the owner lists everything at once
-==========================  ================================================================================================
+=============================  ===================================================================================================
+if the follower finds          then
+=============================  ===================================================================================================
+a line that matches its state  it remembers the line, which is left out until something changes
+any other line                 it answers with its own state and fetches what it lacks (`following`)
+a different checksum           it forgets all lines and says so without waiting for its disk; the owner lists everything again at
+                               once
+=============================  ===================================================================================================
 
-Read next: `reads`.
+Read next: `quiet`.
 """
 
 from __future__ import annotations
@@ -28,23 +29,23 @@ from durable.replication.replica import Replica
 
 
 class Digests:
-    """Of one node, as owner and as copy."""
+    """Sends one node's digests, and answers those of its peers."""
 
     def __init__(self, home: Home, replicas: dict[int, Replica]) -> None:
         self._home = home
         self._replicas = replicas
 
-    # Those who were not heard
+    # Silent peers
 
     def miss_owners(self) -> None:
-        """A few times in a gossip interval: whose digests were missed is not heard for any partition."""
+        """Called on every short beat. Wake the replicas whose owner has stopped sending digests."""
         quiet, home = self._home.quiet, self._home
         for node, lines in quiet.heard.items():
             if home.now - lines.at > home.tuning.owner_timeout_s:
                 quiet.forget_heard(node, self._replicas)
 
     def miss_copies(self) -> None:
-        """Every gossip interval: who does not answer has to be told everything again."""
+        """Called every gossip interval. A follower that has stopped answering must be sent every line again."""
         quiet, home = self._home.quiet, self._home
         for node, lines in quiet.said.items():
             if home.now - lines.at > home.tuning.owner_timeout_s:
@@ -53,14 +54,14 @@ class Digests:
     # As owner
 
     def send(self, peers: Iterable[NodeId]) -> None:
-        """To each of them, and to whoever has a copy of ours."""
+        """Send a digest to each of ``peers``, and to any other node for which there is a line."""
         rows: dict[NodeId, list[DigestLine]] = {node: [] for node in peers}
         self._list(rows)
         for node, mine in rows.items():
             self._send(node, mine)
 
     def _list(self, rows: dict[NodeId, list[DigestLine]], only: NodeId | None = None) -> None:
-        """The lines that have to be said."""
+        """Add to ``rows`` the lines that each peer does not know yet."""
         said = self._home.quiet.said
         for partition, replica in self._home.quiet.restless.items():
             owner = replica.owner
@@ -92,7 +93,7 @@ class Digests:
             self._list(rows, sender)
             self._send(sender, rows[sender])
 
-    # As copy
+    # As follower
 
     def on_digest(self, sender: NodeId, digest: Digest) -> None:
         quiet = self._home.quiet

@@ -1,26 +1,29 @@
-"""Becoming the owner: ask whether it would be welcome, ask for promises, take the best log, say that it is the log now.
+"""Leader election: hold a pre-vote, collect promises, fetch the best log, and tell the others to adopt it.
 
-**Why it exists.** SWIM says who should try; here it is decided. The pre-vote keeps a node that was cut off, or that only thinks
-the owner dead, from ending an epoch in which all is well: it must first find a majority that hears no owner either.
+**Why it exists.** SWIM only suggests who should campaign; the election decides. The pre-vote stops a node that was cut off,
+or wrongly believes the owner dead, from ending a healthy epoch. It must first find a majority that cannot hear an owner
+either.
 
-=========  ===================================================  =======================================================
-stage      leaves it when                                       to
-=========  ===================================================  =======================================================
-IDLE       no owner is heard, and its turn has come             ASKING, or (handed over) PREPARING
-ASKING     a majority would promise                             PREPARING, in an epoch above all that it heard of
-PREPARING  a majority has promised, itself included             FETCHING if another's log is better, else it owns
-FETCHING   that log is here, and swapped in                     it owns: `owner`
-any        a higher epoch, or time                              IDLE
-=========  ===================================================  =======================================================
+=========  ===============================================  =======================================================
+stage      ends when                                        next stage
+=========  ===============================================  =======================================================
+IDLE       the owner is silent, and it is this node's turn  ASKING, or PREPARING after a hand-over
+ASKING     a majority would promise                         PREPARING, with an epoch above any that it has seen
+PREPARING  a majority has promised, including this node     FETCHING if a voter has a better log, otherwise `owner`
+FETCHING   that log has arrived and is swapped in           `owner`
+any        a higher epoch appears, or time runs out         IDLE
+=========  ===============================================  =======================================================
 
-**Turns.** The first live node of the ring campaigns at once, each next one half a gossip interval later, so that two seldom
-meet; after a failure it waits a random time. Who waits for promises grants nobody a pre-vote, and who has given one waits for that
-candidate as for an owner. These three waits double with each epoch that comes to no owner, because fsyncs may take longer than
-gossip intervals. An owner that has come to office so, or got back what it gave away, keeps it so much longer, and then leaves the
-heir so much longer before its own turn.
+**Turns.** The first live node on the ring campaigns at once, and each of the others half a gossip interval after the one
+before it, so candidates seldom collide. After a failure, a candidate waits for a random time. A candidate that is waiting
+for promises grants no pre-votes, and a node that has promised waits for that candidate as it would for an owner. These
+three waits double with every epoch that fails to produce an owner, because an fsync may take longer than a gossip interval.
 
-**Limits.** An election takes three fsyncs in a row (promise, swap, the others' swap); of more than five intervals each, it may
-never come to an end. Read next: `owner`.
+Hand-overs back off too. A node that became owner after failed elections, or got back a partition that it had handed over,
+keeps it longer before the next hand-over, and then gives its successor longer before it campaigns again.
+
+**Limits.** An election takes three fsyncs in a row: the promise, the winner's swap and the followers' swap. If each takes
+more than five gossip intervals, the election may never finish. Read next: `owner`.
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ if TYPE_CHECKING:
     from durable.replication.replica import Replica
 
 PATIENCE_INTERVALS = 4
-"""How many gossip intervals a candidacy may take, if the one before it came to an owner."""
+"""How many gossip intervals a stage may take, unless earlier epochs have failed to produce an owner."""
 
 
 class Stage(IntEnum):
@@ -48,30 +51,37 @@ class Stage(IntEnum):
 
 
 class Election:
-    """The candidacies of one replica."""
+    """One replica's state as a candidate."""
 
     __slots__ = ("backoff", "due_at", "epoch", "give_up_at", "granted", "promises", "replica", "round", "seen", "stage", "vain")
 
     def __init__(self, replica: Replica) -> None:
         self.replica = replica
         self.stage = Stage.IDLE
+        """How far the current candidacy has got."""
         self.epoch: Epoch = ZERO
+        """The epoch that this node last campaigned for."""
         self.seen: Epoch = ZERO
-        """The highest epoch that was heard of."""
+        """The highest epoch that peers have reported. The next candidacy must exceed it."""
         self.round = 0
+        """A random number that matches replies to the current pre-vote."""
         self.granted: set[NodeId] = set()
+        """The members that have granted the pre-vote, including this node."""
         self.promises: dict[NodeId, Promise] = {}
+        """The votes for ``epoch``. This node's own is added only once it is durable."""
         self.due_at: float | None = None
+        """When to start the next pre-vote, or None if none is scheduled."""
         self.give_up_at = 0.0
+        """When the current stage times out."""
         self.vain = 0
-        """How many epochs were promised since this log became that of one."""
+        """How many epochs this replica has promised since it last adopted a log. All but the latest were in vain."""
         self.backoff = 0
-        """How often the time is doubled for which this node keeps what the first of the ring should own."""
+        """How many times to double the waits before and after a hand-over. Reset when the preferred owner takes over."""
 
-    # When
+    # When to campaign
 
     def owner_seems_gone(self) -> bool:
-        """Nobody was promised anything, or the one who was is dead, or silent, or this node itself, which has given up."""
+        """Whether there is nobody to follow: no node was promised, or it is dead or silent, or it is this node and has given up."""
         replica, home = self.replica, self.replica.home
         if replica.promised[1] == home.me:
             return self.stage < Stage.PREPARING
@@ -79,7 +89,7 @@ class Election:
         return not home.is_live(replica.promised[1]) or silent_s > doubled(self.vain - 1) * home.tuning.owner_timeout_s
 
     def has_owner(self, node: NodeId) -> None:
-        """This log is that of a node's epoch now."""
+        """Adjust the back-off, now that this replica has adopted the log of ``node``."""
         if node == self.replica.preferred():
             self.backoff = 0
         elif node == self.replica.home.me:
@@ -93,7 +103,7 @@ class Election:
         return replica.may_vote()
 
     def consider(self) -> None:
-        """A few times in a gossip interval: is it time to campaign, to give up, or to ask again?"""
+        """Called on every short beat. Start a pre-vote if one is due, or give up a candidacy that has timed out."""
         home = self.replica.home
         if self.stage:
             if home.now >= self.give_up_at:
@@ -106,8 +116,10 @@ class Election:
             self.ask()
 
     def inquire(self) -> None:
-        """Who does not campaign asks all the same, when no owner is heard: the partition may have moved, and this copy be free. So
-        does a member by name whose disk is another now: nobody else would tell it. And who waits for promises asks for them again.
+        """Repeat unanswered Prepares, and find out whether the partition has moved.
+
+        A replica that may not campaign still sends a PreVote when its owner is silent, because the reply may show that its
+        copy is no longer needed. That includes a member whose disk was replaced, which nobody would tell otherwise.
         """
         replica, home = self.replica, self.replica.home
         if home.me in replica.members and not self.may_campaign() and self.owner_seems_gone():
@@ -132,7 +144,7 @@ class Election:
         self.promises.clear()
 
     def _fail(self) -> None:
-        """Try again after a random time: two that have met should not meet again."""
+        """Give up, and retry after a random delay so that the same candidates do not collide again."""
         replica, home = self.replica, self.replica.home
         home.quiet.stir(replica)
         self.stop()
@@ -148,14 +160,14 @@ class Election:
         self.wait_on()
 
     def wait_on(self) -> None:
-        """Something came: a long log or snapshot takes as long as it takes."""
+        """Extend the deadline. Called on any progress, so that a long log or snapshot can take as long as it needs."""
         home, failures = self.replica.home, self.vain - 1 if self.stage is Stage.PREPARING else 0
         self.give_up_at = home.now + PATIENCE_INTERVALS * doubled(failures) * home.tuning.gossip_interval_s
 
     # The pre-vote
 
     def ask(self) -> None:
-        """Would a majority promise?"""
+        """Start a pre-vote: ask whether a majority would promise."""
         replica, home = self.replica, self.replica.home
         self._start(Stage.ASKING)
         self.round = home.random.getrandbits(32)
@@ -166,7 +178,7 @@ class Election:
     def on_pre_vote(self, sender: NodeId, vote: PreVote) -> None:
         replica = self.replica
         if vote.generation > replica.known_generation:
-            replica.home.send(sender, Behind(replica.partition, vote.generation, ZERO))  # it never got what that began with
+            replica.home.send(sender, Behind(replica.partition, vote.generation, ZERO))  # we never got that generation's base
             return
         if replica.is_past(sender, vote.generation) or not replica.may_vote() or not replica.is_member(sender):
             return
@@ -189,10 +201,10 @@ class Election:
         if len(self.granted) >= self.replica.quorum():
             self.campaign()
 
-    # R2
+    # The vote (R2)
 
     def campaign(self) -> None:
-        """Choose an epoch above all that was heard of, make it durable, and ask for promises."""
+        """Choose an epoch above any seen so far, make it durable, and ask for promises."""
         replica, home = self.replica, self.replica.home
         if not self.may_campaign():
             return
@@ -206,7 +218,7 @@ class Election:
                 home.send_synced(node, Prepare(replica.partition, replica.generation, epoch))
 
     def own_promise(self, epoch: Epoch) -> None:
-        """The own promise is on stable storage: it counts."""
+        """Count this node's own promise, which has reached stable storage."""
         replica = self.replica
         if self.stage is Stage.PREPARING and epoch == self.epoch == replica.promised:
             log = replica.log
@@ -224,7 +236,7 @@ class Election:
             self._choose()
 
     def best(self) -> NodeId:
-        """Of the logs promised, the one to take; the own one if it is as good."""
+        """Return the voter with the best log. This node wins ties."""
         replica, me = self.replica, self.replica.home.me
         best = me
         for node in replica.order:
@@ -244,7 +256,7 @@ class Election:
         Transfer(replica, Kind.CANDIDATE, best, replica.generation, replica.members, self.epoch, last).begin()
 
     def win(self) -> None:
-        """The best log is this one, of this epoch: tell the others to adopt it."""
+        """Become the owner, and tell the others to adopt this log. It is the best one, and already belongs to the new epoch."""
         replica, epoch = self.replica, self.epoch
         replica.home.quiet.stir(replica)
         self.stop()
@@ -252,7 +264,7 @@ class Election:
         replica.owner.begin()
 
     def on_refused(self, refused: Refused) -> None:
-        """Somebody was promised more. The next candidacy goes above that."""
+        """Note that a peer has promised a higher epoch. The next candidacy will exceed it."""
         if not self.replica.believes(refused.promised):
             return
         self.seen = max(self.seen, refused.promised)
@@ -260,7 +272,7 @@ class Election:
             self._fail()
 
     def on_hand_over(self, sender: NodeId, order: HandOver) -> None:
-        """The owner has stopped for us. Not a word of an older owner: then nothing is free."""
+        """Campaign at once, because the owner has stepped down in our favour. An order from an earlier owner is ignored."""
         replica = self.replica
         current = order.generation == replica.generation and order.epoch == replica.log_epoch
         if current and (order.epoch == ZERO or order.epoch[1] == sender) and not self.stage:

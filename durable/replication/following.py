@@ -1,17 +1,17 @@
-"""What a copy does for those who own, or want to own: it promises, adopts, appends, and says how far it is.
+"""The follower: it promises epochs, adopts an owner's log, appends entries, and reports its progress.
 
-============  =========================  ===================================  =========================================
-message       epoch below ``promised``   log not of this epoch                log of this epoch
-============  =========================  ===================================  =========================================
-Prepare       Refused                    promise, then Promise                (nothing: it is adopted already)
-Sync          Refused                    promise; fetch, swap in, then Ack    Ack
-Append        Refused                    Behind                               append what is new, then Ack; or Fetch
-a Digest row  (said in the answer)       (said in the answer)                 commit; Fetch what is missing
-============  =========================  ===================================  =========================================
+=============  ========================  =================================  ======================================
+message        epoch below ``promised``  epoch's log not adopted yet        epoch's log adopted
+=============  ========================  =================================  ======================================
+Prepare        Refused                   promise, then Promise              (ignored)
+Sync           Refused                   promise; fetch, swap in, then Ack  Ack
+Append         Refused                   Behind                             append what is new, then Ack; or Fetch
+a Digest line  (reported in the answer)  (reported in the answer)           commit; Fetch what is missing
+=============  ========================  =================================  ======================================
 
-Promise, Ack and DigestAnswer leave when what they say is on stable storage.
+Promise, Ack and DigestAnswer are sent only once the state that they report is on stable storage.
 
-**Limits.** Only a node whose name is in the epoch may use it. Read next: `transfer`.
+**Limits.** Only the node named in an epoch may use it. Read next: `transfer`.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def on_sync(replica: Replica, sender: NodeId, sync: Sync) -> None:
     if epoch[1] != sender or replica.home.suspect or replica.is_past(sender, sync.generation) or not replica.believes(epoch):
         return
     if replica.partition == ROSTER and sync.generation > replica.generation:
-        return  # what that generation begins with is the roster itself, and comes as RosterNews
+        return  # that generation's base is the roster itself, which arrives as RosterNews
     if not replica.accepts(epoch):
         refuse(replica, sender, sync.generation, epoch)
         return
@@ -96,7 +96,7 @@ def on_append(replica: Replica, sender: NodeId, append: Append) -> None:
 
 
 def take_entries(replica: Replica, prev: int, entries: list[bytes], commit: int) -> None:
-    """Entries of the epoch whose log this is: what is new of them is appended."""
+    """Append those of the owner's entries that are new. If they would leave a gap, catch up instead."""
     home, last = replica.home, replica.log.last
     replica.heard_at = home.now
     if prev > last:
@@ -117,7 +117,7 @@ def catch_up(replica: Replica, last: int) -> None:
 
 
 def on_row(replica: Replica | None, sender: NodeId, row: DigestLine) -> LineAnswer:
-    """A line of an owner's digest, and its answer."""
+    """Handle one line of an owner's digest, and return the answer."""
     partition, generation, epoch, last, commit = row
     if replica is None:
         return partition, 0, ZERO, ZERO, 0
@@ -133,7 +133,7 @@ def on_row(replica: Replica | None, sender: NodeId, row: DigestLine) -> LineAnsw
 
 
 def matches_line(replica: Replica, row: DigestLine) -> bool:
-    """Whether a line says what is here."""
+    """Whether a digest line matches this replica's state exactly."""
     _, generation, epoch, last, commit = row
     here = (replica.known_generation, replica.promised, replica.log_epoch, replica.log.last, replica.commit)
     return here == (generation, epoch, epoch, last, commit) and not replica.next_generation and not replica.home.suspect
@@ -150,14 +150,14 @@ def on_piece(replica: Replica, sender: NodeId, piece: Piece | SnapshotPiece) -> 
 
 
 def on_base(replica: Replica, sender: NodeId, base: Base) -> None:
-    """R8. Somebody knows that the generation before ``base.generation`` was sealed, and where it ended."""
+    """R8. Handle the news that the generation before ``base.generation`` was sealed: confirm our copy, or fetch one."""
     home = replica.home
     if home.suspect:
         return
     if replica.is_past(sender, base.generation):
         return  # no `BaseHeld`: the sender must ask the members of the later generation, which `is_past` has named
     if replica.known_generation == base.generation:
-        if replica.may_vote():  # R7: a disk that lost something is not the member that is asked
+        if replica.may_vote():  # R7: a disk that has lost data must not answer for the member
             home.send_synced(sender, BaseHeld(replica.partition, base.generation))
         return
     transfer = replica.transfer
@@ -170,7 +170,7 @@ def on_base(replica: Replica, sender: NodeId, base: Base) -> None:
 
 
 def on_superseded(replica: Replica, sender: NodeId, news: Superseded) -> None:
-    """R8. What this copy is part of is over. If it has no part in what follows, it asks until it may go."""
+    """R8. Step down, because this generation is over. If the next excludes this node, ask until its copy may be deleted."""
     if news.generation <= max(replica.known_generation, replica.superseded) or not news.members:
         return
     replica.superseded = news.generation

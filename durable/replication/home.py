@@ -1,9 +1,9 @@
-"""What all replicas of a node share: who it is, whom it can reach, and the list of what is to be done.
+"""The state that a node's replicas share: its identity, its view of its peers, and its pending effects.
 
-**Why it exists.** A replica decides about one partition. Who is alive, whose disk is whose, the number of the last write and
-what must wait for an fsync are the node's, and stand here once.
+**Why it exists.** A replica decides about one partition. Which peers are alive, which disks they have, and which writes are
+waiting for an fsync are facts about the node, so they are kept once, here.
 
-Read next: `replica`.
+Read next: `following`.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ if TYPE_CHECKING:
     from durable.replication.replica import Replica
 
 PROMISED = -1
-"""In place of an index: what became durable is a promise."""
+"""Passed to `Home.when_synced` in place of an index when the write is a promise."""
 DOUBLINGS_MAX = 4
 
 
 def doubled(times: int) -> int:
-    """By what a wait is multiplied after so many failures.
+    """The factor by which a wait grows after ``times`` failures.
 
     >>> [doubled(times) for times in (-1, 0, 1, 3, 9)]
     [1, 1, 2, 8, 16]
@@ -40,50 +40,59 @@ def doubled(times: int) -> int:
 
 
 class Home:
-    """Shared by the replicas of one node. ``now`` is that of the call under way."""
+    """The state shared by the replicas of one node."""
 
     def __init__(self, me: NodeId, store_id: bytes, tuning: ReplicationTuning, random: Random) -> None:
         self.me = me
         self.store_id = store_id
+        """The id of this node's disk. A wiped disk gets a new one."""
         self.tuning = tuning
         self.random = random
         self.now = 0.0
+        """The time that the shell passed to the current call, in seconds."""
         self.live: dict[NodeId, None] = {me: None}
-        """Whom membership holds alive."""
+        """The nodes that membership considers alive, as an ordered set."""
         self.stores: dict[NodeId, bytes] = {me: store_id}
-        """Which disk each node last said it has."""
+        """The store id from each node's latest Hello."""
         self.witnesses: tuple[NodeId, ...] = ()
+        """The witnesses in the current roster."""
         self.suspect = ""
-        """R7. Why this node's disk is not to be trusted, if it is not."""
+        """R7. Why this node's disk cannot be trusted, or empty if it can. Unrelated to SWIM's suspicion."""
         self.electable = True
-        """False: it campaigns for nothing more, because it leaves, or is a witness."""
+        """Whether this node stands for election. False if it is leaving or is a witness."""
         self.unelectable: dict[NodeId, None] = {}
-        """The others of whom the same is so."""
+        """The other nodes that have said that they do not stand for election."""
         self.busy: Callable[[], Container[int]] = tuple
-        """Partitions in which something is under way that a change of owner would begin again."""
+        """Returns the partitions with work in progress that a new owner would have to repeat."""
         self._busy: tuple[float, Container[int]] = (-1.0, ())
+        """When ``busy`` was last called, and what it returned."""
         self.effects: list[Effect] = []
+        """The effects that the shell has not collected yet, in order."""
         self.mark = self.synced_mark = 0
+        """The numbers of the last write issued and of the last one on stable storage. ``synced_mark <= mark``."""
         self.dirty: dict[int, Replica] = {}
         """Replicas with something to send, count or apply at the end of the turn."""
         self.waiting: deque[tuple[int, Replica, Epoch, int]] = deque()
-        """What counts when everything up to a mark is on stable storage."""
+        """Pending calls of `Replica.durable`, each with the mark that it waits for, oldest first."""
         self.decided: list[Roster] = []
+        """Rosters committed in this turn, which take effect at its end."""
         self.quiet = Quiet()
+        """Tracks which replicas are idle and which need attention."""
         self.changes = 0
-        """Grows when it may have become better that another owns or holds something."""
+        """Counts the events that may call for a hand-over or a move. Scans for those are skipped while it stays the same."""
         self.dropped: Counter[str] = Counter()
+        """Counts discarded messages and transfers, by reason."""
 
     def is_live(self, node: NodeId) -> bool:
         return node in self.live
 
     def may_own(self, node: NodeId) -> bool:
-        """Whether a node is alive, and would own a partition."""
+        """Whether a node is alive and willing to own a partition."""
         electable = self.electable if node == self.me else node not in self.unelectable
         return electable and node in self.live and node not in self.witnesses
 
     def is_busy(self, partition: int) -> bool:
-        """By what was said at the first question of this call."""
+        """Whether a partition has work in progress. The answer is cached until ``now`` changes."""
         if self._busy[0] != self.now:
             self._busy = (self.now, self.busy())
         return partition in self._busy[1]
@@ -102,7 +111,7 @@ class Home:
         self.effects.append(Drop(partition, clear, writes, self.mark))
 
     def tell(self, news: Owned | Lost | Committed) -> None:
-        """To the engine, which does not know of the roster's partition."""
+        """Notify the engine, except about the roster's partition, which it does not know."""
         if news.partition != ROSTER:
             self.effects.append(news)
 
@@ -113,7 +122,7 @@ class Home:
         self.effects.append(SendSynced(to, message))
 
     def when_synced(self, replica: Replica, epoch: Epoch, last: int) -> None:
-        """Tell the replica when all that was written so far is on stable storage."""
+        """Tell the replica once everything written so far is on stable storage."""
         self.waiting.append((self.mark, replica, epoch, last))
 
     def synced(self, mark: int) -> None:

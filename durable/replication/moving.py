@@ -1,20 +1,21 @@
-"""A partition moves to another replica set: the last entry of the old one names it, and carries everything over.
+"""Reconfiguration: a partition moves to another replica set, which the old set names in its last log entry.
 
-**Why it exists.** Two majorities of different sets need not share a node. So a set does not change in place. The log of the old
-generation ends with a seal, which is committed like any entry; whoever knows it to be committed knows that nothing was, or will
-be, committed behind it: the log up to there is what the next generation begins with.
+**Why it exists.** Majorities of two different sets need not overlap, so a set never changes in place. Instead, the log of
+the old generation ends with a seal, which is committed like any other entry. A node that knows that the seal is committed
+also knows that nothing can ever be committed after it. The log up to the seal is the *base* of the next generation.
 
-====================  =====================================================================================================
-who                   does
-====================  =====================================================================================================
-member of both        is in the next generation at once: it holds what that begins with
-member of the old     keeps its copy, offers it, and deletes it when a majority of the new set holds its own
-member of the new     fetches from whom offers; it votes when that is on stable storage
-the old owner         when a majority holds it, asks the first of the new set to campaign
-a learner             if no owner has mentioned its copy for long: asks the members, and deletes it when a majority holds one
-====================  =====================================================================================================
+=======================  =========================================================================================================
+node                     what it does
+=======================  =========================================================================================================
+a member of both sets    enters the next generation at once, because it already holds the base
+a member of the old set  keeps its copy, offers it, and deletes it once a majority of the new set holds the base
+a member of the new set  fetches the base from a node that offers it, and votes once it is on stable storage
+the old owner            asks the first node of the new set to campaign, once a majority holds the base
+a learner                asks the members if no owner has mentioned its copy for a long time, and deletes it once a majority
+                         confirms theirs
+=======================  =========================================================================================================
 
-**No copy is deleted before the members were asked.** Only `Move` calls `Replica.forget`, and only when a majority of the members
+**No copy is deleted without asking the members.** Only `Move` calls `Replica.forget`, and only when a majority of the members
 have said that they hold the partition, are alive, and still have the same disks. While they are silent, this copy may be the last.
 A member that knows a later generation does not confirm the one that it is asked about. It names the members of the later one
 (`Superseded`), and those are asked instead.
@@ -37,8 +38,7 @@ if TYPE_CHECKING:
 
 
 class Move:
-    """A partition's move to ``generation``, which begins with everything up to ``index``. For a learner's copy, the partition is
-    already there."""
+    """Tracks a partition's move until the new members hold its base. Also checks whether a learner's copy may be deleted."""
 
     __slots__ = ("generation", "hand_over", "held", "holders", "index", "members", "replica", "since")
 
@@ -47,14 +47,19 @@ class Move:
     ) -> None:
         self.replica = replica
         self.generation = generation
+        """The generation that the partition moves to. For a learner's copy, it is the current one."""
         self.members = members
+        """The replica set of that generation."""
         self.index = index
+        """The last index of the base."""
         self.hand_over = hand_over
+        """Whether this node was the owner and has yet to ask a successor to campaign."""
         self.held = held
-        """Whether this node has what the generation begins with."""
+        """Whether this node has the base."""
         self.holders: set[NodeId] = set()
-        """The members that have said that they have it."""
+        """The members that have confirmed that they have the base."""
         self.since = replica.home.now
+        """When this node began asking them."""
 
     @property
     def mine(self) -> bool:
@@ -63,17 +68,17 @@ class Move:
         return self.members.get(home.me) == home.store_id
 
     def holds(self, generation: int) -> bool:
-        """Whether the base of that generation can be had here: the log has not grown beyond it."""
+        """Whether this node can serve that generation's base, which requires that its log has not grown beyond it."""
         return (self.held and generation == self.generation and self.replica.log_epoch == ZERO) or self._retired(generation)
 
     def _retired(self, generation: int) -> bool:
         return self.held and generation == self.generation == self.replica.next_generation
 
     def offer(self) -> None:
-        """Every gossip interval, and at once: to each of whom it is not known that it holds its base."""
+        """Offer the base to every member that has not confirmed it. Called at the start, and then every gossip interval."""
         replica, home = self.replica, self.replica.home
         if self.mine and replica.log_epoch != ZERO:
-            replica.move = None  # somebody owns the new generation, and sees to the rest
+            replica.move = None  # the new generation has an owner, which takes care of the rest
             return
         offer = Base(replica.partition, self.generation, self.members, self.index, replica.promised, self.held)
         for node in self.members:

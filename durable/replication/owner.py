@@ -1,23 +1,25 @@
-"""Owning an epoch: append, send at once, count the copies, say what is committed.
+"""The owner (Raft's leader): it appends entries, sends them at once, counts the copies, and reports what is committed.
 
-**How it works.** The owner first makes a majority adopt its log: what it took over counts as committed when they hold it in its
-own epoch, and only then is it in office. From then on each turn's appends of a partition leave in one message while the own
-disk still syncs; an entry is committed when a majority has it on stable storage, the own copy counting like any other.
+**How it works.** The owner first has a majority adopt its log. The entries that it inherited are committed once that
+majority holds them in the new epoch, and only then is the owner *in office*. From then on, each turn's entries go out in
+one message while the local disk is still syncing. An entry is committed when a majority has it on stable storage; the
+owner's copy counts like any other.
 
-===============================  ===================================================================================
-a peer                           gets
-===============================  ===================================================================================
-whose log is not of the epoch    Sync, again with each digest that shows it
-whose log is                     every Append; what it missed it fetches by itself
-that is no member (a learner)    the same, and is not counted
-===============================  ===================================================================================
+===========================  ========================================================================
+a peer that                  gets
+===========================  ========================================================================
+has not adopted the log      a Sync, repeated whenever its answer to a digest shows that it needs one
+has adopted the log          every Append; it fetches any entries that it missed
+is not a member (a learner)  the same, but does not count towards a majority
+===========================  ========================================================================
 
-**When it ends.** Another epoch was promised here; no majority was heard for a third of ``rpc_timeout``; the partition was
-handed over to the first of the ring, which is alive and holds everything; its seal is committed.
+**When it ends.** The owner steps down when its node promises another epoch, when it has not heard from a majority for a
+third of ``rpc_timeout`` (CheckQuorum), or when its seal is committed. It also hands the partition over to the preferred
+owner, once that node is alive and has caught up.
 
-**Limits.** Entries under way are bounded: past ``in_flight_entries_max``, `append` raises Overloaded.
+**Limits.** With ``in_flight_entries_max`` uncommitted entries, `append` raises Overloaded.
 
-Source: Viewstamped Replication Revisited, section 4.1. Read next: `moving`.
+Source: Viewstamped Replication Revisited, section 4.1. Read next: `digests`.
 """
 
 from __future__ import annotations
@@ -38,27 +40,31 @@ if TYPE_CHECKING:
     from durable.replication.replica import Replica
 
 NOT_ADOPTED = -1
+"""Stands in for the last index of a replica that has not durably adopted the owner's log yet."""
 LAG_ENTRIES = 64
-"""A copy that lacks no more than so many committed entries is good enough to move to."""
+"""A partition may move to a copy that lags by at most this many committed entries."""
 SETTLED_INTERVALS = 5
-"""How long an owner is in office at least before it hands over by itself; longer, if that came to nothing before."""
+"""How many gossip intervals an owner waits before it hands over unprompted. The wait grows after failed hand-overs."""
 
 
 class Peer:
-    """What the owner knows of another copy: up to where it has adopted the epoch's log, and when it was heard."""
+    """The owner's view of one follower (etcd's ``Progress``)."""
 
     __slots__ = ("heard_at", "listed", "match", "promised")
 
     def __init__(self, now: float) -> None:
         self.listed = 0
-        """The checksum of the line that the last digest had for it."""
+        """The checksum of the last digest line that was sent to the peer."""
         self.match = NOT_ADOPTED
+        """The last index that the peer has acknowledged in this epoch (Raft's matchIndex). It never decreases."""
         self.heard_at = now
+        """When the peer last answered about this partition. `Owner.heard` also covers the time when the partition is idle."""
         self.promised: Epoch = ZERO
+        """The highest epoch with which the peer has rejected ours, or `ZERO`."""
 
 
 class Owner:
-    """The owner of ``epoch``. ``floor``: where its log ended when the epoch began."""
+    """A replica's state while it owns ``epoch``. Each election that it wins creates a new instance."""
 
     __slots__ = (
         "adopted", "commit", "epoch", "floor", "have", "in_office", "learners", "own_last", "peers", "put_off_at", "quorum_at",
@@ -70,35 +76,45 @@ class Owner:
         self.replica = replica
         self.epoch = epoch
         self.floor = self.sent = replica.log.last
+        """The last index when the epoch began, and the last index sent to the followers. ``floor <= sent <= log.last``."""
         self.commit = replica.commit
+        """The commit index at the last `flush`, kept to notice when it advances."""
         self.own_last = NOT_ADOPTED
+        """The last index on this node's stable storage: the owner's equivalent of `Peer.match`."""
         self.peers = {node: Peer(now) for node in replica.order if node != replica.home.me}
+        """The progress of the other members and of the learners."""
         self.learners: Members = {}
+        """The nodes that get a copy ahead of a move, but do not count towards a majority."""
         self.adopted = False
-        """Whether a majority has the log that the epoch began with: what was taken over is committed."""
+        """Whether a majority holds the log up to ``floor`` in this epoch, which commits the inherited entries."""
         self.in_office = False
+        """Whether the inherited entries have also been applied and the engine told. Appends are refused until then."""
         self.reported = replica.applied
+        """The last index reported to the engine as committed."""
         self.have = replica.quorum()
+        """How many members were reachable at the last `watch`, including this node. A new owner assumes a majority."""
         self.since = self.quorum_at = now
+        """When this node won the election, and when it last knew a majority to be reachable."""
         self.put_off_at: float | None = None
-        """Since when it would give the partition away, and waits for what is under way."""
+        """When the owner began to postpone a hand-over or a move because of work in progress, or None."""
         self.successor: NodeId | None = None
+        """The node that the partition is being handed over to. Appends are refused once this is set."""
 
     def begin(self) -> None:
-        """The log was swapped in as that of the epoch, in the batch before this."""
+        """Ask the peers to adopt the log. The preceding write must have made it the log of this epoch."""
         self.replica.home.when_synced(self.replica, self.epoch, self.floor)
         for node in self.peers:
             self.sync(node)
 
-    # The others' copies
+    # The followers
 
     def speaks(self, node: NodeId) -> bool:
-        """Whether there is traffic with a node: with a wiped disk under a member's name there is none, until it is a learner."""
+        """Whether to talk to a node. A member whose disk was wiped is ignored until it becomes a learner."""
         store = self.replica.home.stores.get(node)
         return store is None or store in (self.replica.members.get(node), self.learners.get(node))
 
     def follows(self, peer: Peer) -> bool:
-        """Whether entries are sent to it as they come: not before it has adopted what they build on."""
+        """Whether to send new entries to the peer. It must first adopt the log that they extend."""
         return peer.match != NOT_ADOPTED
 
     def sync(self, node: NodeId) -> None:
@@ -124,7 +140,7 @@ class Owner:
                 self._send_missed(sender, ack.last)
 
     def _send_missed(self, node: NodeId, last: int) -> None:
-        """It has adopted the log. What was appended meanwhile was not sent to it."""
+        """Send a peer the entries that were appended while it was adopting the log."""
         replica = self.replica
         if replica.log.base <= last < self.sent:
             entries = replica.log.slice(last + 1, replica.home.tuning.piece_bytes)[: self.sent - last]
@@ -132,7 +148,7 @@ class Owner:
             replica.home.send(node, append)
 
     def on_answer(self, sender: NodeId, answer: LineAnswer) -> None:
-        """How far it is, by its answer to the digest."""
+        """Update a peer's progress from its answer to a digest."""
         partition, generation, promised, log_epoch, last = answer
         peer = self.peers.get(sender)
         if peer is None or not self.speaks(sender) or generation > self.replica.generation:
@@ -148,13 +164,13 @@ class Owner:
             self.sync(sender)
 
     def _settle(self, node: NodeId, peer: Peer, promised: Epoch, last: int) -> None:
-        """If that copy is where the last digest said that we are, and nothing has happened since, it need not be said again."""
+        """Leave this partition out of the peer's digests if the peer matches the last line and nothing has changed since."""
         replica, row = self.replica, self.row()
         if promised == self.epoch and last == replica.log.last and peer.listed == checksum(row) and self.sent == last:
             replica.home.quiet.said.setdefault(node, Lines()).put(replica.partition, peer.listed)
 
     def stir(self, *, was_calm: bool) -> None:
-        """Something changes: what was known to be alike at the others has to be said again."""
+        """Put this partition back into every peer's digest, because its state is about to change."""
         replica = self.replica
         for node, peer in self.peers.items():
             lines = replica.home.quiet.said.get(node)
@@ -165,11 +181,11 @@ class Owner:
             self.quorum_at = replica.home.now
 
     def heard(self, node: NodeId, peer: Peer) -> float:
-        """When that copy was heard."""
+        """When the peer was last heard from."""
         return self.replica.home.quiet.last_answered(self.replica.partition, node, peer.heard_at)
 
     def is_calm(self) -> bool:
-        """Whether enough copies are known to be alike, and all others down."""
+        """Whether a majority is known to be up to date, and every peer that is not up to date is down."""
         replica, home, have = self.replica, self.replica.home, 1
         for node, peer in self.peers.items():
             lines = home.quiet.said.get(node)
@@ -182,7 +198,7 @@ class Owner:
         return min(have, self.have) >= replica.quorum() and self.in_office and self.successor is None and not replica.closed()
 
     def on_higher(self, sender: NodeId, promised: Epoch) -> None:
-        """That copy follows us no more."""
+        """Note that a peer has promised a higher epoch and no longer follows us."""
         peer = self.peers.get(sender)
         if peer is not None and self.replica.believes(promised):
             self.replica.home.quiet.stir(self.replica)
@@ -190,7 +206,7 @@ class Owner:
             self.replica.election.seen = max(self.replica.election.seen, promised)
 
     def disk_changed(self, node: NodeId) -> None:
-        """Under that name another disk speaks: what the old one held says nothing about it."""
+        """Forget a peer's progress, because it has come back with a different disk."""
         if node in self.peers:
             self.replica.home.quiet.stir(self.replica)
             self.peers[node] = Peer(self.replica.home.now)
@@ -198,12 +214,12 @@ class Owner:
     # Entries
 
     def append(self, writes: Batch) -> int:
-        """An entry at the end of the log; its index.
+        """Append an entry to the log and return its index.
 
         Raises:
-            NotOwner: not in office, or no longer.
-            Overloaded: too many entries are under way.
-            ValueTooLarge: no frame could carry it.
+            NotOwner: this owner is not in office yet, or is giving up the partition.
+            Overloaded: too many entries are uncommitted.
+            ValueTooLarge: the entry would not fit in a frame.
         """
         replica = self.replica
         if not self.in_office or self.successor is not None or replica.closed():
@@ -215,31 +231,31 @@ class Owner:
             )
         entry = encode_entry(writes)
         if len(entry) > ENTRY_BYTES_MAX:
-            raise ValueTooLarge(f"{len(entry):,} bytes at once; a copy is sent {ENTRY_BYTES_MAX:,} at most. Nothing was appended")
+            raise ValueTooLarge(f"{len(entry):,} bytes at once exceed the limit of {ENTRY_BYTES_MAX:,}. Nothing was appended")
         replica.extend((entry,))
         replica.home.dirty[replica.partition] = replica
         return replica.log.last
 
     def check(self) -> None:
-        """Raises `NoQuorum` when too few copies were heard lately: what is appended now is committed late, or never."""
+        """Raise `NoQuorum` if too few members have answered recently: a new entry would be committed late, or never."""
         replica = self.replica
         if self.have < replica.quorum():
             raise NoQuorum(replica.partition, self.have, replica.quorum(), replica.home.tuning.gossip_interval_s)
 
     def seal(self, seal: Seal) -> None:
-        """R8. The last entry of the generation."""
+        """R8. Append the last entry of the generation."""
         if not self.replica.closed():
             self.replica.extend((encode_row(seal),))
             self.replica.home.dirty[self.replica.partition] = self.replica
 
     def own_durable(self, last: int) -> None:
-        """R4. The own copy counts after its own fsync."""
+        """R4. Count the owner's copy up to ``last``, now that its fsync has finished."""
         if last > self.own_last:
             self.own_last = last
             self.replica.home.dirty[self.replica.partition] = self.replica
 
     def flush(self) -> None:
-        """The end of a turn: send what was appended in it, and count."""
+        """At the end of a turn, send the new entries and advance the commit index."""
         replica, home, last = self.replica, self.replica.home, self.replica.log.last
         if self.sent < last:
             home.quiet.stir(replica)
@@ -252,7 +268,7 @@ class Owner:
             home.quiet.stir(replica)
 
     def _send_next(self) -> None:
-        """Entries that were not sent yet, as many as one message carries."""
+        """Send as many unsent entries as fit in one message."""
         replica = self.replica
         entries = replica.log.slice(self.sent + 1, FRAME_BYTES)
         append = Append(replica.partition, replica.generation, self.epoch, self.sent, entries, replica.commit)
@@ -262,7 +278,7 @@ class Owner:
         self.sent += len(entries)
 
     def _held_by_enough(self) -> int:
-        """The last index that as many copies as are needed hold in this epoch."""
+        """The highest index that a majority holds in this epoch."""
         replica = self.replica
         copies = [peer.match for node, peer in self.peers.items() if replica.is_member(node)]
         copies.append(self.own_last)
@@ -277,7 +293,7 @@ class Owner:
             self.replica.commit = max(self.replica.commit, min(held, self.replica.log.last))
 
     def report(self) -> None:
-        """After what is committed was applied."""
+        """Take office, report commits, or complete a hand-over. Called after the committed entries have been applied."""
         replica, home = self.replica, self.replica.home
         if not self.in_office:
             if not self.adopted or replica.applied < self.floor or replica.closed():
@@ -294,10 +310,10 @@ class Owner:
             replica.step_down(f"handed over to {self.successor}")
             replica.election.backoff += 1
 
-    # Once in a gossip interval
+    # Once per gossip interval
 
     def watch(self) -> None:
-        """Is a majority still there?"""
+        """Count the reachable members, and step down if there has been no majority for too long."""
         replica, tuning, now = self.replica, self.replica.home.tuning, self.replica.home.now
         self.have = 1
         for node, peer in self.peers.items():
@@ -310,12 +326,12 @@ class Owner:
         if now - self.quorum_at > patience_s:
             replica.step_down(f"{self.have} of its {replica.quorum()} copies can be reached")
         elif lost and now - self.since > SETTLED_INTERVALS * tuning.gossip_interval_s:
-            # A copy has promised an epoch that nobody owns: it follows again only in one above that.
+            # A follower has promised an epoch that nobody won. Only a still higher epoch can bring it back.
             replica.step_down("a copy has promised another epoch")
             replica.election.campaign()
 
     def may_hand_over_to(self, node: NodeId) -> bool:
-        """Whether it holds everything, and is heard."""
+        """Whether the node is a reachable member that holds every committed entry."""
         peer, tuning = self.peers.get(node), self.replica.home.tuning
         if peer is None or not self.in_office or self.successor is not None or self.replica.closed():
             return False
@@ -327,7 +343,7 @@ class Owner:
         return self.replica.home.now - self.since >= settled_s
 
     def puts_off(self) -> bool:
-        """Whether to give the partition away a little later: what is under way in it would have to be done again."""
+        """Whether to keep the partition a little longer, because a new owner would have to repeat its work in progress."""
         home = self.replica.home
         if not home.is_busy(self.replica.partition):
             self.put_off_at = None
@@ -337,7 +353,7 @@ class Owner:
         return home.now - self.put_off_at < home.tuning.handover_patience_s
 
     def hand_over(self, node: NodeId) -> None:
-        """Stop to append; when everything is committed, `report` tells the other to campaign."""
+        """Stop appending. Once everything is committed, `report` tells ``node`` to campaign."""
         self.replica.home.quiet.stir(self.replica)
         self.successor = node
         self.replica.home.dirty[self.replica.partition] = self.replica
@@ -345,7 +361,7 @@ class Owner:
     # Learners
 
     def learn(self, goal: Members) -> None:
-        """Make copies at those of ``goal`` who are no members."""
+        """Replicate to the nodes in ``goal`` that are not members yet."""
         replica, home = self.replica, self.replica.home
         learners = {node: store for node, store in goal.items() if replica.members.get(node) != store}
         if learners == self.learners:
@@ -361,10 +377,10 @@ class Owner:
                 self.sync(node)
 
     def copies_made(self, goal: Members) -> bool:
-        """Whether all of ``goal`` that are alive, and a majority of it, hold what is committed, or nearly.
+        """Whether a majority of ``goal``, including every live node in it, has caught up to within `LAG_ENTRIES`.
 
-        A disk that is no more, because another one speaks under its node's name, is not waited for: it may be that it can only be
-        replaced when this partition has moved.
+        The owner does not wait for a disk whose node has come back with a different one. It may be impossible to replace
+        that disk in the roster until this partition has moved.
         """
         replica, home, made = self.replica, self.replica.home, 0
         for node, store in goal.items():

@@ -1,24 +1,26 @@
-"""What need not be said again: most partitions rest most of the time, and a node has 256 of them.
+"""Keeps idle partitions out of the heartbeats (quiescence). There are 256, and most are idle most of the time.
 
-**Why it exists.** An owner's digest tells each copy that the owner is there and how far it is; the answer tells the owner the same
-of the copy. Listing every partition every time makes an idle cluster work. So a line that a peer has answered alike is said once;
-from then on a digest carries how many such lines there are, and the sum of their checksums. If the peer finds the same sum, every
-one of them was said, and heard.
+**Why it exists.** A digest tells each follower that the owner is alive and where its log ends, and the answer tells the
+owner the same about the follower. Listing every partition every time would keep an idle cluster busy. So once a peer has
+confirmed a line, digests leave it out, and carry only the number of such lines and the sum of their checksums. If the peer
+has the same count and sum, all those lines count as sent and answered.
 
-=====================  =============================================  ===================================================
-side                   a line comes in when                           all of them stand for
-=====================  =============================================  ===================================================
-``said`` (owner's)     the peer's answer is what the line says        that copy was heard when the last answer came
-``heard`` (copy's)     what the line says is so here                  that owner was heard when the last digest came
-=====================  =============================================  ===================================================
+====================  ============================  ================================================
+side                  a line is added when          for every such line
+====================  ============================  ================================================
+``said`` (owner)      the peer's answer matches it  the peer's last answer counts as a sign of life
+``heard`` (follower)  it matches the local state    the owner's last digest counts as a sign of life
+====================  ============================  ================================================
 
-A line goes out as soon as anything about it changes at either side (`stir`), and the replica is looked at at every beat again, as
-all are that are not calm. When the sums differ, both sides forget all lines, and the owner lists everything at once.
+A line is removed as soon as anything about it changes on either side (`stir`). The replica is then *restless*, and every
+beat checks it until it is *calm* again. If the sums differ, both sides forget all lines and the owner lists everything at
+once.
 
-**Limits.** It is about who is heard, never about what is safe: no promise, vote or acknowledgement is ever left out. Two different
-sets of lines have the same count and sum once in four billion times; then a silent copy counts as heard until something changes.
+**Limits.** This affects liveness, never safety: no promise, vote or acknowledgement is ever left out. Two different sets of
+lines have a one in four billion chance of sharing a count and sum. A silent replica then counts as alive until something
+changes.
 
-Read next: `replica`.
+Read next: `reads`.
 """
 
 from __future__ import annotations
@@ -33,27 +35,30 @@ if TYPE_CHECKING:
 
 
 class Quiet:
-    """The lines of one node, and the replicas that are not calm: all that a beat has to look at."""
+    """Tracks which of a node's partitions are idle and which need attention."""
 
     def __init__(self) -> None:
         self.said: dict[NodeId, Lines] = {}
+        """For each follower, the lines that we leave out of our digests to it."""
         self.heard: dict[NodeId, Lines] = {}
+        """For each owner, the lines that it may leave out of its digests to us."""
         self.restless: dict[int, Replica] = {}
+        """The replicas that are not calm, by partition. A beat checks only these."""
 
     def last_heard(self, replica: Replica) -> float:
-        """When the owner that a copy follows was heard of it."""
+        """When the replica last heard from its owner, counting digests that left its line out."""
         lines = self.heard.get(replica.promised[1])
         if lines is not None and replica.partition in lines.rows:
             return max(replica.heard_at, lines.at)
         return replica.heard_at
 
     def last_answered(self, partition: int, node: NodeId, at: float) -> float:
-        """When a copy was heard, of which by itself nothing came since ``at``."""
+        """When a follower last answered: at ``at``, or in a later answer that covered this partition implicitly."""
         lines = self.said.get(node)
         return max(at, lines.at) if lines is not None and partition in lines.rows else at
 
     def stir(self, replica: Replica) -> None:
-        """Something about it changes: to be called before it does."""
+        """Mark a replica as restless. Call this before changing its state."""
         partition = replica.partition
         lines = self.heard.get(replica.promised[1])
         if lines is not None and partition in lines.rows:
@@ -64,26 +69,26 @@ class Quiet:
         self.restless[partition] = replica
 
     def forget_heard(self, node: NodeId, replicas: dict[int, Replica]) -> None:
-        """That owner is not heard any more, or says other lines: those who followed it look for themselves."""
+        """Wake the replicas that follow ``node``, which has gone silent or disagrees about the lines."""
         lines = self.heard.get(node)
         for partition in list(lines.rows) if lines is not None else ():
             self.stir(replicas[partition])
 
     def forget_said(self, node: NodeId, replicas: dict[int, Replica]) -> None:
-        """That peer does not answer any more, or knows other lines."""
+        """Wake the replicas that ``node`` follows, because it has stopped answering or disagrees about the lines."""
         lines = self.said.get(node)
         for partition in list(lines.rows) if lines is not None else ():
             self.stir(replicas[partition])
 
     def forget(self, node: NodeId, replicas: dict[int, Replica]) -> None:
-        """Nothing need be known of that node any more."""
+        """Forget everything about a node."""
         self.forget_heard(node, replicas)
         self.forget_said(node, replicas)
         self.heard.pop(node, None)
         self.said.pop(node, None)
 
     def is_calm(self, replica: Replica) -> bool:
-        """Whether nothing can become due for it that does not stir it first."""
+        """Whether beats may skip the replica, because it will have nothing to do until something stirs it."""
         if replica.transfer is not None or replica.move is not None or replica.election.stage:
             return False
         if replica.owner is not None:

@@ -1,13 +1,13 @@
-"""Reads that are no older than the question: is this node still the owner, as far as a majority knows?
+"""Linearizable reads (Raft's ReadIndex): the owner checks with a majority that it is still the owner.
 
-**Why it exists.** An owner that was cut off reads its own rows and finds them in order, while another has long gone on. A read
-that must be current asks a majority whether anybody newer was promised, after it was asked for. One message a peer serves all
-partitions and all readers of a turn.
+**Why it exists.** An owner that is cut off sees nothing wrong with its own rows, although another node may have taken over
+long ago. So after a read arrives, the owner asks a majority whether they have promised a newer epoch. One message per peer
+serves all partitions and all readers in a turn.
 
-**Limits.** Nothing is cached: no leases, because clocks are not trusted. A round that is not answered is asked again every
-gossip interval, and given up after ``rpc_timeout`` (whoever waits has given up too).
+**Limits.** Nothing is cached, and there are no leases, because clocks are not trusted. An unanswered round is repeated
+every gossip interval and dropped after ``rpc_timeout``, by which time its readers have given up too.
 
-Source: the ReadIndex of Ongaro, "Consensus: Bridging Theory and Practice" (2014), section 6.4. Read next: `replication`.
+Source: the ReadIndex of Ongaro, "Consensus: Bridging Theory and Practice" (2014), section 6.4. Read next: `moving`.
 """
 
 from __future__ import annotations
@@ -20,33 +20,36 @@ from durable.replication.replica import Replica
 
 
 class Round:
-    """One question about some partitions, and who has confirmed which."""
+    """One request to confirm the ownership of some partitions."""
 
     __slots__ = ("asked_at", "partitions")
 
     def __init__(self, asked_at: float) -> None:
         self.asked_at = asked_at
         self.partitions: dict[int, tuple[Epoch, set[NodeId]]] = {}
+        """For each partition that still lacks a majority: our epoch, and the members that have confirmed it."""
 
 
 class Reads:
-    """The rounds of one node."""
+    """Runs one node's rounds, and answers those of its peers."""
 
     def __init__(self, home: Home, replicas: dict[int, Replica]) -> None:
         self._home = home
         self._replicas = replicas
         self._number = int(home.now * 1_000_000)
-        """Of the next round. Not one of an earlier life of this node: its answers may still be on their way."""
+        """The next round's number. It starts from the clock, so that late answers from before a restart cannot match."""
         self._open: dict[int, Epoch] = {}
+        """The partitions for this turn's round, with their epochs."""
         self._rounds: dict[int, Round] = {}
+        """The rounds that are waiting for answers, by number."""
 
     def ask(self, partition: int, epoch: Epoch) -> int:
-        """Put a partition into this turn's round."""
+        """Add a partition to this turn's round, and return the round's number."""
         self._open[partition] = epoch
         return self._number
 
     def flush(self) -> None:
-        """The end of a turn: ask."""
+        """Send the round at the end of a turn."""
         if not self._open:
             return
         number, self._number = self._number, self._number + 1
@@ -69,7 +72,7 @@ class Reads:
             self._home.send(node, Confirm(number, asked))
 
     def answer(self, sender: NodeId, confirm: Confirm) -> None:
-        """Those of which this copy has promised nobody newer."""
+        """Confirm the partitions for which this node has not promised a newer epoch."""
         known = []
         for partition, generation, epoch in confirm.rows:
             replica = self._replicas.get(partition)
@@ -109,7 +112,7 @@ class Reads:
         return owner is not None and owner.in_office and owner.epoch == epoch
 
     def repeat(self) -> None:
-        """Every gossip interval: ask again, or give up."""
+        """Called every gossip interval. Repeat unanswered rounds, and drop those that have expired."""
         tuning, now = self._home.tuning, self._home.now
         for number, round in list(self._rounds.items()):
             lost = [p for p, (epoch, _) in round.partitions.items() if not self._still_owned(p, epoch)]

@@ -1,30 +1,32 @@
-"""One copy of one partition: its durable state, and the rules that nobody may break.
+"""One copy of one partition: its state, and the safety rules.
 
-**Why it exists.** "The owner replicates to the next live nodes, and who takes over takes the journal of any of them" commits
-two histories as soon as messages are lost. What keeps it from that is not who seems alive, but what each copy has promised,
-and from whose log it has copied. Each rule is one small method here, so that a test can break one and see what follows.
+**Why it exists.** In the obvious design, the owner replicates to the next live nodes and its successor takes the journal
+from any of them. That commits two histories as soon as messages are lost. Safety cannot rest on who seems alive. It rests
+on what each replica has promised and whose log it has copied. Each rule is one small method here, so that a test can break
+it and see what follows.
 
-=====  ===========================================================  ==========================================
-rule   says                                                         method, or place
-=====  ===========================================================  ==========================================
-R1     nothing below ``promised`` is accepted; it never falls       `accepts`, `promise`
-R2     of a majority's logs, that of the highest ``log_epoch``      `rank`; `election`
-       wins, then the longest
-R3     entries of an epoch only on top of that epoch's log          `adopted`, `fits`, `is_whole`
-R4     committed is what a majority holds in the owner's epoch      `copies_needed`; `owner`
-R6     after a restart no epoch is continued                        a replica is loaded without a role
-R7     a disk that lost something does not vote                     `may_vote`, `is_member`
-R8     nothing behind a seal; only who knows it committed moves     `closed`, `apply`; `moving`
-=====  ===========================================================  ==========================================
+====  =========================================================================  =================================
+rule  says                                                                       enforced by
+====  =========================================================================  =================================
+R1    epochs below ``promised`` are rejected, and it never decreases             `accepts`, `promise`
+R2    among a majority's logs, the highest ``log_epoch`` wins, then the longest  `rank`; `election`
+R3    an epoch's entries are appended only to that epoch's log                   `adopted`, `fits`, `is_whole`
+R4    an entry is committed once a majority holds it in the owner's epoch        `copies_needed`; `owner`
+R6    an owner never resumes its epoch after a restart                           a replica is loaded as a follower
+R7    a disk that has lost data does not vote                                    `may_vote`, `is_member`
+R8    nothing follows a seal; a replica moves on only once it is committed       `closed`, `apply`; `moving`
+====  =========================================================================  =================================
 
-**How it works.** A replica has no role but following, until it campaigns (`election`) or owns (`owner`); `following` answers
-owners and candidates; a `Transfer` holds what is fetched, apart from the log until it is complete.
+The shell enforces R5 (nothing is done before it is committed), and `roster` enforces R9 (the voters are chosen by vote).
 
-**Limits.** It believes what its peers say (they hold the cluster's key); it survives crashes, not lies. A folder that was set
-back to an older copy of itself is not noticed.
+**How it works.** A replica is a follower until it campaigns (`election`) and wins (`owner`). The `following` module answers
+owners and candidates. A `Transfer` keeps fetched entries apart from the log until they are complete.
 
-Source: Viewstamped Replication Revisited (Liskov, Cowling 2012), sections 4.1 to 4.3; that the epoch of the log, not of its
-last entry, decides is its "last normal view". Read next: `following`.
+**Limits.** A replica trusts its peers, which hold the cluster's key: it survives crashes, not lies. It cannot detect that
+its folder has been replaced with an older backup.
+
+Source: Viewstamped Replication Revisited (Liskov, Cowling 2012), sections 4.1 to 4.3. The ``log_epoch`` is that paper's
+"last normal view". Read next: `home`.
 """
 
 from __future__ import annotations
@@ -61,14 +63,15 @@ if TYPE_CHECKING:
 
 NOTHING = ReplicaState()
 EPOCH_LEAP_MAX = 2**32
-"""How far above what was promised here an epoch may be. With an election a second a copy misses so many in a century; and whoever
-holds the key cannot use up the numbers, which go to 2**64, with a few messages, so that nobody could campaign any more."""
+"""How far an epoch may exceed the promised one: over a century's worth, at one election per second. Without a limit, anyone
+with the cluster's key could use up the counter in a few messages, and no node could campaign again.
+"""
 PIN_TAILS = 8
-"""While somebody fetches, the tail may grow to so many times ``tail_bytes`` before it is truncated all the same."""
+"""While a peer is fetching, truncation waits until the tail reaches this many times ``tail_bytes``."""
 
 
 class Replica:
-    """A copy of ``partition``. It is driven by `Replication`; all that it wants done goes into ``home``."""
+    """A copy of ``partition``. `Replication` drives it, and it queues its effects in ``home``."""
 
     __slots__ = (
         "ack_due", "applied", "commit", "election", "generation", "heard_at", "home", "log", "log_epoch", "members", "move",
@@ -82,105 +85,125 @@ class Replica:
         self.home = home
         self.partition = partition
         self.generation = state.generation
+        """The version of the roster that defined this replica set, or 0 if the replica has not entered one yet."""
         self.members = state.members
+        """The replica set: each member's name and store id."""
         self.order: tuple[NodeId, ...] = tuple(state.members)
+        """The members in ring order, which is the order of preference for ownership."""
         self.promised = state.promised
+        """The highest epoch promised (Raft's currentTerm and votedFor in one). It never decreases."""
         self.log_epoch = state.log_epoch
+        """The epoch whose log this replica last adopted, or `ZERO` if it has adopted none in this generation."""
         self.ready = state.ready
+        """Whether the replica holds the log that its generation began with, the *base*. It must not vote until it does."""
         self.next_generation = state.next_generation
+        """The generation that a committed seal has moved the partition to without this node, or 0."""
         self.next_members = state.next_members
+        """The replica set of ``next_generation``."""
         if [index for index, _ in entries] != list(range(state.base + 1, state.base + 1 + len(entries))):
             raise StoreCorrupted(f"the log of partition {partition} has a hole. This copy must not vote again")
         self.log = LogTail(state.base, [entry for _, entry in entries])
+        """The entries that have not been truncated yet."""
         if not state.base <= applied <= self.log.last:
             raise StoreCorrupted(f"partition {partition} was applied up to {applied}, its log is {state.base}..{self.log.last}")
         self.applied = self.commit = applied
+        """Raft's lastApplied and commitIndex. ``log.base <= applied <= commit <= log.last``."""
         self.sealed = False
+        """Whether the log ends with this generation's seal, committed or not."""
         self.owner: Owner | None = None
+        """The leader's state, from winning an election until stepping down."""
         self.election = Election(self)
+        """The candidate's state."""
         self.transfer: Transfer | None = None
+        """The fetch in progress, if any."""
         self.move: Move | None = None
+        """The move to another replica set that this replica is tracking, if any."""
         self.superseded = 0
+        """The newest generation reported by a `Superseded` message, kept so that repeats are ignored."""
         self.heard_at = home.now
+        """When the owner or candidate was last heard from. `Quiet.last_heard` also covers the time when the partition is idle."""
         self.pinned_until = home.now
+        """Truncation is postponed until this time, because a peer is fetching entries."""
         self.ack_due = False
+        """Whether to send the owner an Ack at the end of the turn."""
         self._see_seal()
         if self.sealed and not self.next_generation and self.ready and applied == self.log.last:
-            self.applied = self.commit = applied - 1  # what comes with a seal was not written: apply it once more
+            self.applied = self.commit = applied - 1  # the move that follows the seal was not recorded, so apply it again
         self._resume_move()
         home.quiet.stir(self)
 
     owner_class: type[Owner] = Owner
+    """Tests substitute a subclass that breaks a rule."""
 
-    # The rules
+    # The rules. Even the trivial ones are methods, so that a test can override one at a time.
 
     def accepts(self, epoch: Epoch) -> bool:
-        """R1. Nothing of an epoch below the promised one."""
+        """R1. Reject every epoch below the promised one."""
         return epoch >= self.promised
 
     def believes(self, epoch: Epoch) -> bool:
-        """Whether elections can have come to this epoch. What is not believed is counted, and raises nothing."""
+        """Whether real elections could have reached this epoch. An implausible one is counted in ``dropped``."""
         if epoch[0] - self.promised[0] <= EPOCH_LEAP_MAX:
             return True
         self.home.dropped["absurd epoch"] += 1
         return False
 
     def adopted(self, epoch: Epoch) -> bool:
-        """R3. Whether this log is that of the epoch's owner (its beginning): only then do its entries fit."""
+        """R3. Whether this log is a prefix of the log of that epoch's owner."""
         return epoch == self.log_epoch
 
     def fits(self, epoch: Epoch, prev: int) -> bool:
-        """R3. Whether entries of an epoch may go into this log: only if it is that epoch's, wherever they begin."""
+        """R3. Whether an epoch's entries may be appended: only to that epoch's log, whatever ``prev`` is."""
         return self.adopted(epoch)
 
     def is_whole(self, transfer: Transfer) -> bool:
-        """R3. Whether what is staged may be swapped in: all that the epoch, or the generation, began with; never a piece."""
+        """R3. Whether the staged log may be swapped in. It must hold everything that the epoch or generation began with."""
         return transfer.end >= transfer.floor
 
     def rank(self, promise: Promise) -> tuple[Epoch, int]:
-        """R2. Which of the promised logs holds all that can be committed: the one of the highest epoch, then the longest."""
+        """R2. Rank a voter's log by epoch, then by length. The best of a majority holds every entry that may be committed."""
         return promise.log_epoch, promise.last
 
     def quorum(self) -> int:
-        """A majority of the members: any two of them share a node."""
+        """The size of a majority. Any two majorities share a node."""
         return len(self.members) // 2 + 1
 
     def copies_needed(self) -> int:
-        """R4. On how many disks an entry must be, in the owner's epoch, to be committed."""
+        """R4. How many disks must hold an entry, in the owner's epoch, for it to be committed."""
         return self.quorum()
 
     def may_vote(self) -> bool:
-        """R7, R8. A member, by its disk and not only by its name, that holds what its generation began with."""
+        """R7, R8. Whether this node is a member, by disk as well as by name, and holds its generation's base."""
         home = self.home
         return self.ready and not home.suspect and not self.next_generation and self.is_member(home.me)
 
     def closed(self) -> bool:
-        """R8. Nothing is appended behind a seal."""
+        """R8. Nothing is appended after a seal."""
         return self.sealed
 
     # Who is who
 
     def is_member(self, node: NodeId) -> bool:
-        """Whether the node that speaks under this name is the member: a wiped disk is not."""
+        """Whether the node is a member and still has the disk with which it was admitted."""
         store = self.members.get(node)
         return store is not None and self.home.stores.get(node) == store
 
     @property
     def known_generation(self) -> int:
-        """The newest generation of which this replica knows that it was begun."""
+        """The newest generation that this replica knows to have begun."""
         return self.next_generation or self.generation
 
     def is_past(self, sender: NodeId, generation: int) -> bool:
-        """Whether a message is of a generation that is over; its sender is told."""
+        """Whether a message belongs to a generation that is over. If so, tell its sender."""
         if generation >= self.known_generation:
             return False
         members = self.next_members or self.members
-        if members:  # a deleted learner knows of none
+        if members:  # a learner whose copy was deleted knows no members
             self.home.send(sender, Superseded(self.partition, self.known_generation, members))
         return True
 
     def preferred(self) -> NodeId | None:
-        """The first of the ring that is alive and may own."""
+        """The preferred owner: the first member in ring order that is alive and may own."""
         for node in self.order:
             if self.home.may_own(node):
                 return node
@@ -199,7 +222,7 @@ class Replica:
         self.home.persist([self.state_row()])
 
     def promise(self, epoch: Epoch, why: str) -> None:
-        """R1. Nobody older is followed from here on. To be on stable storage before anybody hears of it."""
+        """R1. Reject older epochs from now on. The promise must be on stable storage before any peer hears of it."""
         assert epoch > self.promised, "a promise never falls"
         self.home.quiet.stir(self)
         self.step_down(why)
@@ -209,7 +232,7 @@ class Replica:
         self.save()
 
     def step_down(self, why: str) -> None:
-        """No owner, no candidate any more."""
+        """Stop being an owner or a candidate."""
         self.home.quiet.stir(self)
         owner, self.owner = self.owner, None
         self.election.stop()
@@ -226,13 +249,13 @@ class Replica:
         self.home.persist(writes)
 
     def adopt(self, epoch: Epoch) -> None:
-        """The log becomes that of ``epoch``, in the same batch as whatever was swapped in before: see `transfer`."""
+        """Make this the log of ``epoch``. The caller saves that in the same batch as any entries it swaps in (`transfer`)."""
         self.log_epoch = epoch
         self.election.has_owner(epoch[1])
         self._see_seal()
 
     def enter(self, generation: int, members: dict[NodeId, bytes]) -> None:
-        """Take part in a generation, holding what it begins with."""
+        """Enter a generation whose base this replica holds."""
         self.home.quiet.stir(self)
         if generation != self.generation:
             self.move = None
@@ -242,8 +265,9 @@ class Replica:
         self.election.stop()
 
     def may_give_whole(self, node: NodeId, log_epoch: Epoch) -> bool:
-        """R8. A member that never came to hold what this generation began with may have this copy as it stands, under the epoch of
-        its log: it has promised nobody anything in this generation, so it is as if that epoch's Sync had reached it late.
+        """R8. Whether a member that never got this generation's base may fetch this whole log instead, under ``log_epoch``.
+
+        That member has promised nothing in this generation, so it is as if that epoch's Sync had reached it late.
         """
         held = self.ready and self.owner is None and not self.next_generation and self.is_member(self.home.me)
         return held and self.partition != ROSTER and self.adopted(log_epoch) and log_epoch != ZERO and self.is_member(node)
@@ -255,21 +279,21 @@ class Replica:
     # Commit
 
     def advance(self, commit: int) -> None:
-        """Everything up to ``commit`` is committed; what of it is here will be applied at the end of the turn."""
+        """Advance the commit index, but not past the end of the log. The entries are applied at the end of the turn."""
         commit = min(commit, self.log.last)
         if commit > self.commit:
             self.commit = commit
             self.home.dirty[self.partition] = self
 
     def durable(self, epoch: Epoch, last: int) -> None:
-        """On stable storage: own entries up to ``last`` (R4), or the own promise (R2)."""
+        """Called when this node's entries up to ``last`` (R4), or its own promise (R2), have reached stable storage."""
         if self.owner is not None and self.owner.epoch == epoch:
             self.owner.own_durable(last)
         else:
             self.election.own_promise(epoch)
 
     def flush(self) -> None:
-        """The end of a turn: what came together in it is sent, counted, applied and acknowledged once."""
+        """At the end of a turn, send, commit, apply and acknowledge all its entries together."""
         owner = self.owner
         if owner is not None:
             owner.flush()
@@ -288,7 +312,7 @@ class Replica:
             self._trim()
 
     def apply(self) -> None:
-        """What is committed takes effect, in order, with the index of the last in the same batch."""
+        """Apply the committed entries in order, and record the applied index in the same batch."""
         writes: list[Write] = []
         index, log = self.applied, self.log
         seal: Seal | None = None
@@ -310,7 +334,7 @@ class Replica:
             self.leave_generation(seal, index)
 
     def leave_generation(self, seal: Seal, index: int) -> None:
-        """R8. The seal is committed: on to the next generation, as a member or as one who still holds what it begins with."""
+        """R8. Act on a committed seal: enter the next generation if this node is a member, and offer the base to the others."""
         owned, before = self.owner is not None, self.order
         self.step_down(f"the partition moves to the replica set of roster {seal.version}")
         self.transfer = None
@@ -330,23 +354,23 @@ class Replica:
                     self.home.send(node, Superseded(self.partition, seal.version, seal.members))
 
     def _resume_move(self) -> None:
-        """After a restart: who knows of a committed seal goes on telling, until it is known not to be needed."""
+        """After a restart, resume offering the base until the new members are known to have it."""
         if self.partition == ROSTER or not self.is_member(self.home.me):
             return
         if self.next_generation:
             self.move = Move(self, self.next_generation, self.next_members, self.log.last, hand_over=False)
-        elif self.generation > 1:  # who lacks the first one, as nobody should, asks
+        elif self.generation > 1:  # every founder should have the first base, and one that does not will ask
             self.offer_beginning()
 
     def offer_beginning(self) -> None:
-        """R8. Nobody has owned this generation yet, so this log is what it began with: whoever lacks it may have it from here."""
+        """R8. Offer this log as the generation's base, if the replica has not adopted an owner's log yet."""
         held = self.ready and not self.next_generation and self.is_member(self.home.me)
         if held and self.log_epoch == ZERO and self.generation and self.move is None and self.partition != ROSTER:
             self.home.quiet.stir(self)
             self.move = Move(self, self.generation, self.members, self.log.last, hand_over=False)
 
     def _trim(self) -> None:
-        """Truncate what was applied long ago. Its rows were written before: no crash keeps this and loses them."""
+        """Truncate entries that were applied long ago. Their rows were written first, so a crash cannot lose both."""
         tuning, log = self.home.tuning, self.log
         held = self.applied - log.base
         if held <= 2 * tuning.tail_entries and (log.bytes <= 2 * tuning.tail_bytes or held < 2):

@@ -1,21 +1,21 @@
-"""All replicas of one node: the state machine that a shell drives, and that does nothing by itself.
+"""All the replicas of one node, as a state machine that does nothing until a shell drives it.
 
-**Why it exists.** A partition's rules are in `replica`. This module is what they have in common on a node: who gets which
-message, what is said once for all partitions (digests, rounds of reads, the roster), and when.
+**Why it exists.** The rules for one partition are in `replica`. This module routes each message to its replica, and
+schedules the work that all partitions share: digests, rounds of reads, and the roster.
 
-**How it works.** A shell calls `receive` for what arrives, `tick` at `next_deadline`, `synced` after an fsync, and carries out
-`effects` after each turn of calls. Appends, acknowledgements and commits of a turn come together in `effects`: one message a
-partition and peer, however many there were.
+**How it works.** A shell calls `receive` for each message, `tick` at `next_deadline`, and `synced` after an fsync. After
+each group of calls (a *turn*), it carries out `effects`. A turn's appends, acknowledgements and commits are batched into
+one message per partition and peer.
 
-================  ==========================================  =========================================================
-beat              every                                       does
-================  ==========================================  =========================================================
-short             a quarter of a gossip interval              campaigns whose turn has come; transfers that stand still
-long              a gossip interval                           digests; owners look for their majority; hand-overs;
-                                                              moves, plans, birth; reads that were not answered
-================  ==========================================  =========================================================
+=====  ============================  =============================================================================================
+beat   every                         does
+=====  ============================  =============================================================================================
+short  quarter of a gossip interval  starts elections that are due; retries stalled transfers
+long   gossip interval               sends digests; checks each owner's majority; advances hand-overs, moves, plans and birth;
+                                     repeats unanswered reads
+=====  ============================  =============================================================================================
 
-**Limits.** Work per beat grows with the partitions that something happens to (`quiet`), not with all.
+**Limits.** The work per beat grows with the number of active partitions (`quiet`), not with the total.
 
 Read next: `durable.cluster`.
 """
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from random import Random
 
 BEATS = 4
-"""Short beats in a long one."""
+"""Short beats per long beat."""
 UNASKED_INTERVALS = 60
 """If no owner mentions a copy for this many gossip intervals, and its node is not a member, the node asks the members whether the
 copy is still needed. If a majority does not answer within the same time, the copy is reported as kept."""
@@ -69,10 +69,10 @@ OfNode: TypeAlias = Callable[[NodeId, Any], None]
 
 @dataclass(frozen=True, slots=True)
 class ReplicaStatus:
-    """One copy, for those who look.
+    """The state of one replica, for monitoring.
 
-    ``epoch`` is the newest that it has promised to follow. Its log ends with entry ``last``; up to ``commit`` it knows that a
-    majority has it, and up to ``applied`` it is in the store. ``members`` are the nodes that keep a copy, in the order of the ring.
+    ``epoch`` is the newest that it has promised to follow. Its log ends at index ``last``, is known to be committed up to
+    ``commit``, and has been applied up to ``applied``. ``members`` are the nodes that keep a copy, in ring order.
     """
 
     role: str
@@ -100,20 +100,21 @@ class Replication:
 
     Args:
         me: this node's name.
-        store_id: the id of its disk: a wiped one has another.
-        tuning: the numbers.
-        random: the only source of chance.
+        store_id: the id of its disk. A wiped disk gets a new one.
+        tuning: the settings.
+        random: the only source of randomness.
         rows: what the store holds under `durable.copies.rows.PREFIX`.
-        witness: a voter that keeps logs and owns nothing.
-        busy: which partitions have something under way that a new owner would begin again; with those it waits a little before
-            it gives them away.
+        witness: whether this node only votes and keeps logs, and never owns a partition.
+        busy: returns the partitions with work in progress that a new owner would have to repeat. The node waits a little
+            before it gives those away.
         now: the caller's clock.
 
     Raises:
-        StoreCorrupted: the rows do not fit together.
+        StoreCorrupted: the rows are inconsistent.
     """
 
     replica_class = Replica
+    """Tests substitute a subclass that breaks a rule."""
 
     def __init__(
         self,
@@ -133,6 +134,7 @@ class Replication:
         self.tuning = tuning
         loaded = Loaded(rows)
         self.replicas: dict[int, Replica] = {}
+        """This node's replicas by partition, including that of the roster's log."""
         for partition, state in sorted(loaded.states.items()):
             applied, entries = loaded.applied.get(partition, 0), loaded.logs.get(partition, [])
             self.replicas[partition] = self.replica_class(self.home, partition, state, applied, entries)
@@ -140,18 +142,21 @@ class Replication:
         self._reads = Reads(self.home, self.replicas)
         self._voters = Voters(self.home, self.replicas, self.replica_class, loaded, witness)
         self._beat_at = now
+        """When the next short beat is due."""
         self._beats = 0
+        """How many short beats there have been."""
         self._content = -1
-        """The count of changes at which nothing was left to be handed over."""
+        """The value of ``home.changes`` when a scan last found nothing to hand over. -1 forces another scan."""
         self._keeps = False
         """Whether `Kept` has been reported for the copies that stay here unconfirmed."""
         self._of_replica, self._of_node = self._tables()
+        """The handlers by message type: those for one replica, and those for the whole node."""
 
-    # What a shell asks
+    # Queries
 
     @property
     def dropped(self) -> Counter[str]:
-        """What was not believed, by reason."""
+        """How many messages and transfers were discarded, by reason."""
         return self.home.dropped
 
     @property
@@ -171,31 +176,31 @@ class Replication:
 
     @property
     def asks_in(self) -> bool:
-        """Whether it is no voter, and waits for the others to let it in."""
+        """Whether this node is waiting to be admitted as a voter."""
         return self._voters.asks_in
 
     def role(self, node: NodeId) -> Role:
-        """What a node is by the roster that is known here, and by the disk that it last said it has."""
+        """A node's role, judging by our roster and the store id that the node last reported."""
         return role_of(self.home, self.roster, node)
 
     @property
     def copies(self) -> tuple[int, int, int]:
-        """How many partitions are owned here, of how many there is a whole copy, and how many the roster wants and has not yet."""
+        """How many partitions this node owns, how many it has a complete copy of, and how many it should vote in but cannot yet."""
         return len(self.owned), *copies_of(self.home, self.replicas, self._voters.sets)
 
     @property
     def may_leave(self) -> bool:
-        """Whether nobody needs this node, or nobody is there who could take over what it holds."""
+        """Whether this node is no longer needed, or no other node could take over from it."""
         return self._voters.may_leave()
 
     @property
     def leaving(self) -> str | None:
-        """What it still waits for, if it has been told to leave, in words."""
+        """A description of what this node is still waiting for, if it has been told to leave."""
         return self._voters.leaving
 
     @property
     def owned(self) -> tuple[int, ...]:
-        """The partitions in office here."""
+        """The partitions for which this node is the owner in office."""
         owned = [p for p, replica in self.replicas.items() if replica.owner is not None and replica.owner.in_office]
         return tuple(sorted(p for p in owned if p != ROSTER))
 
@@ -204,7 +209,7 @@ class Replication:
         return self.replicas[partition].promised if partition in self.replicas else ZERO
 
     def owner(self, partition: int) -> tuple[NodeId | None, Epoch]:
-        """Who owns a partition, as far as is known here: a guess, to be corrected by whom one asks."""
+        """This node's best guess at a partition's owner and epoch. If it is wrong, the node that it names will correct it."""
         replica = self.replicas.get(partition)
         if replica is not None and replica.owner is not None:
             return (self.home.me if replica.owner.in_office else None), replica.owner.epoch
@@ -216,11 +221,11 @@ class Replication:
         return None, self.epoch(partition)
 
     def replica_set(self, partition: int) -> tuple[NodeId, ...]:
-        """R9. Who keeps a partition by the decided roster, in the order of the ring."""
+        """R9. The nodes to which the decided roster assigns a partition, in ring order."""
         return tuple(self._voters.sets[partition]) if partition < len(self._voters.sets) else ()
 
     def status(self, partition: int) -> ReplicaStatus | None:
-        """A copy as it stands here; None if there is none."""
+        """The state of this node's replica of a partition, or None if it has none."""
         replica = self.replicas.get(partition)
         if replica is None:
             return None
@@ -231,11 +236,11 @@ class Replication:
         )
 
     def next_deadline(self) -> float:
-        """When `tick` wants to be called."""
+        """When to call `tick` next."""
         return self._beat_at
 
     def effects(self) -> list[Effect]:
-        """The end of a turn: what is to be done, in order. Each is handed out once."""
+        """End the turn and return its effects, in order. Each effect is returned only once."""
         home = self.home
         while home.dirty or home.decided:
             dirty, home.dirty = home.dirty, {}
@@ -247,10 +252,13 @@ class Replication:
         taken, home.effects = home.effects, []
         return taken
 
-    # What a shell tells
+    # Inputs
 
     def birth(self, now: float, seeds: tuple[str, ...], founders: tuple[NodeId, ...]) -> None:
-        """Every seed address is a live member: these. No seeds: a cluster of one. Without effect once a roster is known."""
+        """Found a cluster with ``founders``, the live nodes at all the seeds, or alone if there are no seeds.
+
+        Does nothing once a roster is known.
+        """
         self.home.now = now
         if self.roster is None and not seeds:
             self.bootstrap(now)
@@ -259,29 +267,29 @@ class Replication:
             self._voters.settle_birth()
 
     def bootstrap(self, now: float) -> None:
-        """An operator's word: found a cluster of one."""
+        """Found a cluster of one, on an operator's instruction."""
         self.home.now = now
         if self.roster is None:
             self._voters.bootstrap()
 
     def ask_in(self, now: float) -> None:
-        """Become a voter, with this disk; asked again until it is so."""
+        """Ask to become a voter with this disk. The request is repeated until it is granted."""
         self.home.now = now
         self._voters.want_in()
 
     def ask_out(self, now: float, node: NodeId | None = None) -> None:
-        """Let this node, or another, leave the roster; asked again until it is so."""
+        """Ask to remove this node, or ``node``, from the roster. The request is repeated until it is granted."""
         self.home.now = now
         self._voters.wish(AskChange(node or self.home.me, None, False))
 
     def hand_over_all(self, now: float) -> None:
-        """Own nothing more: each partition goes to another of its replica set as soon as that holds everything."""
+        """Stop standing for election, and hand each partition to another member as soon as one has caught up."""
         self.home.now = now
         self.home.electable = False
         self._hand_over(len(self.replicas))
 
     def distrust(self, now: float, why: str) -> None:
-        """R7. The disk lost something, or may have: no vote, no acknowledgement, no candidacy any more."""
+        """R7. Stop voting, acknowledging and campaigning, because the disk may have lost data."""
         self.home.now = now
         self.home.suspect = why
         for replica in self.replicas.values():
@@ -289,7 +297,7 @@ class Replication:
             replica.transfer = None
 
     def seen(self, now: float, node: NodeId, live: bool) -> None:
-        """Membership holds a node alive, or not."""
+        """Record whether membership considers a node alive."""
         home = self.home
         home.now = now
         if home.is_live(node) == live or node == home.me:
@@ -306,10 +314,10 @@ class Replication:
                 home.quiet.stir(replica)
 
     def append(self, now: float, partition: int, writes: Batch) -> int:
-        """Put a batch at the end of a partition's log; its index. `Committed` tells when it is safe.
+        """Append a batch to a partition's log and return its index. A `Committed` effect reports when it is safe.
 
-        An owner that hears too few copies goes on appending until it resigns: what it runs is not given up for a pause of the
-        network. Who has something new asks `check` before.
+        An owner that cannot reach a majority keeps appending until it steps down, so that running workflows survive a brief
+        network outage. Call `check` before accepting new work.
 
         Raises:
             NotOwner, NoQuorum, Overloaded, ValueTooLarge: nothing was appended.
@@ -318,18 +326,18 @@ class Replication:
         return self._owner_of(partition).append(writes)
 
     def check(self, partition: int) -> None:
-        """Whether there is sense in appending something new.
+        """Check that a new entry has a good chance of being committed.
 
         Raises:
-            NotOwner, NoQuorum: there is none, now or here.
+            NotOwner, NoQuorum: this node is not the owner, or cannot reach a majority.
         """
         self._owner_of(partition).check()
 
     def confirm(self, now: float, partition: int) -> int:
-        """Ask a majority whether this node still owns a partition; the number of the round that `Confirmed` will name.
+        """Ask a majority whether this node still owns a partition. Returns the round number that `ReadConfirmed` will carry.
 
         Raises:
-            NotOwner, NoQuorum: it does not, or nobody could say.
+            NotOwner, NoQuorum: this node is not the owner, or too few members are alive to elect one.
         """
         self.home.now = now
         owner = self._owner_of(partition)
@@ -338,7 +346,7 @@ class Replication:
         return self._reads.ask(partition, owner.epoch)
 
     def error(self, partition: int) -> NotOwner | NoQuorum:
-        """What to answer for a partition that is not owned here: who has it, or that those who must agree on that are not there."""
+        """The error for a partition that this node does not own. It names the likely owner, or says that there is no majority."""
         replica = self.replicas.get(partition)
         members = replica.order if replica is not None and replica.may_vote() else self.replica_set(partition)
         have, need = sum([self.home.is_live(node) for node in members]), len(members) // 2 + 1
@@ -354,17 +362,17 @@ class Replication:
         return replica.owner
 
     def synced(self, now: float, mark: int) -> None:
-        """All writes up to ``mark`` are on stable storage."""
+        """Record that all writes up to ``mark`` are on stable storage."""
         self.home.now = now
         self.home.synced(mark)
         self._voters.settle_birth()
 
     def receive(self, now: float, sender: NodeId, message: Message) -> None:
-        """A message arrived. Never raises: what makes no sense is counted in ``dropped``."""
+        """Handle a message. Never raises: invalid messages are counted in ``dropped``."""
         home = self.home
         home.now = now
         kind = type(message)
-        if kind is Hello and sender:  # no name is that of no epoch
+        if kind is Hello and sender:  # the empty name is reserved for ZERO
             self._voters.on_hello(sender, message)  # type: ignore[arg-type]
         elif sender in self._voters.foreign or sender not in home.stores or sender == home.me:
             home.dropped["stranger"] += 1
@@ -456,7 +464,7 @@ class Replication:
             owner = replica.owner
             if owner is None:
                 continue
-            # Its first choice, or, when this node leaves, whoever holds everything.
+            # Hand over to the preferred owner or, if this node is leaving, to any member that has caught up.
             heirs = [node for node in replica.order if home.may_own(node)]
             if heirs[:1] != [home.me]:
                 self._content = -1
@@ -469,7 +477,7 @@ class Replication:
                     break
 
     def _tables(self) -> tuple[dict[type, OfReplica], dict[type, OfNode]]:
-        """What is done for each message."""
+        """The handler for each type of message."""
         return {
             messages.PreVote: lambda replica, sender, m: replica.election.on_pre_vote(sender, m),
             messages.PreVoted: lambda replica, sender, m: replica.election.on_pre_voted(sender, m),

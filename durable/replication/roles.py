@@ -1,6 +1,6 @@
-"""What a node is to the journals, for those who look: does it vote, does it wait to be let in, and what copies has it?
+"""A node's role in replication, for monitoring: whether it votes or is waiting to, and which copies it has.
 
-**Limits.** It is what one node knows: the newest roster that it heard of, and the disk that the other last said it has.
+**Limits.** This is one node's view, based on the newest roster that it knows and the store ids that its peers last reported.
 
 Read next: `replication`.
 """
@@ -18,23 +18,24 @@ from durable.replication.replica import Replica
 
 
 class Role(StrEnum):
-    """What a node is to the journals of a cluster."""
+    """A node's role in replicating a cluster's journals."""
 
     VOTER = "voter"
-    """Keeps copies, votes, and may own."""
+    """Keeps copies, votes, and may own partitions."""
     WITNESS = "witness"
-    """Keeps copies and votes, and owns nothing."""
+    """Keeps copies and votes, but never owns a partition."""
     LEARNER = "learner"
-    """Is no voter yet: it is let in when its copies are made."""
+    """Is not a voter yet. It is admitted once its copies have caught up."""
     NEW_DISK = "new disk"
-    """Is a voter by name, with a disk that the roster does not know: the old one was lost, or is not to be trusted. It is let back
-    when it was filled."""
+    """Has a voter's name but a disk that the roster does not know, because the old one was lost or cannot be trusted. It is
+    readmitted once the new disk has caught up.
+    """
     MEMBER = "member"
-    """Has not said that it keeps anything."""
+    """Has not reported a store."""
 
 
 def role_of(home: Home, roster: Roster | None, node: NodeId) -> Role:
-    """By the roster, and by the disk that it last said it has."""
+    """A node's role, judging by the roster and the store id that the node last reported."""
     store = home.stores.get(node)
     known = roster.voters.get(node) if roster is not None else None
     if roster is None or known is None:
@@ -45,7 +46,7 @@ def role_of(home: Home, roster: Roster | None, node: NodeId) -> Role:
 
 
 def copies_of(home: Home, replicas: Mapping[int, Replica], sets: Sequence[Members]) -> tuple[int, int]:
-    """Of how many partitions there is a whole copy here; and how many should be here, by the replica sets, that do not vote yet."""
+    """Count this node's complete copies, and the partitions assigned to it in which it cannot vote yet."""
     whole = {number for number, replica in replicas.items() if replica.ready and number != ROSTER}
     voting = {number for number in whole if replicas[number].is_member(home.me)}
     wanted = {number for number, members in enumerate(sets) if home.me in members}

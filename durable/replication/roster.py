@@ -1,31 +1,32 @@
-"""Who may vote: changed one node at a time, by the voters, after the data is where it will be needed.
+"""Membership changes: the voters add or remove one node at a time, after the data is where it will be needed.
 
-**Why it exists.** Replica sets come from the decided roster, never from who seems alive: two nodes that see different members
-must still agree on who holds which partition. And a change that comes before its copies would leave partitions with a majority
-of empty disks.
+**Why it exists.** Replica sets come from the decided roster, never from who seems alive. Two nodes with different member
+lists must still agree on who holds which partition. The copies have to come first, or a change could leave a partition with
+a majority of empty disks.
 
-**How it works.** The roster's log is one more partition, owned like any other; its generations are the roster's versions, and
-each holds one entry, the seal that names the next. Its owner changes one thing at a time, always the first of these that is
-wished for:
+**How it works.** The roster's log is one more partition, with an owner like any other. Its generations are the roster's
+versions, and each holds a single entry: the seal that names the next. The owner makes one change at a time, in this order
+of priority (R is the replication factor):
 
-==================  ========================================================  ===============================================
-why                 next roster                                               given up when
-==================  ========================================================  ===============================================
-a voter is back     with the disk that it has now: its copies are lacking     it is not alive, asks no more, has another disk
-a node asks out     without it, if R voters that are alive remain             it asks no more
-a node asks in      with it, and the disk that it has now                     it is not alive, asks no more, has another disk
-a node asks out     without it, also if less remain: who stays has the data   it asks no more
-a voter is dead     without it, if R voters remain: after ``replace_after``   it is back
-==================  ========================================================  ===============================================
+======================  =======================================================  ====================================
+reason                  the next roster                                          abandoned when the node
+======================  =======================================================  ====================================
+a voter has a new disk  names the new disk, which lacks its copies               dies, stops asking, or changes disks
+a node asks to leave    omits it, if R live voters remain                        stops asking
+a node asks to join     includes it, with its current disk                       dies, stops asking, or changes disks
+a node asks to leave    omits it even if fewer remain, since they have the data  stops asking
+a voter is dead         omits it after ``replace_after``, if R voters remain     comes back
+======================  =======================================================  ====================================
 
-Nobody is let out if a majority of the others is not alive, or none that could own a partition. The plan is told to all; the owner
-of each partition makes copies (learners) at those who would come in, and says when they are made. When all partitions are ready,
-the seal is written; decided, it spreads with everything that is sent. A partition that nobody owns is not waited for: it moves when
-it has an owner. A plan for which no further partition gets ready for a third of ``rpc_timeout`` is put off until the others have
-had their turn, and then has twice as long.
+A node may leave only if a majority of the others is alive, including one that can own partitions.
 
-**Limits.** A lost majority is nothing that this can mend: it takes an operator's word (`durable.storage.recovery`). What is
-wished for is kept in memory: it is asked for until it is so. Read next: `reads`.
+The plan goes to every current and future voter. Each partition's owner replicates to the incoming members as learners, and
+reports when they have caught up. Once all partitions are ready, the seal is written, and the decided roster spreads with
+ordinary traffic. The plan does not wait for a partition without an owner, which moves when it gets one. A plan that makes
+no progress for a third of ``rpc_timeout`` is postponed until the others have had their turn, and then gets twice as long.
+
+**Limits.** Recovering from a lost majority takes an operator (`durable.storage.recovery`). Requests are kept only in
+memory, so nodes repeat them until they are granted. Read next: `birth`.
 """
 
 from __future__ import annotations
@@ -42,13 +43,13 @@ from durable.routing.placement import place
 from durable.routing.ring import VIRTUAL_NODES_MAX
 
 FRESH_INTERVALS = 5
-"""A wish, a plan or a report that was not repeated for so long is forgotten."""
+"""A request, plan or report expires unless it is repeated within this many gossip intervals."""
 DOUBLINGS_MAX = 5
-"""The longest turn of a plan that comes no nearer is so many times twice the first."""
+"""The time allowed for a stalled plan doubles at most this many times."""
 
 
 class Why(IntEnum):
-    """The rows of the table, the first first."""
+    """The reasons for a change, in the order of the table above. The lowest is the most urgent."""
 
     RETURN = 0
     OUT = 1
@@ -65,7 +66,7 @@ class Wish(NamedTuple):
 
 
 def is_sound(roster: Roster, known: Roster | None, tuning: ReplicationTuning) -> bool:
-    """Whether replica sets can be made of it, and it does not change what was fixed at birth."""
+    """Whether the roster yields valid replica sets and keeps the settings that the cluster was founded with."""
     if known is not None:
         return bool(roster.voters) and roster.settings == known.settings
     try:
@@ -77,33 +78,41 @@ def is_sound(roster: Roster, known: Roster | None, tuning: ReplicationTuning) ->
 
 
 def replica_sets(roster: Roster) -> list[Members]:
-    """For each partition: R voters in the order of the ring, with their disks; few of them witnesses (`placement`)."""
+    """Each partition's replica set: R voters in ring order, with their store ids. `placement` limits the witnesses."""
     voters, settings = roster.voters, roster.settings
     numbers = [int(settings[name]) for name in ("virtual_nodes_per_node", "partitions", "replicas")]
     return [{node: voters[node] for node in nodes} for nodes in place(tuple(voters), roster.witnesses, *numbers)]
 
 
 class Planner:
-    """What the roster's owner wants to change."""
+    """Chooses the next roster change and tracks its progress. Only the roster's owner makes plans."""
 
     def __init__(self, home: Home) -> None:
         self._home = home
         self._asks: dict[NodeId, tuple[AskChange, float]] = {}
+        """The latest request about each node, and when it arrived."""
         self._down_since: dict[NodeId, float] = {}
+        """When each dead voter was first seen to be down."""
         self._ready: dict[NodeId, tuple[frozenset[int], float]] = {}
+        """The partitions that each owner has reported ready for the plan, and when."""
         self._owned_at: dict[int, float] = {}
-        """When it was last said of a partition that somebody owns it."""
+        """When each partition was last reported to have an owner."""
         self._change: AskChange | None = None
+        """The request that the plan carries out."""
         self._planned_at = self._grew_at = 0.0
+        """When the plan was made, and when it last made progress or was postponed."""
         self._most = 0
+        """The most partitions that have been ready for this plan at once. Progress means exceeding it."""
         self._put_off: dict[NodeId, int] = {}
-        """How often the plan for a node did not get ready."""
+        """How many times each node's plan has been postponed."""
         self._spent: dict[NodeId, float] = {}
-        """For how long its plans came no nearer before they were given up, since it was put off the last time."""
+        """How many seconds each node's abandoned plans have spent stalled. Enough of them count as a postponement."""
         self.begun: dict[NodeId, None] = {}
-        """Who is known to have a roster on its disk, and so has begun what is its own."""
+        """The voters known to have a roster on disk, and therefore to have created their first replicas."""
         self._number = 0
+        """Counts the plans that this node has made."""
         self.plan: Plan | None = None
+        """The plan in progress, if any."""
 
     def ask(self, change: AskChange) -> None:
         self._asks[change.node] = (change, self._home.now)
@@ -115,24 +124,24 @@ class Planner:
             self._owned_at.update(dict.fromkeys(ready.owned, now))
 
     def forget_node(self, node: NodeId) -> None:
-        """Nobody needs to know what it has said."""
+        """Forget a node's requests and reports."""
         for known in (self._asks, self._ready, self.begun):
             known.pop(node, None)
 
     def forget(self) -> None:
-        """A roster was decided, or this node does not own the roster any more."""
+        """Drop the plan, for example because a roster was decided or this node no longer owns the roster."""
         self.plan = self._change = None
         self._ready.clear()
 
     def watch(self, roster: Roster) -> None:
-        """Every gossip interval, everywhere: who is down, and since when."""
+        """Called every gossip interval on every node. Track which voters are down, and expire old requests."""
         home, since = self._home, self._down_since
         self._down_since = {node: since.get(node, home.now) for node in roster.voters if not home.is_live(node)}
         fresh_s = FRESH_INTERVALS * home.tuning.gossip_interval_s
         self._asks = {node: ask for node, ask in self._asks.items() if home.now - ask[1] <= fresh_s}
 
     def beat(self, roster: Roster) -> Roster | None:
-        """Every gossip interval, at the owner: the next roster, if it may be written now."""
+        """Called every gossip interval on the roster's owner. Returns the next roster once it may be written."""
         wishes, home = self._wishes(roster), self._home
         if self.plan is not None:
             if self._is_void(wishes):
@@ -154,7 +163,7 @@ class Planner:
         return None
 
     def _is_void(self, wishes: Mapping[NodeId, Wish]) -> bool:
-        """Whether it is not wished for any more, or something else is more urgent."""
+        """Whether the plan is no longer wanted, or another change is more urgent."""
         change = self._change
         if change is None or change.node not in wishes or wishes[change.node].change != change:
             return True
@@ -165,7 +174,7 @@ class Planner:
         return self._put_off.get(node, 0), wishes[node].why
 
     def _give_up(self) -> None:
-        """The time that it took counts: who comes and goes could make the others wait for ever."""
+        """Abandon the plan and charge the wasted time to its node. Otherwise a flapping node could starve the others."""
         change, home = self._change, self._home
         if change is not None:
             spent_s = self._spent.pop(change.node, 0.0) + home.now - self._grew_at
@@ -188,7 +197,7 @@ class Planner:
         return len(ready) >= partitions
 
     def _without_owner(self, roster: Roster, partitions: int) -> list[int]:
-        """Partitions that are not waited for: nobody has owned them for long, and what they begin with is somewhere."""
+        """The partitions not to wait for: they have long had no owner, and some node holds their base."""
         now, waits_s = self._home.now, self._home.tuning.planning_patience_s
         long = [n for n in range(partitions) if now - max(self._owned_at.get(n, 0.0), self._planned_at) > waits_s]
         if roster.version > 1 or not long:
@@ -197,7 +206,7 @@ class Planner:
         return [n for n in long if not begun.isdisjoint(sets[n])]
 
     def _count_waiting(self) -> None:
-        """No further partition has got ready for long: whoever was put off less comes first; then this one has twice as long."""
+        """Postpone a stalled plan. Changes that were postponed less often go first, and then this one gets twice as long."""
         change, home = self._change, self._home
         if change is not None:
             times = self._put_off.get(change.node, 0)

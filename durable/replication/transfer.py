@@ -1,25 +1,27 @@
-"""Fetching a log that is not one's own yet: staged aside, swapped in whole.
+"""Fetching another replica's log: the entries are staged separately, then swapped in all at once.
 
-**Why it exists.** A copy that is cut short so that the new owner's entries can be written behind the cut is, until they are all
-there, a copy that lost what a majority was told is safe (314 of 6,000 random runs lost commits so). So what arrives is kept
-beside the log; log, ``log_epoch`` and generation change in one durable batch; until then a promise reports the old log.
+**Why it exists.** Suppose a replica cut its log short to make room for the new owner's entries. Until they had all arrived,
+it would be missing entries that it had acknowledged (314 of 6,000 random runs lost commits this way). So incoming entries
+are kept beside the log. The log, ``log_epoch`` and generation change in one durable batch, and until then any promise
+reports the old log.
 
-==========  ====================================  =================================  ======================================
-kind        who fetches                           from whom, until                   then
-==========  ====================================  =================================  ======================================
-CANDIDATE   who has a majority's promises         the best of them; its last         its log is of the new epoch, it owns
-SYNC        whose log is not of the epoch         the owner; the epoch's beginning   its log is of that epoch; Ack
-CATCH_UP    who missed entries of the epoch       the owner; what it was told of     the entries are appended; Ack
-BASE        a member of the next generation       who holds that; the seal, or all   it takes part in that generation
-                                                  that an owner put behind it
-==========  ====================================  =================================  ======================================
+=========  ============================================  ============================================  ===========================
+kind       fetched by                                    source and extent                             afterwards
+=========  ============================================  ============================================  ===========================
+CANDIDATE  a candidate with a majority's promises        the voter with the best log, to its end       it owns the new epoch
+SYNC       a follower that has not adopted the epoch's   the owner, up to where the epoch began        it adopts the log; Ack
+           log
+CATCH_UP   a follower that missed entries                the owner, up to the last index announced     it appends the entries; Ack
+BASE       a member of the next generation               any holder, up to the seal or to the end of   it enters that generation
+                                                         a later owner's log
+=========  ============================================  ============================================  ===========================
 
-**How it works.** The one who fetches asks for a piece, gets it, asks for the next; who is asked remembers nothing. It fetches
-from its own ``commit + 1`` on, because committed entries are the same everywhere. If the source has truncated them, it sends
-its applied range instead, which replaces the own one, and the entries behind it.
+**How it works.** The receiver asks for one piece at a time, so the source need not track it. It starts at its own ``commit
++ 1``, because committed entries are the same everywhere. If the source has truncated those entries, it sends a snapshot of
+its applied range, which replaces the receiver's, and then the entries that follow.
 
-**Limits.** What is staged lies in memory, all partitions of a node together up to ``snapshot_bytes_max``. When it becomes more,
-those who hold least let go and ask again later, until it fits: who holds most goes on, so somebody always comes to an end.
+**Limits.** Staged data is held in memory, up to ``snapshot_bytes_max`` for the whole node. Above that, the smallest
+transfers discard their data until the rest fits, and retry later. The largest continues, so one of them always finishes.
 
 Read next: `election`.
 """
@@ -41,6 +43,7 @@ if TYPE_CHECKING:
     from durable.replication.replica import Replica
 
 TRIES_MAX = 3
+"""A transfer is abandoned after this many unanswered retries in a row."""
 
 
 class Kind(Enum):
@@ -51,7 +54,7 @@ class Kind(Enum):
 
 
 class Transfer:
-    """One log under way. ``end`` is the last index staged; complete when it has reached ``floor``."""
+    """One fetch in progress. It is complete when ``end`` reaches ``floor``."""
 
     __slots__ = ("bytes", "commit", "end", "entries", "epoch", "floor", "generation", "heard_at", "kind", "log_epoch", "members",
                  "number", "replica", "restarts", "rows", "snapshot_index", "source", "start", "tries")  # fmt: skip
@@ -70,38 +73,58 @@ class Transfer:
         self.replica = replica
         self.kind = kind
         self.source = source
+        """The node to fetch from."""
         self.generation = generation
+        """The generation that the replica will be in after the swap."""
         self.members = members
+        """The replica set of that generation."""
         self.epoch = epoch
+        """The epoch that the replica is campaigning for or following. For a base, the epoch that the source has promised."""
         self.floor = floor
+        """The index that the staged log must reach."""
         self.log_epoch = log_epoch if kind is Kind.BASE else epoch
-        """Whose log this is, when it is here: nobody's, for what a generation begins with."""
+        """The epoch that the log will belong to after the swap. A plain base has `ZERO`."""
         self.start = (replica.log.last if kind is Kind.CATCH_UP else replica.commit) + 1
+        """The first index to fetch. The swap replaces the local entries from here on."""
         self.end = self.start - 1
+        """The last index staged so far."""
         self.entries: list[bytes] = []
+        """The staged entries, which begin at ``start`` or just after the snapshot."""
         self.commit = replica.commit
+        """The highest commit index known, which the replica takes over after the swap."""
         self.rows: list[tuple[bytes, bytes]] | None = None
-        self.snapshot_index = self.number = self.bytes = self.tries = self.restarts = 0
+        """The staged snapshot, or None if the source has not sent one."""
+        self.snapshot_index = 0
+        """The last index that the snapshot covers."""
+        self.number = 0
+        """The number of the next snapshot piece, or 0 if no snapshot is partly received."""
+        self.bytes = 0
+        """The size of the staged data."""
+        self.tries = 0
+        """How many retries there have been since the last piece arrived."""
+        self.restarts = 0
+        """How many times a snapshot has had to start over."""
         self.heard_at = replica.home.now
+        """When the last piece arrived, or the request was last repeated."""
 
     @property
     def is_base(self) -> bool:
         return self.kind is Kind.BASE
 
     def begin(self) -> None:
-        """Ask for the first piece; or finish, if there is nothing to fetch."""
+        """Ask for the first piece, or finish at once if there is nothing to fetch."""
         self.replica.home.quiet.stir(self.replica)
         self.replica.transfer = self
         self._go_on()
 
     def is_overdue(self) -> bool:
-        """Nothing has come for a while: twice as long after each restart, or a slow link would never get to the end."""
+        """Whether the transfer has stalled. The timeout doubles with each restart, or a slow link would never finish."""
         home = self.replica.home
         return home.now - self.heard_at > doubled(self.restarts) * home.tuning.gossip_interval_s
 
     def again(self) -> None:
-        """Nothing came for a while: ask for what is missing."""
-        if self.number:  # in the middle of a snapshot: from its beginning
+        """Retry a stalled transfer."""
+        if self.number:  # an interrupted snapshot has to start over
             self.rows, self.number, self.bytes = None, 0, 0
             self.restarts += 1
         self.tries += 1
@@ -109,12 +132,12 @@ class Transfer:
         self._ask()
 
     def _let_go(self) -> None:
-        """Forget what is staged. It is asked for again when it has not come for a while."""
+        """Discard the staged data. The transfer will become overdue and ask for it again."""
         self.rows, self.entries, self.end = None, [], self.start - 1
         self.number = self.bytes = 0
 
     def _has_room(self) -> bool:
-        """Whether this one may go on, now that it holds more. Not: it let go, or is given up, because alone it is too large."""
+        """Enforce the memory limit. Returns False if this transfer had to discard its data, or is too large even on its own."""
         home = self.replica.home
         under_way = [replica.transfer for replica in home.quiet.restless.values() if replica.transfer is not None]
         excess = sum([transfer.bytes for transfer in under_way]) - home.tuning.snapshot_bytes_max
@@ -150,7 +173,7 @@ class Transfer:
 
     def on_piece(self, piece: Piece) -> None:
         if self.number or piece.start != self.end + 1 or not piece.entries:
-            return  # in the middle of a snapshot: an answer to an older question, which would end the transfer with half of it
+            return  # a stale reply; in the middle of a snapshot, it could end the transfer with only half the rows
         if not all(map(is_entry, piece.entries)):
             self.replica.home.dropped["no entry"] += 1
             return
@@ -165,9 +188,9 @@ class Transfer:
     def on_snapshot(self, piece: SnapshotPiece) -> None:
         if piece.number == 0:
             if piece.index <= self.end or (self.log_epoch == ZERO and piece.index > self.floor):
-                return  # nothing new in it, or more than the generation began with
+                return  # it holds nothing new, or goes beyond the generation's base
             self.rows, self.number, self.bytes, self.snapshot_index = [], 0, 0, piece.index
-            self.entries, self.end = [], self.start - 1  # they stood on an older snapshot, if there was one
+            self.entries, self.end = [], self.start - 1  # any staged entries followed an older snapshot
         if self.rows is None or piece.number != self.number or piece.index != self.snapshot_index:
             return
         self.rows += piece.rows
@@ -181,13 +204,14 @@ class Transfer:
             self._go_on()
 
     def is_hopeless(self) -> bool:
-        """Asked again and again for what the source has no more, or not since its disk is another one: somebody else may offer it,
-        or the owner's next word begins it anew. A candidacy has an end of its own.
+        """Whether to give up on a source that does not answer, perhaps because it no longer has the data or has a new disk.
+
+        Another node's offer, or the owner's next message, starts a new transfer. A candidacy has its own timeout.
         """
         return self.kind is not Kind.CANDIDATE and self.tries >= TRIES_MAX
 
     def still_wanted(self) -> bool:
-        """Whether what was fetched may still be swapped in: the world may have changed meanwhile."""
+        """Whether the staged log may still be swapped in. The epoch or generation may have changed in the meantime."""
         replica = self.replica
         if self.is_base:
             return self.generation > replica.known_generation
@@ -196,7 +220,7 @@ class Transfer:
         return self.kind is not Kind.CATCH_UP or replica.adopted(self.epoch)
 
     def finish(self) -> None:
-        """R3. Everything is here: swap it in, in one batch."""
+        """R3. Swap the complete log in, in one batch."""
         replica = self.replica
         replica.transfer = None
         if not self.still_wanted():
@@ -219,7 +243,10 @@ class Transfer:
             replica.home.dirty[replica.partition] = replica
 
     def _is_news(self) -> bool:
-        """Catching up: of the same epoch, so the same entries. What came meanwhile by itself is kept, never cut."""
+        """Skip the entries that Appends have delivered meanwhile, and return whether anything is left.
+
+        Both come from the same epoch, so they are identical, and the log must never be cut short.
+        """
         last = self.replica.log.last
         if last >= self.end or (self.rows is not None and self.snapshot_index <= last):
             return False
@@ -229,7 +256,7 @@ class Transfer:
         return True
 
     def _skip_committed(self) -> None:
-        """The generation before went on meanwhile: what it has committed since is here, and may be truncated already."""
+        """Skip the entries that this replica has committed since the transfer began. It may already have truncated them."""
         known = self.replica.commit + 1 - self.start
         if self.rows is None and known > 0:
             del self.entries[:known]
@@ -258,7 +285,7 @@ class Transfer:
 
 
 def serve(replica: Replica, sender: NodeId, fetch: Fetch) -> None:
-    """Answer a Fetch, if this log is the one that is meant, and has not been promised to somebody newer meanwhile."""
+    """Answer a Fetch, if this is the log that it asks for and no newer epoch has been promised in the meantime."""
     home, log, epoch = replica.home, replica.log, fetch.epoch
     if home.suspect:
         return

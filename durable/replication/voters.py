@@ -1,16 +1,16 @@
-"""The roster as one node knows it: how it hears of a change, makes it its own, and does its part in the next one.
+"""One node's view of the roster: how it learns of a change, records it, and helps to prepare the next one.
 
-==================  ================================================================================================
-what                does
-==================  ================================================================================================
-birth               the first roster, when all founders have accepted: `birth`
-news                the newest decided roster is kept, with this node's place in it: `rosterlog`
-a Hello             of a node with another cluster: nothing of it is believed; with an older roster: it gets this one
-its own partitions  copies for those whom the roster, or a plan, brings in; the seal when they are made: `owner`
-the roster's log    if this node owns it, it plans the next change: `roster`
-==================  ================================================================================================
+==================  =================================================================================================
+subject             what the node does
+==================  =================================================================================================
+birth               creates the first roster once all founders have accepted (`birth`)
+news                stores the newest decided roster, and its own place in it (`rosterlog`)
+a Hello             ignores a sender from another cluster; sends the roster to one that has an older version
+its own partitions  replicates to the members that the roster or a plan adds, and seals once they are ready (`owner`)
+the roster's log    plans the next change, if it owns this log (`roster`)
+==================  =================================================================================================
 
-Read next: `replication`.
+Read next: `roles`.
 """
 
 from __future__ import annotations
@@ -39,14 +39,15 @@ from durable.replication.roster import FRESH_INTERVALS, Planner, is_sound, repli
 from durable.replication.rosterlog import begin_roster_generation, first_states
 
 NEWS_INTERVALS = 0.25
-"""A node that is behind is told at most so often."""
+"""The minimum time, in gossip intervals, between two RosterNews to a node that is behind."""
 NAMES_MAX = 1_024
-"""Of so many nodes something is remembered; or of twice as many as are needed, if that is more. A cluster has less, and whoever
-holds the key can invent names without end."""
+"""How many nodes to remember, or twice the number needed if that is more. Real clusters are smaller, but anyone with the key
+can invent any number of names.
+"""
 
 
 class _Planned(NamedTuple):
-    """A plan as it was last heard, and of whom."""
+    """The latest plan received, with its replica sets, its sender and its time of arrival."""
 
     plan: Plan
     sets: list[Members]
@@ -55,7 +56,7 @@ class _Planned(NamedTuple):
 
 
 class Voters:
-    """The decided roster, the replica sets that follow from it, and what this node wants to have changed."""
+    """The decided roster, the replica sets that follow from it, and the changes that this node is requesting."""
 
     def __init__(
         self, home: Home, replicas: dict[int, Replica], replica_class: type[Replica], loaded: Loaded, witness: bool
@@ -66,20 +67,27 @@ class Voters:
         self.witness = witness
         home.electable = not witness
         self.roster: Roster | None = None
+        """The newest decided roster that this node knows, or None until it founds or joins a cluster."""
         self.sets: list[Members] = []
+        """Each partition's replica set under that roster."""
         self.wishes: dict[NodeId, AskChange] = {}
+        """The changes that this node wants, by the node affected. Each is requested whenever the roster differs from it."""
         self._names_max = NAMES_MAX
+        """Unneeded nodes are forgotten once this many are known."""
         self.foreign: set[NodeId] = set()
         """Nodes of another cluster."""
         self.birth = Birth(home, loaded.found, witness=witness)
         self.planner = Planner(home)
         self._planned: _Planned | None = None
+        """The plan for which this node is making copies, if any."""
         self._told_at: dict[NodeId, float] = {}
+        """When each node that was behind was last sent the roster."""
         self._saved_before = 0
+        """The roster version that was on stable storage when the latest write of a roster began."""
         self._saving = 0, loaded.roster.version if loaded.roster is not None else 0
-        """The mark of the write of a roster, and its version; ``_saved_before`` is what was on stable storage then."""
+        """The mark of that write, and the version that it stores."""
         self._at_rest = -1
-        """The count of changes at which every partition was where the roster says."""
+        """The value of ``home.changes`` when a scan last found no partition to move. -1 forces another scan."""
         if loaded.roster is not None:
             self._use(loaded.roster)
             if home.me in loaded.roster.voters:
@@ -96,7 +104,7 @@ class Voters:
         return wish is not None and wish.store_id is not None and not self.voter
 
     def may_leave(self) -> bool:
-        """Whether no voter has its name, or is planned to, and others hold its copies; or no other voter could own anything."""
+        """Whether this node is out of the roster and the plan and others hold its copies, or no other voter could take over."""
         home, voters = self.home, self.roster.voters if self.roster is not None else ()
         if home.me in voters and not any(home.may_own(node) for node in voters if node != home.me):
             return True
@@ -104,7 +112,7 @@ class Voters:
 
     @property
     def leaving(self) -> str | None:
-        """What it still waits for, if it wants out, in words."""
+        """A description of what this node is still waiting for, if it has asked to leave."""
         wish = self.wishes.get(self.home.me)
         if wish is None or wish.store_id is not None or self.roster is None:
             return None
@@ -122,7 +130,7 @@ class Voters:
         )
 
     def is_planned(self, node: NodeId) -> bool:
-        """Whether it would be a voter by the plan that was last heard."""
+        """Whether the latest plan would make the node a voter."""
         return self._planned is not None and node in self._planned.plan.roster.voters
 
     @property
@@ -133,12 +141,12 @@ class Voters:
         return Hello(home.store_id, roster.cluster_id if roster else b"", self._saved_version(), stands)
 
     def _saved_version(self) -> int:
-        """Of the roster that is on stable storage here: others count on what came with it."""
+        """The version of the roster on stable storage. Peers rely on the replicas that were written with it."""
         mark, version = self._saving
         return version if self.home.synced_mark >= mark else self._saved_before
 
     def peers(self) -> list[NodeId]:
-        """Everybody alive, and every voter."""
+        """Every other node that is alive or is a voter."""
         nodes = {**self.home.live, **dict.fromkeys(self.roster.voters if self.roster else ())}
         return [node for node in nodes if node != self.home.me]
 
@@ -146,15 +154,15 @@ class Voters:
         self.wish(AskChange(self.home.me, self.home.store_id, self.witness))
 
     def wish(self, change: AskChange) -> None:
-        """Asked for until it is so."""
+        """Request a change, repeatedly, until the roster reflects it."""
         self.wishes[change.node] = change
 
     def bootstrap(self) -> None:
-        """A cluster of one. What its store holds already counts as entry 1 of each partition."""
+        """Found a cluster of one. The store's existing contents count as entry 1 of each partition."""
         self._learn(self.birth.first_roster({self.home.me: self.home.store_id}), applied=1)
 
     def beat(self) -> None:
-        """Every gossip interval."""
+        """Called every gossip interval. Advance the birth and any moves, and repeat this node's requests."""
         roster = self.roster
         self.birth.beat()
         if roster is not None:
@@ -166,10 +174,10 @@ class Voters:
                 for peer in self.peers():
                     self.home.send(peer, change)
 
-    # Decided
+    # The decided roster
 
     def decide(self, roster: Roster) -> None:
-        """The seal of the roster's log is committed: this is the roster."""
+        """Adopt a roster whose seal has been committed in the roster's log."""
         log = self.replicas[ROSTER]
         decided_here = log.owner is not None
         self._learn(roster)
@@ -179,7 +187,7 @@ class Voters:
             log.election.campaign()
 
     def _learn(self, roster: Roster, applied: int = 0) -> None:
-        """A roster was decided. ``applied``: what a cluster of one begins with, its store as it is, counts as entry 1."""
+        """Store and use a decided roster. ``applied`` is 1 for a cluster of one, whose existing rows count as entry 1."""
         home, known = self.home, self.roster
         if known is not None and (roster.version <= known.version or roster.cluster_id != known.cluster_id):
             return
@@ -217,10 +225,10 @@ class Voters:
                     if node != self.home.me:
                         self.home.send_synced(node, RosterNews(birth.decided))
 
-    # The next one
+    # The next roster
 
     def _move_on(self, roster: Roster) -> None:
-        """R8, R9. Copies for those whom the roster, or its plan, brings in; the seal when they are made."""
+        """R8, R9. Replicate to the members that the roster or the plan adds. Seal a partition once a decided move is ready."""
         planned, home = self._planned, self.home
         fresh_s = FRESH_INTERVALS * home.tuning.gossip_interval_s
         if planned is not None and (planned.plan.roster.version <= roster.version or home.now - planned.at > fresh_s):
@@ -271,8 +279,9 @@ class Voters:
             self.on_plan(self.home.me, self.planner.plan)
 
     def _forget_strangers(self) -> None:
-        """Of whoever is alive, a voter, or has to do with a copy that is here, everything is kept. Of all others nothing need be:
-        the first message of every frame says again what there is to know of its sender.
+        """Forget every node that is not alive, a voter, or involved with a local replica.
+
+        Nothing is lost, because the Hello in every frame introduces its sender again.
         """
         home, needed = self.home, set(self.peers())
         needed.update([home.me], self.birth.founders, self._planned.plan.roster.voters if self._planned is not None else ())
@@ -321,7 +330,7 @@ class Voters:
 
     def on_found(self, sender: NodeId, found: Found) -> None:
         if self.roster is not None:
-            self.home.send_synced(sender, RosterNews(self.roster))  # a veto: there is a cluster
+            self.home.send_synced(sender, RosterNews(self.roster))  # a veto: a cluster already exists
         else:
             self.birth.on_found(sender, found)
 
