@@ -34,6 +34,7 @@ class Page:
 
     markers: list[tuple[int, str]] = field(default_factory=list)  # number and file:line of each whole notebook
     stamps: dict[int, str] = field(default_factory=dict)  # `Result.stamp` of each demo that it shows, whole or in part
+    own_pages: dict[int, str | None] = field(default_factory=dict)  # where the `gallery` had the demo of each marker
     meant: set[int] = field(default_factory=set)  # numbers in faulty markers, whose notebooks are not reported as unused too
     problems: list[str] = field(default_factory=list)
     editions: list[tuple[tuple[str, ...], str]] = field(default_factory=list)  # packages, and what was said of them

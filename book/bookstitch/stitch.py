@@ -19,6 +19,7 @@ from sphinx.transforms import SphinxTransform
 
 from bookstitch.demos import unknown_demo
 from bookstitch.excerpt import BadRequest, Request, cut
+from bookstitch.gallery import own_pages, render_card
 from bookstitch.leaks import WIDGET_STATE, notebook_leaks, widget_models
 from bookstitch.links import ancestors, is_output
 from bookstitch.marker import FORM, MARKER, MalformedMarker, check_text, numbers_in, parse_comment
@@ -62,7 +63,7 @@ class StitchDemos(SphinxTransform):
             self.page.meant |= numbers_in(f"demo {node['number']}" if isinstance(node, Request) else node.astext())
 
     def stitch(self, node: nodes.Element, number: str, options: dict[str, Any]) -> None:
-        """Replace one node by a notebook, or by the cell that the options name."""
+        """Replace one node by a notebook, by its card, or by the cell that the options name."""
         settings, results = self.build.settings, self.build.results
         if isinstance(node.parent, nodes.TextElement):
             place = {"title": "heading", "entry": "table"}
@@ -81,6 +82,10 @@ class StitchDemos(SphinxTransform):
         elif options:
             raise BadRequest("a caption and options apply to one cell; say which with :cell:")
         else:
+            own = self.page.own_pages[int(number)] = own_pages(self.env).get(int(number))
+            if own and own != self.env.docname:
+                node.replace_self(render_card(self.document, node, result.demo, notebook, own))
+                return
             self.page.markers.append((int(number), self.where(node)))
             made = render_notebook(self.document, node, result.demo, notebook)
         for inner in made.findall(nodes.Element):

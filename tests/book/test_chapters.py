@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-CHAPTERS = sorted((ROOT / "book" / "chapters").glob("*.md"))
+CHAPTERS = sorted((ROOT / "book" / "chapters").rglob("*.md"))
 EXAMPLES = sorted((ROOT / "book" / "examples").glob("*.py"))
 each_chapter = pytest.mark.parametrize("chapter", CHAPTERS, ids=lambda path: path.stem)
 DIRECTIVE = re.compile(r"^```\{(\w+)\}[ \t]*([^\n]*)\n((?::[^\n]*\n)*)(.*?)^```", re.MULTILINE | re.DOTALL)
@@ -88,15 +88,15 @@ def test_every_reference_is_cited_and_every_citation_has_its_reference() -> None
 MARKER = re.compile(r'^<!-- @demo:num="(\d+)" -->$(?!\n```$)', re.MULTILINE)  # not one that a page quotes
 
 
-def test_each_demonstration_stands_in_one_chapter_in_order_and_chapter_seven_leads_to_all() -> None:
-    texts = {chapter.stem: chapter.read_text("utf8") for chapter in CHAPTERS}
-    numbers = [int(path.name[:2]) for path in sorted((ROOT / "demos").glob("[0-9][0-9]-*.ipynb"))]
-    shown = {stem: [int(number) for number in MARKER.findall(text)] for stem, text in texts.items()}
-    assert sorted(number for found in shown.values() for number in found) == numbers
-    assert all(found == sorted(found) for found in shown.values())
-    for text in texts.values():
-        for anchor in re.findall(r'^\((demo-[\w-]+)\)=$', text, re.MULTILINE):
-            assert f"(#{anchor})" in texts["07-demonstrations"], f"chapter 7 does not lead to {anchor}"
+def test_each_demonstration_has_a_page_with_its_title_and_a_card_in_chapter_seven() -> None:
+    notebooks = sorted((ROOT / "demos").glob("*.ipynb"))
+    cards = MARKER.findall((ROOT / "book/chapters/07-demonstrations.md").read_text("utf8"))
+    assert sorted(map(int, cards)) == [int(path.name[:2]) for path in notebooks]
+    for path in notebooks:
+        [(number, title)] = re.findall(r'"# (\d+)\. (.*?)\\n', path.read_text("utf8"))
+        page = (ROOT / "book/chapters/demonstrations" / f"{path.stem}.md").read_text("utf8")
+        assert f"# {title}" in page.splitlines()
+        assert MARKER.findall(page) == [number]
 
 
 def sessions() -> list[object]:

@@ -21,7 +21,7 @@ from bookstitch.stage import answer
 
 LIVE = REPOSITORY / "book" / "live"
 NAMES = sorted(path.parent.name for path in LIVE.glob("exercises/*/check.py"))
-CHAPTERS = "\n".join(path.read_text("utf8") for path in sorted((REPOSITORY / "book" / "chapters").glob("*.md")))
+CHAPTERS = "\n".join(path.read_text("utf8") for path in sorted((REPOSITORY / "book" / "chapters").rglob("*.md")))
 
 RIGHT: dict[str, list[str]] = {}
 WRONG: dict[str, dict[str, str]] = {}  # for each exercise: a part of what is said, and the answer
