@@ -1,10 +1,10 @@
 """Chapter 4: who is there. SWIM with Lifeguard, as a pure state machine.
 
-Read in this order: `member` (what is claimed about whom, and which claim wins), `messages` (what travels),
-`gossip` (how news spreads), `suspicion` and `health` (how a slow member is kept from burying a healthy one),
-`outbox` (what rides on a packet), `probe` (whom to ask next), `view` (what one member believes), `joining`
-(who gets in), `swim` (all of it together: the class that a shell drives). Beside them: `effects` (what a
-shell is asked to do), `timers` (when the core wants to be woken), `tuning` (the numbers).
+Read in this order: `member` (claims about members, and which claim wins), `messages` (the wire format), `gossip` (how news
+spreads), `suspicion` and `health` (how a slow member is kept from declaring a healthy one dead), `outbox` (what goes into a
+packet), `probe` (the failure detector), `view` (what one member believes), `joining` (who gets in), `timers` (when the core
+must be woken), `tuning` (the settings), `effects` (the shell's instructions), and `swim`, which puts it all together in the
+class that a shell drives.
 """
 
 from durable.membership.effects import (

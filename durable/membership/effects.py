@@ -1,17 +1,17 @@
-"""Effects: what the membership core wants done. A shell carries them out in order, and decides nothing.
+"""Effects: the membership core's instructions. A shell carries them out in order and decides nothing.
 
-======================  ======================================================================================
-effect                  the shell
-======================  ======================================================================================
-Send                    seals the packet and sends it as one datagram; a datagram may be lost
-Stream                  sends it over a connection: to a new one, or back on the one that the request came by
-MemberChanged           updates the ring and tells whoever listens
-Joined                  a seed let us in: the list is here
-JoinRefused             logs why; if it is final, stops
-OtherClusterHeard       logs it: two clusters of the same name can reach each other
-Displaced               another process runs under our name and outranks us: stops, loudly
-Left                    our leaving has been told: may close
-======================  ======================================================================================
+=================  ============================================================================
+effect             the shell
+=================  ============================================================================
+Send               encrypts the packet and sends it as one datagram, which may be lost
+Stream             sends it over a new connection, or over the one on which the request arrived
+MemberChanged      updates the ring and notifies its listeners
+Joined             learns that a seed has admitted us and sent the member list
+JoinRefused        logs the reason, and stops if the refusal is final
+OtherClusterHeard  logs that two clusters with the same name can reach each other
+Displaced          stops with an error, because another process has our name and outranks us
+Left               may close, because our departure has been announced
+=================  ============================================================================
 
 Read next: `swim`.
 """
@@ -44,9 +44,7 @@ class Stream:
 
 @dataclass(frozen=True, slots=True)
 class MemberChanged:
-    """A member is new, or has another status, life or address. ``was`` is its status before, None if it was
-    not in the list.
-    """
+    """A member is new, or its status, boot number or address has changed. ``was`` is its old status, or None if it is new."""
 
     member: Member
     was: MemberStatus | None
@@ -61,7 +59,7 @@ class Joined:
 
 @dataclass(frozen=True, slots=True)
 class JoinRefused:
-    """A seed did not let us in. ``final``: it will not either way; otherwise the core goes on trying."""
+    """A seed refused to admit us. The core keeps trying unless the refusal is ``final``."""
 
     seed: NodeId
     address: NodeAddress
@@ -86,7 +84,7 @@ class Displaced:
 
 @dataclass(frozen=True, slots=True)
 class Left:
-    """We have told the others that we leave. The core has stopped."""
+    """We have told the others that we are leaving. The core has stopped."""
 
 
 Effect: TypeAlias = Send | Stream | MemberChanged | Joined | JoinRefused | OtherClusterHeard | Displaced | Left

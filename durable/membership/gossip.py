@@ -1,16 +1,15 @@
-"""The gossip queue: news waits here for a packet to ride on, and each item rides a bounded number of times.
+"""The gossip queue: news waits here for a packet to ride on (piggybacking), and rides a limited number of times.
 
-**Why it exists.** Telling everyone directly costs n messages from one member. Handing news on like a rumour
-costs each member a few passengers on packets that it sends anyway, and reaches all in O(log n) rounds.
+**Why it exists.** Telling everyone directly costs one member n messages. Passing news on like a rumour only adds a few
+passengers to packets that are sent anyway, and reaches everyone in O(log n) rounds.
 
-**How it works.** ``take`` fills a packet with the claims that have travelled least, newest first among
-equals. A claim leaves when it has ridden `rides_max` times, or when a greater claim about the same member
-comes in. Suspicions of one member by several accusers are kept apart: each is a confirmation (`suspicion`)
-and must get through.
+**How it works.** ``take`` fills a packet with the claims that have travelled least, breaking ties in favour of the newest.
+A claim leaves the queue after `rides_max` rides, or when a greater claim about the same member arrives. Suspicions from
+different accusers are queued separately, because each is a confirmation (`suspicion`) and must get through.
 
-**Limits.** The spread is probable, not certain: with ``3 ln(n + 1)`` rides a rumour misses some member about
-once in n**2 times, and the 30 s exchange of whole lists repairs that. At most one claim per member and
-accuser waits, so the queue is bounded by the members (and four accusers each).
+**Limits.** Delivery is probable, not certain. With ``3 ln(n + 1)`` rides, about one rumour in n**2 misses some member, and
+the exchange of whole lists every 30 s repairs that. The queue holds at most one claim per member and accuser, and a member
+has at most four accusers.
 
 Source: SWIM, section 4.1 (piggyback, lambda log n, prefer the less gossiped). Read next: `suspicion`.
 """
@@ -24,14 +23,13 @@ from durable.membership.member import Claim, MemberStatus, NodeId, rank
 from durable.membership.messages import claim_bytes
 
 RIDES_FACTOR = 3
-"""The paper's lambda. A member hears a rumour about as often as each member passes it on, so it misses it
-with a probability of
-about exp(-3 ln n) = n**-3, and anybody does with n**-2."""
+"""The paper's lambda. A member hears a rumour about as many times as each member passes it on. So a given member misses it
+with a probability of about exp(-3 ln n) = n**-3, and the chance that any member misses it is n**-2.
+"""
 
 
 def rides_max(members: int) -> int:
-    """How often one claim may ride from one member: 3 ln(n + 1), in a cluster of ``members`` (itself
-    included, at least 1).
+    """How many times a member sends each claim (the retransmit limit): 3 ln(n + 1), where n is ``members``, including itself.
 
     >>> [rides_max(n) for n in (1, 5, 50, 1000)]
     [3, 6, 12, 21]
@@ -48,13 +46,13 @@ class _Passenger:
 
 
 class GossipQueue:
-    """Claims waiting for a ride, by member and then by accuser: a list of a thousand is merged in a thousand
-    steps, not a million.
-    """
+    """The claims that are waiting for a ride."""
 
     def __init__(self) -> None:
         self._waiting: dict[NodeId, dict[NodeId, _Passenger]] = {}
+        """Indexed by member and then by accuser, so that merging a whole member list takes linear time."""
         self._number = 0
+        """Counts the claims added, so that newer ones can go first."""
 
     def __len__(self) -> int:
         return sum(map(len, self._waiting.values()))
@@ -63,34 +61,29 @@ class GossipQueue:
         return bool(self._waiting)
 
     def __contains__(self, node_id: NodeId) -> bool:
-        """Whether a claim about this member still waits."""
+        """Whether a claim about this member is still queued."""
         return node_id in self._waiting
 
     def add(self, claim: Claim) -> None:
-        """Queue a claim. Lesser claims about the same member leave; a claim that is lesser itself is not
-        taken.
-        """
+        """Queue a claim in place of any lesser ones about the same member. Ignore it if a greater one is queued."""
         about = self._waiting.setdefault(claim.node_id, {})
-        # All that wait about one member are of one rank: a greater one clears out the lesser.
+        # All queued claims about one member have the same rank, so comparing with the first is enough.
         for passenger in list(about.values())[:1]:
             if rank(passenger.claim) > rank(claim):
                 return
             if rank(passenger.claim) < rank(claim):
                 about.clear()
         self._number += 1
-        # Only suspicions of several accusers travel side by side; any other claim says the same whoever says
-        # it.
+        # Only suspicions are kept per accuser. Any other claim means the same whoever makes it.
         accuser = claim.origin if claim.status is MemberStatus.SUSPECT else claim.node_id
         about[accuser] = _Passenger(claim, claim_bytes(claim), self._number)
 
     def clear(self) -> None:
-        """Forget all that waits."""
+        """Empty the queue."""
         self._waiting.clear()
 
     def take(self, room_bytes: int, rides: int, without: tuple[Claim, ...] = ()) -> tuple[Claim, ...]:
-        """The claims for one packet, least travelled first, within ``room_bytes``. Each counts as one ride of
-        at most ``rides``.
-        """
+        """Return the claims for one packet, least travelled first, within ``room_bytes``. Each uses up one of its ``rides``."""
         if not self._waiting:
             return ()
         taken: list[Claim] = []

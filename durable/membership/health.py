@@ -1,20 +1,16 @@
-"""Local health: a member that keeps missing what it should hear suspects itself first, and gives the others
-more time.
+"""Local health: a member that keeps missing replies suspects itself first, and gives the others more time.
 
-**Why it exists.** A slow process (starved of CPU, stopped, blocked by its own code) reads its acks late and
-takes the others for dead. From the outside nothing distinguishes its accusations from true ones; from the
-inside there is evidence.
+**Why it exists.** A slow process (starved of CPU, stopped, or blocked by its own code) reads its acks late and concludes
+that the others are dead. Its peers cannot tell these accusations from true ones, but the process itself has evidence.
 
-**How it works.** A score between 0 (well) and 8. The length of the probe period and the timeout of a ping are
-multiplied by score + 1. `CHANGES` is the whole rule.
+**How it works.** Each member keeps a score between 0 (healthy) and 8, and multiplies its probe period and ping timeout by
+score + 1. `CHANGES` is the whole rule.
 
-**Limits.** The slower a member thinks itself, the later it detects true failures: up to 9 times later, and
-its peers do it instead.
+**Limits.** A member that considers itself slow detects real failures up to 9 times later. Its peers detect them instead.
 
-Source: Lifeguard, "Local Health Aware Probe" (its Local Health Multiplier). Against the paper: a failed probe
-costs nothing when every helper answered with a nack, for then the way to the helpers is well and it is the
-target that is silent (memberlist does the same); and a stall of the event loop, which the paper could not
-see, counts. Read next: `outbox`.
+Source: Lifeguard, "Local Health Aware Probe" (the Local Health Multiplier), with two differences. As in memberlist, a
+failed probe costs nothing if every helper sent a nack, which shows that only the target is silent. And a stall of the event
+loop counts as evidence. Read next: `outbox`.
 """
 
 from __future__ import annotations
@@ -25,7 +21,7 @@ SCORE_MAX = 8
 
 
 class Evidence(Enum):
-    """What happened that says something about this member's own health."""
+    """An event that says something about this member's own health."""
 
     PROBE_ANSWERED = "a probe was answered"
     PROBE_FAILED_ALONE = "a probe failed, and nobody could be asked for help"
@@ -45,7 +41,7 @@ CHANGES = {
 
 
 class LocalHealth:
-    """The score. ``enabled=False`` holds it at 0: plain SWIM, to measure against.
+    """The score. ``enabled=False`` holds it at 0, which gives plain SWIM for comparison.
 
     >>> health = LocalHealth()
     >>> health.record(Evidence.REFUTED, times=2)
@@ -59,11 +55,11 @@ class LocalHealth:
         self._enabled = enabled
 
     def record(self, evidence: Evidence, times: int = 1) -> None:
-        """Move the score, within 0 and 8."""
+        """Adjust the score, keeping it between 0 and 8."""
         if self._enabled:
             self.score = min(SCORE_MAX, max(0, self.score + CHANGES[evidence] * times))
 
     @property
     def multiplier(self) -> int:
-        """1 (well) to 9: what timeouts and periods are multiplied by."""
+        """The factor for timeouts and periods, from 1 (healthy) to 9."""
         return self.score + 1

@@ -1,27 +1,27 @@
-"""Getting in: whom to ask, how long to go on asking, and what the one who is asked looks at.
+"""Joining a cluster: which nodes to ask, how long to keep asking, and what they check.
 
-**How it works.** A joiner sends `Join` to every seed that has not answered yet, again after 1, 2, 4, ...
-periods, at most ``exchange_interval_s`` apart, until each has answered once: two halves of a cluster that
-start at the same moment, each with a seed of the other half still down, would otherwise never meet.
+**How it works.** A joiner sends `Join` to every seed, and retries after 1, 2, 4, ... periods (at most
+``exchange_interval_s``) until *each* has answered. If one answer were enough, two halves of a cluster that started at the
+same moment, each finding the other's seeds still down, would never meet.
 
-The one who is asked goes down `ADMISSION`, and the first row that applies refuses. (Another protocol version
-or cluster name never gets this far: the packet is dropped when it is read. A joiner that belongs to another
-cluster of the same name is told `OTHER_CLUSTER`, and the rest of its packet is not read.)
+The seed runs the checks in `ADMISSION` in order, and refuses at the first that fails. (A packet with a different protocol
+version or cluster name is dropped before it gets this far. A joiner that belongs to another cluster of the same name is
+told `OTHER_CLUSTER`, and the rest of its packet is not read.)
 
-=====================  =======  ==============================================================================
-row                    final    what the joiner is told
-=====================  =======  ==============================================================================
-other settings         yes      which differ, here and there
-name in use            no       who has it; let in when that one has left or been found dead
-list full              no       how many there are
-=====================  =======  ==============================================================================
+==================  =====  ==========================================================================
+reason              final  what the joiner is told
+==================  =====  ==========================================================================
+different settings  yes    which settings differ, with both values
+name in use         no     who has the name; the joiner is admitted once that member has left or died
+list full           no     how many members there are
+==================  =====  ==========================================================================
 
-A restart at the same address is not a conflict: its greater boot number replaces what is known, at once.
+A restart at the same address is not a conflict: its higher boot number supersedes the old entry at once.
 
 **Limits.** Whoever holds the cluster's key gets in: admission keeps out mistakes, not intruders
 (`durable.transports.seal` does).
 
-Read next: `swim`.
+Read next: `timers`.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ SEEDS_MAX = 64
 
 
 def settings_that_differ(ours: Mapping[str, str], theirs: Mapping[str, str]) -> str:
-    """Each setting that is not equal, for a human; empty if all are.
+    """Describe the settings that differ. Returns an empty string if none do.
 
     >>> settings_that_differ({"partitions": "256"}, {"partitions": "64"})
     'partitions is 256 here and 64 there'
@@ -55,7 +55,7 @@ def settings_that_differ(ours: Mapping[str, str], theirs: Mapping[str, str]) -> 
 
 def _other_settings(view: View, tuning: Tuning, join: Join) -> str:
     differ = settings_that_differ(tuning.settings, join.settings)
-    return f"this cluster was born with other settings: {differ}. Give the node the same" if differ else ""
+    return f"this cluster was born with other settings: {differ}. Give the node the same settings" if differ else ""
 
 
 def _name_in_use(view: View, tuning: Tuning, join: Join) -> str:
@@ -87,11 +87,11 @@ ADMISSION: tuple[_Row, ...] = (
     (_name_in_use, NOT_YET),
     (_list_full, NOT_YET),
 )
-"""Reasons to refuse, in this order: what finds the reason, and whether trying again is useless."""
+"""The admission checks in order: a function that returns a reason to refuse, and whether that refusal is final."""
 
 
 def refusal(view: View, tuning: Tuning, join: Join) -> Refused | None:
-    """Why the joiner is not let in, or None if it is."""
+    """Return the refusal for a joiner, or None if it is admitted."""
     for find_reason, final in ADMISSION:
         if why := find_reason(view, tuning, join):
             return Refused(join.sequence, why, final)
@@ -105,32 +105,34 @@ class Seeds:
         self._interval_s = interval_s
         self._pause_max_s = pause_max_s
         self._pause_s = interval_s
+        """The delay before the next attempt."""
         self._waiting: dict[NodeAddress, int] = {}
+        """The sequence number of the latest Join sent to each seed."""
 
     def __bool__(self) -> bool:
         return bool(self._waiting)
 
     def ask(self, seeds: Sequence[NodeAddress]) -> None:
-        """Start over with these. Raises `ValueError` past 64."""
+        """Start over with these seeds. Raises `ValueError` if there are more than 64."""
         if len(seeds) > SEEDS_MAX:
-            raise ValueError(f"{len(seeds)} seeds are too many: a few suffice, {SEEDS_MAX} is the bound")
+            raise ValueError(f"{len(seeds)} seeds are too many: a few suffice, {SEEDS_MAX} is the limit")
         self._waiting = dict.fromkeys(seeds, 0)
         self._pause_s = self._interval_s
 
     def attempt(self, next_sequence: Callable[[], int]) -> list[tuple[NodeAddress, int]]:
-        """Whom to ask now, each under a number of its own."""
+        """Return the seeds to ask now, each with a fresh sequence number."""
         for seed in self._waiting:
             self._waiting[seed] = next_sequence()
         return list(self._waiting.items())
 
     def next_pause_s(self) -> float:
-        """How long to wait before asking again; twice as long each time."""
+        """How long to wait before asking again. The delay doubles each time."""
         pause_s = self._pause_s
         self._pause_s = min(2 * pause_s, self._pause_max_s)
         return pause_s
 
     def answered(self, sequence: int) -> bool:
-        """A seed let us in: ask it no more. False if no seed was asked under this number."""
+        """Stop asking the seed that has answered. Returns False if no seed was sent this sequence number."""
         for seed, asked in self._waiting.items():
             if asked == sequence:
                 del self._waiting[seed]
@@ -138,5 +140,5 @@ class Seeds:
         return False
 
     def asked(self, sequence: int) -> bool:
-        """Whether a seed was asked under this number, and has not let us in."""
+        """Whether this sequence number was sent to a seed that has not admitted us yet."""
         return sequence in self._waiting.values()

@@ -1,16 +1,14 @@
-"""A member, and the total order over what is claimed about it: the greater claim wins, whoever hears it, in
-whatever order.
+"""Members, and the total order on claims about them: the greater claim wins, in whatever order they arrive.
 
-**Why it exists.** Gossip arrives late, twice, and in any order. If any two members who heard the same claims
-are to believe the same, merging must commute. It does when claims are totally ordered and merging is "keep
-the greater": no vote, no clock.
+**Why it exists.** Gossip arrives late, twice, and out of order. For two members that have heard the same claims to agree,
+merging must be commutative. It is if claims are totally ordered and a merge keeps the greater one. That needs neither a
+vote nor a clock.
 
 **How it works.** A claim is compared field by field, in the order of `SUPERSEDES`. Only the member itself
 raises its boot number and its incarnation, so only the member itself can overrule what others say about it.
 
-Before it is compared, a claim passes `HEARD`: what somebody else calls dead becomes a suspicion here, which
-the member can still refute and which this node's own timer confirms; and nobody can say of another that it
-left.
+A claim is filtered through `HEARD` before it is compared. Another node's verdict of DEAD is only a suspicion here, which
+the member can refute until this node's own timer expires. And only the member itself can say that it has left.
 
 ===========  ===================  ====================  ======================================================
 claimed      by the member        by another            because
@@ -18,11 +16,11 @@ claimed      by the member        by another            because
 ALIVE        ALIVE                ALIVE                 the incarnation in it was raised by the member itself
 SUSPECT      (ignored)            SUSPECT               nobody suspects itself
 DEAD         (ignored)            SUSPECT               one slow observer must not bury a member for everyone
-LEFT         LEFT                 (ignored)             leaving is a decision of the one who leaves
+LEFT         LEFT                 (ignored)             only the member itself can decide to leave
 ===========  ===================  ====================  ======================================================
 
-**Limits.** A member that lies about another's incarnation with the cluster's key in hand is believed; SWIM is
-not Byzantine.
+**Limits.** A member that holds the cluster's key and lies about another's incarnation is believed. SWIM does not tolerate
+Byzantine faults.
 
 Source: SWIM (Das, Gupta, Motivala 2002), section 4.2, where incarnation numbers order claims. The boot number
 is ours: without it an old suspicion with a high incarnation would kill a process that was just restarted
@@ -70,9 +68,7 @@ class NodeAddress(Struct, frozen=True, order=True, array_like=True):
 
 
 class MemberStatus(IntEnum):
-    """What is believed of a member. The numbers are the order in which claims of one incarnation win, and
-    travel on the wire.
-    """
+    """A member's presumed status. Within one incarnation the higher number wins. The numbers are part of the wire format."""
 
     ALIVE = 0
     SUSPECT = 1
@@ -86,9 +82,7 @@ class MemberStatus(IntEnum):
 
 
 class Member(Struct, frozen=True):
-    """A member as this node sees it. ``since`` is when it took on its status, in seconds of this node's own
-    clock.
-    """
+    """A member as this node sees it. ``since`` is when it entered its status, in seconds on this node's clock."""
 
     node_id: NodeId
     address: NodeAddress
@@ -99,10 +93,10 @@ class Member(Struct, frozen=True):
 
 
 class Claim(Struct, frozen=True, array_like=True):
-    """What ``origin`` says about ``node_id``: the unit of gossip.
+    """A statement by ``origin`` about ``node_id``: the unit of gossip (SWIM's membership update).
 
-    ``boot`` is the number of the member's life: greater for each restart of its process. ``incarnation``
-    starts at 0 in each life, and the member raises it to refute.
+    ``boot`` identifies one *life* of the member, and grows with each restart of its process. ``incarnation`` starts at 0 in
+    each life, and the member raises it to refute a suspicion.
     """
 
     node_id: _Name
@@ -114,10 +108,10 @@ class Claim(Struct, frozen=True, array_like=True):
 
 
 SUPERSEDES = (
-    ("boot", "a restart outranks everything that was said of earlier lives"),
-    ("incarnation", "the member itself answered what was said before"),
-    ("status", "of one incarnation: ALIVE < SUSPECT < DEAD < LEFT"),
-    ("address", "two processes with one name and one boot number: any rule will do, if it is everybody's"),
+    ("boot", "a restart outranks everything said about earlier lives"),
+    ("incarnation", "the member itself has refuted the earlier claims"),
+    ("status", "within one incarnation: ALIVE < SUSPECT < DEAD < LEFT"),
+    ("address", "two processes with one name and one boot number: any rule will do, as long as everyone uses it"),
 )
 """The order over claims, most important first: (field, why)."""
 
@@ -148,11 +142,11 @@ HEARD: dict[tuple[MemberStatus, bool], MemberStatus | None] = {
     (MemberStatus.LEFT, BY_ITSELF): MemberStatus.LEFT,
     (MemberStatus.LEFT, BY_ANOTHER): None,
 }
-"""What a claimed status is entered as, or None where it is ignored."""
+"""The status under which a claim is recorded, or None if the claim is ignored."""
 
 
 def as_heard(claim: Claim) -> Claim | None:
-    """The claim as it is entered here, or None if nobody may claim that."""
+    """Return the claim as this node records it, or None if its origin may not make it."""
     status = HEARD[claim.status, claim.origin == claim.node_id]
     if status is None or status is claim.status:
         return claim if status is not None else None

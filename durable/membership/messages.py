@@ -1,26 +1,26 @@
-"""What members say to each other, and how it is written.
+"""The messages that members exchange, and their encoding.
 
-**How it works.** A packet is one version byte, then a msgpack array: the cluster's name, who sends, in which
-life, one message or none, as many claims as fit, and the id of the sender's cluster, which distinguishes clusters of the same name.
-Claims ride on whatever is sent anyway; that is why SWIM needs no broadcast.
+**How it works.** A packet is one version byte followed by a msgpack array: the cluster's name, the sender and its boot
+number, an optional message, as many claims as fit, and the cluster's id, which distinguishes clusters of the same name.
+Claims ride on packets that are sent anyway, which is why SWIM needs no broadcast.
 
-============  ========  ===================================================  =================================
-message       travels   says                                                 is answered by
-============  ========  ===================================================  =================================
-Ping          datagram  are you there?                                       Ack
-Ack           datagram  yes (or: yes, says the one you asked me to ping)
-PingReq       datagram  please ping that one for me                          Ack, or Nack
-Nack          datagram  it has not answered me yet, but I heard you
-(none)        datagram  only claims: the extra gossip tick
-Join          stream    let me in; this is me                                JoinAck, or Refused
-JoinAck       stream    welcome; this is everybody
-Refused       stream    no, and why
-Exchange      stream    this is everybody I know; and you?                   Exchange
-============  ========  ===================================================  =================================
+========  ========  =============================================  ===================
+message   sent as   says                                           is answered by
+========  ========  =============================================  ===================
+Ping      datagram  are you there?                                 Ack
+Ack       datagram  yes (or: the member that I pinged for you is)
+PingReq   datagram  please ping this member for me                 Ack, or Nack
+Nack      datagram  it has not answered me yet, but I heard you
+(none)    datagram  only claims: the extra gossip tick
+Join      stream    this is who I am; let me in                    JoinAck, or Refused
+JoinAck   stream    welcome; here is the member list
+Refused   stream    no, and here is why
+Exchange  stream    here is my member list; send me yours          Exchange
+========  ========  =============================================  ===================
 
-**Limits.** A datagram with its seal stays within 1,232 bytes, which fit into one IPv6 packet on every link, even through a tunnel
-(WireGuard, Tailscale); streams carry whole lists. A list is bounded by ``members_max``, a frame by the transport. A packet of
-another version, or that does not fit the declared types, raises `ProtocolError` and changes nothing.
+**Limits.** An encrypted datagram is at most 1,232 bytes, so it fits in one IPv6 packet on any link, even through a tunnel
+(WireGuard, Tailscale). Whole lists go over streams. ``members_max`` limits a list, and the transport limits a frame. A
+packet that has another version or does not match the declared types raises `ProtocolError` and changes nothing.
 
 Source: SWIM, sections 3.1 and 4.1; Nack from Lifeguard (Dadgar, Phillips, Currey 2017), "Local Health Aware
 Probe". Read next: `gossip`.
@@ -38,14 +38,14 @@ from durable.membership.member import Claim, NodeAddress, _Counter, _Name
 
 VERSION = 1
 DATAGRAM_BYTES_MAX = 1_280 - 40 - 8
-"""The smallest packet that every IPv6 link must carry, without the headers of IPv6 and UDP."""
+"""The minimum MTU of IPv6, less the IPv6 and UDP headers."""
 SEAL_BYTES_MAX = 64
-"""What sealing may add to a packet: nonce, tag, key number, boot and counter."""
+"""The most that encryption adds to a packet: nonce, tag, key number, boot number and counter."""
 
 PACKET_BYTES_MAX = DATAGRAM_BYTES_MAX - SEAL_BYTES_MAX
 
 Settings: TypeAlias = Annotated[dict[str, str], Meta(max_length=32)]
-"""What was fixed at the cluster's birth and must be equal everywhere, by name."""
+"""The settings that were fixed when the cluster was founded, by name. They must be the same on every member."""
 
 
 class Ping(Struct, frozen=True, array_like=True, tag=1):
@@ -62,7 +62,7 @@ class Ack(Struct, frozen=True, array_like=True, tag=2):
 
 
 class PingReq(Struct, frozen=True, array_like=True, tag=3):
-    """Please ping ``target`` for me, and pass on its Ack; send a Nack if it takes long."""
+    """Please ping ``target`` for me and forward its Ack (an indirect probe). Send a Nack if it is slow to answer."""
 
     sequence: _Counter
     target: _Name
@@ -70,7 +70,7 @@ class PingReq(Struct, frozen=True, array_like=True, tag=3):
 
 
 class Nack(Struct, frozen=True, array_like=True, tag=4):
-    """The target has not answered me either. Proves that the helper, and the way to it, are well."""
+    """The target has not answered me either. This proves that the helper is alive and reachable."""
 
     sequence: _Counter
 
@@ -84,14 +84,14 @@ class Join(Struct, frozen=True, array_like=True, tag=5):
 
 
 class JoinAck(Struct, frozen=True, array_like=True, tag=6):
-    """Welcome: everybody I know, the dead of the last ``dead_timeout`` among them, and me."""
+    """Welcome. Here is every member I know, including myself and those that died within ``dead_timeout``."""
 
     sequence: _Counter
     members: tuple[Claim, ...]
 
 
 class Refused(Struct, frozen=True, array_like=True, tag=7):
-    """No. ``final``: trying again will not help. ``why`` is for the operator of the joiner."""
+    """No. If ``final``, trying again will not help. ``why`` is meant for the joiner's operator."""
 
     sequence: _Counter
     why: Annotated[str, Meta(max_length=1_000)]
@@ -99,7 +99,7 @@ class Refused(Struct, frozen=True, array_like=True, tag=7):
 
 
 class Exchange(Struct, frozen=True, array_like=True, tag=8):
-    """Everybody I know. ``answer`` says that it is the second half, so that it is not answered again."""
+    """Every member I know (push-pull anti-entropy). ``answer`` marks the reply, which is not answered in turn."""
 
     members: tuple[Claim, ...]
     settings: Settings
@@ -110,7 +110,7 @@ Message: TypeAlias = Ping | Ack | PingReq | Nack | Join | JoinAck | Refused | Ex
 
 
 class Packet(Struct, frozen=True, array_like=True):
-    """One datagram or stream frame: who sends, one message or none, and the claims that ride along."""
+    """One datagram or stream frame: the sender, an optional message, and the claims that ride along."""
 
     cluster: Annotated[str, Meta(max_length=64)]
     sender: _Name
@@ -126,24 +126,24 @@ _decoder = msgspec.msgpack.Decoder(Packet)
 
 
 def encode(packet: Packet) -> bytes:
-    """The packet as it travels, before it is sealed."""
+    """Encode a packet. The transport encrypts the result."""
     return bytes((VERSION,)) + _encoder.encode(packet)
 
 
 def decode(data: bytes) -> Packet:
-    """The packet in ``data``.
+    """Decode a packet.
 
     >>> packet = Packet("durable", "node-1", 1, Ping(7, "node-2"))
     >>> decode(encode(packet)) == packet, len(encode(packet))
     (True, 31)
 
     Raises:
-        ProtocolError: it is of another version, or does not hold what a packet holds. Nothing of it is used.
+        ProtocolError: the packet is malformed or has another version. None of it is used.
     """
     if not data or data[0] != VERSION:
         spoken = f"version {data[0]}" if data else "nothing"
         raise ProtocolError(
-            f"a peer speaks {spoken}, this node version {VERSION}; the packet was dropped. Run one version"
+            f"a peer speaks {spoken}, this node version {VERSION}; the packet was dropped. Run one version everywhere"
         )
     try:
         return _decoder.decode(memoryview(data)[1:])

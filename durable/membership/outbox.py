@@ -1,15 +1,13 @@
-"""The outbox: every packet is packed here, with what its receiver should know about itself and as much news
-as fits.
+"""The outbox builds every packet, adding what the receiver should know about itself and as much news as fits.
 
 **How it works.** A packet is filled in this order, within ``packet_bytes_max``:
 
-1. the message, if it has one; 2. *the reply*: our own claim, to one who pinged us under suspicion. For
-certain, and not as one of its few rides: after a
-   pause, twenty answers to one member would use up the rides that the others need;
-3. *the owed*: if we believe the receiver suspect, dead, gone or in another life, that belief, so that it can
-refute
-   (Lifeguard's buddy system; it is also how one that was buried learns of it);
-4. *the news*: claims from the gossip queue.
+1. The message, if there is one.
+2. *The reply*: our own claim, if the receiver pinged us with an accusation. It is always included and does not count as a
+   ride. Otherwise, after a pause, twenty answers to one member would use up the rides that the others need.
+3. *The claim we owe*: our belief that the receiver is suspect, dead, gone or in another life, so that it can refute it.
+   This is Lifeguard's buddy system, and is also how a member learns that it was declared dead.
+4. *The news*: claims from the gossip queue.
 
 A packet without any of these is not sent.
 
@@ -32,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Outbox:
-    """Where packets leave for the shell, as effects."""
+    """Builds packets and hands them to the shell as effects."""
 
     def __init__(
         self, view: View, queue: GossipQueue, tuning: Tuning, effects: list[Effect], sequence: int
@@ -44,7 +42,7 @@ class Outbox:
         self._sequence = sequence
 
     def next_sequence(self) -> int:
-        """A number that no earlier message of this life has."""
+        """Return a sequence number that this process has not used before."""
         self._sequence += 1
         return self._sequence
 
@@ -57,7 +55,7 @@ class Outbox:
         boot: int | None = None,
         reply: tuple[Claim, ...] = (),
     ) -> None:
-        """One datagram. ``boot``: the life in which the receiver wrote to us, where we answer."""
+        """Send one datagram. For a reply, ``boot`` is the boot number in the packet being answered."""
         due = reply + self._owed(to_id, boot)
         while (room := room_bytes(self._packet(message, due), self._tuning.packet_bytes_max)) < 0 and due:
             due = due[:-1]  # only with names of several hundred bytes
@@ -66,7 +64,7 @@ class Outbox:
             self._effects.append(Send(to, self._packet(message, due + news)))
 
     def stream(self, to: NodeAddress, to_id: NodeId | None, message: Message) -> None:
-        """One frame on a connection. ``to_id``: None where we do not know yet who listens there."""
+        """Send one frame on a connection. ``to_id`` is None if we do not know yet who listens at that address."""
         self._effects.append(Stream(to, self._packet(message, self._owed(to_id, None) if to_id else ())))
 
     def _packet(self, message: Message | None, claims: tuple[Claim, ...]) -> Packet:

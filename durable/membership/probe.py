@@ -1,8 +1,7 @@
-"""Probing: whom to ask next, one round of asking, and asking on behalf of others.
+"""The failure detector: choosing a member to probe, probing it, and probing on behalf of others.
 
-**Why it exists.** Each member pings one other per period, so that the load of a member does not grow with the
-cluster. If the pong does not come, the path between the two may be broken rather than the target: k helpers
-try from where they stand.
+**Why it exists.** Each member pings one other per period, so its load does not grow with the cluster. If no Ack arrives,
+the fault may lie in the path rather than the target, so k helpers try their own paths.
 
 **How it works.** One period of ``interval_s`` (times local health)::
 
@@ -10,11 +9,10 @@ try from where they stand.
     Ping target     no Ack: PingReq to         helpers send  neither Ack: suspect the target
                     k = 3 helpers              Nack
 
-`ProbeOrder` goes round a shuffled list instead of drawing at random: every member is probed within 2n - 1
-periods, not just probably.
+`ProbeOrder` cycles through a shuffled list instead of drawing at random. That guarantees that every member is probed within
+2n - 1 periods.
 
-**Limits.** One probe at a time: a large cluster finds a given dead member by its many probers, not by any one
-of them.
+**Limits.** A member runs one probe at a time. A large cluster finds a dead member quickly only because it has many probers.
 
 Source: SWIM, section 3.1 (ping, ping-req), section 4.3 (round robin, insertion at random); nacks from
 Lifeguard, "Local Health Aware Probe". Read next: `view`.
@@ -42,13 +40,11 @@ PERIOD, INDIRECT = ("period", ""), ("indirect", "")
 NACK, RELAY = "nack", "relay"
 
 RELAYS_MAX = 1_024
-"""Probes on behalf of others that wait at one time. Past it PingReqs are dropped: the asker has other
-helpers.
-"""
+"""The most indirect probes that may be pending at once. Further PingReqs are dropped; their senders have other helpers."""
 
 
 class ProbeOrder:
-    """The live members in a random order, again and again; shuffled after each round."""
+    """Cycles through the live members, and shuffles them after each round."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
@@ -70,7 +66,7 @@ class ProbeOrder:
             self._next -= 1
 
     def next(self) -> NodeId | None:
-        """Whom to probe now; None in an empty cluster."""
+        """Return the next member to probe, or None if there are no others."""
         if not self._order:
             return None
         if self._next >= len(self._order):
@@ -82,28 +78,32 @@ class ProbeOrder:
 
 @dataclass(slots=True)
 class Probe:
-    """The round under way."""
+    """The probe in progress."""
 
     target: Member
+    """The member as it was known when the ping was sent."""
     sequence: int
     answered: bool = False
+    """Whether an Ack has arrived, directly or through a helper."""
     asked: int = 0
+    """How many helpers were asked."""
     nacked: list[NodeId] = field(default_factory=list)
+    """The helpers that have sent a Nack."""
 
     def nack(self, helper: NodeId) -> None:
-        """Count a helper that is well. A datagram may come twice."""
+        """Count a helper's Nack, but only once: a datagram may be duplicated."""
         if helper not in self.nacked:
             self.nacked.append(helper)
 
     @property
     def nacks_missing(self) -> int:
-        """Helpers of whom nothing was heard."""
+        """How many helpers have not replied at all."""
         return max(0, self.asked - len(self.nacked))
 
 
 @dataclass(frozen=True, slots=True)
 class Relay:
-    """A probe on behalf of another: to whom its outcome goes, under which number."""
+    """A probe on behalf of another member: where to send the outcome, and with which sequence number."""
 
     asker: NodeAddress
     asker_id: NodeId
@@ -111,7 +111,7 @@ class Relay:
 
 
 class Prober:
-    """Asks, answers, and asks for others."""
+    """Sends probes, answers them, and relays them for other members."""
 
     def __init__(
         self,
@@ -133,12 +133,14 @@ class Prober:
         self._tuning = tuning
         self._dropped = dropped
         self._probe: Probe | None = None
+        """This period's probe, which is judged when the next period begins."""
         self._relays: dict[int, Relay] = {}
+        """The pending probes on behalf of others, by the sequence number of our Ping."""
 
     # The prober's side
 
     def on_period(self, now: float, _: Any) -> None:
-        """Judge the last probe, start the next."""
+        """Judge the last probe and start the next."""
         self._judge(now)
         multiplier = self._health.multiplier
         self._timers.set(PERIOD, now + self._tuning.interval_s * multiplier)
@@ -151,7 +153,7 @@ class Prober:
         self._outbox.send(target.address, target_id, Ping(self._probe.sequence, target_id))
 
     def on_indirect(self, now: float, _: Any) -> None:
-        """No direct answer: ask helpers that are not under suspicion themselves."""
+        """If the target has not answered, ask helpers that are not under suspicion themselves."""
         probe = self._probe
         if probe is None or probe.answered:
             return
@@ -167,7 +169,7 @@ class Prober:
             self._outbox.send(helper.address, helper.node_id, request)
 
     def on_ack(self, now: float, sender: NodeAddress, packet: Packet, ack: Ack) -> None:
-        """The answer to our own probe, or to one on behalf of another."""
+        """Record the answer to our own probe, or forward the answer to a relayed one."""
         relay = self._relays.pop(ack.sequence, None)
         if relay is not None:
             self._outbox.send(relay.asker, relay.asker_id, Ack(relay.sequence))
@@ -176,7 +178,7 @@ class Prober:
             self._health.record(Evidence.PROBE_ANSWERED)
 
     def on_nack(self, now: float, sender: NodeAddress, packet: Packet, nack: Nack) -> None:
-        """A helper is well, and has not heard from the target either."""
+        """Note that a helper is reachable but has not heard from the target either."""
         if self._probe is not None and self._probe.sequence == nack.sequence:
             self._probe.nack(packet.sender)
 
@@ -191,20 +193,20 @@ class Prober:
             self._health.record(Evidence.PROBE_FAILED_ALONE)
         self._view.accuse(now, probe.target)
 
-    # The side of those who are asked
+    # The target's and the helper's side
 
     def on_ping(self, now: float, sender: NodeAddress, packet: Packet, ping: Ping) -> None:
-        """Answer, and answer an accusation that came with it."""
+        """Send an Ack, with a refutation if the ping carried an accusation."""
         me = self._view.me
         if ping.target != me.node_id:
-            self._dropped["ping for another"] += 1  # one that had this port before us
+            self._dropped["ping for another"] += 1  # meant for a member that had this port before us
             return
         accused = any(claim.node_id == me.node_id for claim in packet.claims)
         reply = (me,) if accused else ()
         self._outbox.send(sender, packet.sender, Ack(ping.sequence), boot=packet.boot, reply=reply)
 
     def on_ping_req(self, now: float, sender: NodeAddress, packet: Packet, request: PingReq) -> None:
-        """Ping for another, and say so in time if there is no answer."""
+        """Ping the target for another member, and schedule a Nack in case it does not answer."""
         if len(self._relays) >= RELAYS_MAX:
             self._dropped["too many relays"] += 1
             return
@@ -216,11 +218,11 @@ class Prober:
         self._outbox.send(request.address, request.target, Ping(sequence, request.target))
 
     def on_nack_due(self, now: float, sequence: Any) -> None:
-        """The target is taking long."""
+        """Send a Nack if the target has still not answered."""
         relay = self._relays.get(sequence)
         if relay is not None:
             self._outbox.send(relay.asker, relay.asker_id, Nack(relay.sequence))
 
     def on_relay_end(self, now: float, sequence: Any) -> None:
-        """Nobody waits for this one any more."""
+        """Forget a relayed probe that has expired."""
         self._relays.pop(sequence, None)

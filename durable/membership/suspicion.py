@@ -1,10 +1,9 @@
-"""A suspicion: how long a member may stay silent before it is called dead, shorter the more accusers agree.
+"""Suspicion: how long a member may stay silent before it is declared dead. The more accusers, the shorter the time.
 
-**Why it exists.** One accuser may be the sick one: its own loop is slow, its acks lie unread in a buffer. So
-it waits three times as long as it would have to, unless others, who probed by themselves, come to the same
-result.
+**Why it exists.** A lone accuser may itself be at fault: its loop is slow, and the acks are sitting unread in a buffer. So
+it waits three times the minimum, unless other members' probes confirm the suspicion.
 
-**How it works.** With C confirmations beyond the first accuser, of K needed:
+**How it works.** With C confirmations after the first accusation, out of K wanted:
 
     timeout = maximum - (maximum - minimum) * log(C + 1) / log(K + 1),  maximum = 3 * minimum,  K = 3
 
@@ -13,12 +12,11 @@ result.
     timeout, minimum 5 s   15.0 s   10.0 s   7.1 s    5.0 s
     =====================  =======  =======  =======  =======
 
-**The last call** is ours: when the time is up, the suspect is pinged once more, with the accusation, and has
-one gossip tick to refute. Who was only waiting in its own sockets answers within milliseconds; so a pause of
-exactly one period and the timeout costs nobody its life, nor does a refutation that gossip lost.
+**The last call** is our addition. When the time is up, the suspect is pinged once more, with the accusation, and has one
+gossip tick to refute it. A member that has just woken from a pause answers within milliseconds. So neither a pause of
+exactly one period plus the timeout, nor a refutation lost in gossip, gets a member declared dead.
 
-**Limits.** With fewer than three others who could confirm (n <= 4) nobody waits for them: the timeout is the
-minimum.
+**Limits.** If fewer than three other members could confirm (n <= 4), the timeout is always the minimum.
 
 Source: Lifeguard, "Local Health Aware Suspicion". Read next: `health`.
 """
@@ -34,9 +32,7 @@ MAXIMUM_FACTOR = 3
 
 
 def confirmations_wanted(members: int) -> int:
-    """K, in a cluster of ``members``: this one and the suspect included. 0 where there are too few to wait
-    for.
-    """
+    """K for a cluster of ``members``, counting this node and the suspect. It is 0 if there are too few others to wait for."""
     return CONFIRMATIONS_WANTED if members - 2 >= CONFIRMATIONS_WANTED else 0
 
 
@@ -57,28 +53,30 @@ class Suspicion:
 
     def __init__(self, now: float, accuser: NodeId, wanted: int, minimum_s: float) -> None:
         self.accusers = [accuser]
+        """The first accuser, followed by those that have confirmed."""
         self._started_at = now
+        """When the suspicion began, moved forward by any time for which this node was stalled."""
         self._not_before = now
+        """A lower bound on the deadline, set by a stall or by the last call."""
         self._called = False
+        """Whether the last call has been made."""
         self._wanted = wanted
         self._minimum_s = minimum_s
 
     def confirm(self, accuser: NodeId) -> bool:
-        """Count another accuser. False if it said so before, or no more are wanted: then there is no news in
-        it.
-        """
+        """Count another accuser. Returns False, meaning that there is nothing to gossip, if it is a repeat or is not needed."""
         if accuser in self.accusers or len(self.accusers) > self._wanted:
             return False
         self.accusers.append(accuser)
         return True
 
     def forgive(self, slept_s: float, not_before: float) -> None:
-        """Take out the time for which this node itself slept, and wait at least until ``not_before``."""
+        """Discount the time for which this node was stalled, and wait at least until ``not_before``."""
         self._started_at += slept_s
         self._not_before = not_before
 
     def last_call(self, until: float) -> bool:
-        """Whether the suspect is still to be asked a last time; if so, it has until then to answer."""
+        """Return True the first time, and extend the deadline to ``until`` so that the suspect can answer one more ping."""
         first, self._called = not self._called, True
         if first:
             self._not_before = until
@@ -86,6 +84,6 @@ class Suspicion:
 
     @property
     def deadline(self) -> float:
-        """When the member is called dead, if it has not refuted by then."""
+        """When the member is declared dead, unless it refutes the suspicion first."""
         timeout = timeout_s(len(self.accusers) - 1, self._wanted, self._minimum_s)
         return max(self._started_at + timeout, self._not_before)

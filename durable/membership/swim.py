@@ -1,30 +1,30 @@
-"""SWIM with Lifeguard: the state machine that a shell drives, and that does nothing by itself.
+"""SWIM with Lifeguard, as a state machine that does nothing until a shell drives it.
 
-**Why it exists.** Who is there must be known by everybody, soon, at a cost per member that does not grow with
-the cluster, without a leader, and with as few lies as a slow machine allows. Being pure, it runs under a seed
-exactly as it runs in production.
+**Why it exists.** Every member must learn quickly who else is alive: without a leader, at a cost per member that does not
+grow with the cluster, and with as few false alarms as a slow machine allows. Because the core is pure, it behaves in a
+seeded simulation exactly as it does in production.
 
-**How it works.** A shell calls `receive` for what arrives and `tick` at `next_deadline`, and carries out
-`effects` after either. What is believed is `View`'s business; this module is about what is sent, and when:
+**How it works.** A shell calls `receive` for each packet and `tick` at `next_deadline`, and carries out `effects` after
+either. `View` holds the beliefs. This module decides what to send, and when:
 
-===========  ===============================  ================================================================
-timer        every                            does
-===========  ===============================  ================================================================
-period       interval_s x local health        judges the last probe, starts the next
-indirect     probe_timeout_s after a ping     asks k helpers to ping for us
-nack         nack_timeout_s after a PingReq   tells the asker that we are still waiting
-relay        two periods after a PingReq      forgets it
-gossip       gossip_tick_s, with news only    sends news to a few members, the recently dead among them
-exchange     exchange_interval_s              whole lists with one member; calls one believed dead
-join         1, 2, 4, ... interval_s          asks the seeds that have not answered
-suspect      `Suspicion.deadline`             calls the suspect a last time; a gossip tick later it is dead
-reap         dead_timeout_s after a death     out of the list
-leave        two periods after leave()        stops, told or not
-===========  ===============================  ================================================================
+========  =====================================  =====================================================================
+timer     fires                                  does
+========  =====================================  =====================================================================
+period    every interval_s x local health        judges the last probe and starts the next
+indirect  probe_timeout_s after a ping           asks k helpers to ping for us
+nack      nack_timeout_s after a PingReq         tells its sender that we are still waiting
+relay     two periods after a PingReq            forgets the request
+gossip    every gossip_tick_s, if there is news  sends news to a few members, including the recently dead
+exchange  every exchange_interval_s              swaps whole lists with one live member, and tries one believed dead
+join      after 1, 2, 4, ... interval_s          asks the seeds that have not answered
+suspect   at `Suspicion.deadline`                pings the suspect one last time; declares it dead a gossip tick later
+reap      dead_timeout_s after a death           removes the member from the list
+leave     two periods after leave()              stops, whether or not the news has spread
+========  =====================================  =====================================================================
 
-**The stall rule.** If a call comes much later than a deadline, this member itself stood still: acks and
-refutations wait unread in its sockets. Then nobody is judged before they had time to be read, the time slept
-does not count against any suspect, and local health falls.
+**The stall rule.** If a call comes long after a deadline, this member itself was stalled, and acks and refutations may be
+waiting unread in its sockets. It judges nobody until it has had time to read them, does not count the lost time against any
+suspect, and considers itself less healthy.
 
 **Limits.** It says who seems alive, to within seconds, and is sometimes wrong; it never says who may commit
 (`durable.replication`).
@@ -82,10 +82,10 @@ class Swim:
     Args:
         node_id: this member's name, unique in the cluster.
         address: where others reach it.
-        boot: the number of this life, greater than any earlier one's (milliseconds since 1970 will do).
-        random: the only source of chance: the same seed and the same calls give the same effects.
-        tuning: the numbers.
-        remembered: claims about members that know of this one already; believed, and not gossiped.
+        boot: the boot number, greater than at any earlier start (milliseconds since 1970 will do).
+        random: the only source of randomness. The same seed and the same calls give the same effects.
+        tuning: the settings.
+        remembered: claims about members that already know this one. They are believed but not gossiped.
     """
 
     def __init__(
@@ -101,16 +101,18 @@ class Swim:
         self.tuning = tuning or Tuning()
         self.health = LocalHealth(enabled=self.tuning.lifeguard)
         self.dropped: Counter[str] = Counter()
+        """Counts discarded packets and claims, by reason."""
         me = Claim(node_id, address, boot, 0, MemberStatus.ALIVE, node_id)
         self._random = random
         self._timers = Timers()
         self._queue = GossipQueue()
         self._effects: list[Effect] = []
+        """The effects that the shell has not collected yet. The view and the outbox append to the same list."""
         order = ProbeOrder(random)
         self._view = View(
             me, self.tuning, self._timers, self._queue, order, self.health, self._effects, self.dropped
         )
-        # From a random number on, so that an answer to an earlier life is no answer to this one.
+        # Sequence numbers start at random, so that an answer from before a restart does not match a new request.
         self._outbox = Outbox(
             self._view, self._queue, self.tuning, self._effects, sequence=random.getrandbits(32)
         )
@@ -119,11 +121,14 @@ class Swim:
         )
         self._seeds = Seeds(self.tuning.interval_s, self.tuning.exchange_interval_s)
         self._when_received, self._when_due = self._tables(prober)
+        """The handlers, by message type and by kind of timer."""
         self._started_at = 0.0
         self._listed: tuple[Member, ...] = ()
+        """The cached result of `members`."""
         self._listed_at = -1
-        """The count of changes at which the list was made; most who ask find it unchanged."""
+        """The value of ``View.changes`` for which that cache is valid."""
         self._asked_at = self._awake_at = float("-inf")
+        """When we last asked an unknown sender for its list, and when the shell last called us."""
         self._stopped = False
         for claim in remembered:
             self._view.hear(0.0, claim)
@@ -132,7 +137,7 @@ class Swim:
         if not self._view.others:
             self._queue.add(me)
 
-    # What a shell asks
+    # Queries
 
     @property
     def me(self) -> Claim:
@@ -141,11 +146,11 @@ class Swim:
 
     @property
     def stopped(self) -> bool:
-        """Left or displaced: nothing will happen any more."""
+        """Whether this member has left or been displaced. If so, it does nothing more."""
         return self._stopped
 
     def members(self) -> tuple[Member, ...]:
-        """The list by name, this member included; the dead and the left for ``dead_timeout_s`` more."""
+        """All members sorted by name, including this one. Dead and departed members stay listed for ``dead_timeout_s``."""
         if self._listed_at != self._view.changes:
             me, self._listed_at = self._view.me, self._view.changes
             myself = Member(me.node_id, me.address, me.status, me.incarnation, me.boot, self._started_at)
@@ -153,27 +158,25 @@ class Swim:
         return self._listed
 
     def next_deadline(self) -> float | None:
-        """When `tick` wants to be called, in seconds of the caller's clock. None: when something arrives."""
+        """When to call `tick` next, in seconds on the caller's clock, or None if no timer is set."""
         return self._timers.next_deadline()
 
     def effects(self) -> tuple[Effect, ...]:
-        """What is to be done, in order. Each is handed out once."""
+        """Return the pending effects, in order. Each is returned only once."""
         taken = tuple(self._effects)
         self._effects.clear()
         return taken
 
-    # What a shell tells
+    # Inputs
 
     def start(self, now: float) -> None:
-        """Begin to probe. The first period starts at a random moment of it, so that members started together
-        do not ping together.
-        """
+        """Start probing after a random part of a period, so that members that start together do not ping together."""
         self._started_at, self._listed_at = now, -1
         self._timers.set(PERIOD, now + self._random.random() * self.tuning.interval_s)
         self._timers.set(EXCHANGE, now + self._random.random() * self.tuning.exchange_interval_s)
 
     def join(self, now: float, seeds: Sequence[NodeAddress]) -> None:
-        """Ask these addresses to let us in, until each has answered. Our own among them is skipped."""
+        """Ask these addresses to admit us, until each has answered. Our own address is skipped."""
         self._seeds.ask([seed for seed in seeds if seed != self.me.address])
         self._timers.set(JOIN, now)
 
@@ -182,7 +185,7 @@ class Swim:
         self._view.cluster_id = cluster_id
 
     def leave(self, now: float) -> None:
-        """Tell the others that we go. `Left` is the effect that says it is done, within two periods."""
+        """Tell the others that we are leaving. A `Left` effect follows within two periods."""
         if self._stopped or self.me.status is MemberStatus.LEFT:
             return
         self._timers.clear()
@@ -191,7 +194,7 @@ class Swim:
         self._timers.set(LEAVE, now + 2 * self.tuning.interval_s)
 
     def receive(self, now: float, sender: NodeAddress, packet: Packet) -> None:
-        """A packet arrived from ``sender``. Never raises: what makes no sense is counted in ``dropped``."""
+        """Handle a packet from ``sender``. Never raises: invalid packets are counted in ``dropped``."""
         if self._stopped:
             return
         if packet.cluster != self.tuning.cluster:
@@ -256,15 +259,13 @@ class Swim:
             self.dropped["other settings"] += 1
             return
         if not exchange.answer:
-            # Ours goes out before theirs is merged: else it would only repeat what they just said.
+            # Send our list before merging theirs, or we would only repeat what they have just said.
             self._outbox.stream(sender, packet.sender, self._everybody(answer=True))
         for claim in exchange.members:
             self._view.hear(now, claim)
 
     def _meet(self, now: float, sender: NodeAddress, packet: Packet) -> None:
-        """Whoever writes to us and is not in our list is asked for theirs: we may have missed, or forgotten,
-        a part of the cluster.
-        """
+        """Exchange lists with a sender that we do not know. We may have missed or forgotten part of the cluster."""
         if isinstance(packet.message, Join | JoinAck | Refused | Exchange):
             return
         known = self._view.known(packet.sender)
@@ -298,7 +299,7 @@ class Swim:
         for claim in ack.members:
             self._view.hear(now, claim)
         if knew_nobody:
-            # They know each other: no news to anybody but us. Had we known others, it would be.
+            # These members already know each other, and we knew no others to tell. The only news is our arrival.
             self._queue.clear()
             self._queue.add(self.me)
         self._effects.append(Joined(packet.sender))
@@ -329,7 +330,7 @@ class Swim:
         self._effects.append(Left())
         self._stop()
 
-    # The common part
+    # Shared helpers
 
     def _notice_stall(self, now: float) -> None:
         deadline = self._timers.next_deadline()
@@ -350,7 +351,7 @@ class Swim:
             self._timers.set(GOSSIP, now + self.tuning.gossip_tick_s)
 
     def _tables(self, prober: Prober) -> tuple[dict[type, OnMessage], dict[str, OnTimer]]:
-        """What is done for each message that arrives, and for each timer that is due."""
+        """The handler for each type of message and each kind of timer."""
         return {
             Ping: prober.on_ping,
             Ack: prober.on_ack,

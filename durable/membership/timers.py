@@ -1,10 +1,10 @@
-"""Named deadlines: a core that has no clock says here when it wants to be woken.
+"""Named deadlines, with which a core that has no clock says when it must be woken.
 
-**How it works.** A timer is a (kind, subject) pair with a time; setting it again moves it. `due` hands out
-what has come due, earliest first, and in the order in which they were set where times are equal: the order is
-the same in every run. Moved and cancelled entries stay in the heap and are skipped when they surface.
+**How it works.** A timer is a (kind, subject) pair with a time, and setting it again moves it. `due` returns expired timers
+earliest first. Ties go to the timer that was set first, so the order is the same in every run. Moved and cancelled entries
+stay in the heap and are skipped when they reach the top.
 
-Read next: `view`.
+Read next: `tuning`.
 """
 
 from __future__ import annotations
@@ -26,14 +26,16 @@ class Timers:
 
     def __init__(self) -> None:
         self._at: dict[Timer, tuple[float, int]] = {}
+        """Each timer's current time and number. A heap entry that differs from this is stale."""
         self._heap: list[tuple[float, int, Timer]] = []
         self._number = 0
+        """Counts the calls of `set`, to break ties."""
 
     def __contains__(self, timer: Timer) -> bool:
         return timer in self._at
 
     def set(self, timer: Timer, at: float) -> None:
-        """Wake at ``at``; an earlier setting of the same timer is forgotten."""
+        """Set a timer to fire at ``at``, replacing any earlier setting."""
         self._number += 1
         self._at[timer] = (at, self._number)
         heappush(self._heap, (at, self._number, timer))
@@ -42,16 +44,16 @@ class Timers:
             heapify(self._heap)
 
     def delay(self, timer: Timer, not_before: float) -> None:
-        """Move a timer that is set to fire earlier than ``not_before``."""
+        """Postpone a timer to ``not_before`` if it is set to fire earlier."""
         if timer in self._at and self._at[timer][0] < not_before:
             self.set(timer, not_before)
 
     def cancel(self, timer: Timer) -> None:
-        """Forget a timer. It need not be set."""
+        """Cancel a timer, if it is set."""
         self._at.pop(timer, None)
 
     def clear(self) -> None:
-        """Forget all."""
+        """Cancel all timers."""
         self._at.clear()
         self._heap.clear()
 

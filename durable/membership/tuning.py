@@ -1,6 +1,6 @@
-"""The numbers that membership runs by. Everything else follows from ``interval_s``.
+"""The settings of membership. The remaining timeouts are derived from ``interval_s``.
 
-Read next: `swim`, which uses them.
+Read next: `effects`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ NO_SETTINGS: Mapping[str, str] = MappingProxyType({})
 
 @dataclass(frozen=True, kw_only=True)
 class Tuning:
-    """What may differ from cluster to cluster. All times in seconds, above 0.
+    """A cluster's membership settings. All times are in seconds and must be positive.
 
     >>> Tuning(interval_s=0.1, suspect_timeout_s=0.5).gossip_tick_s     # the LAN preset
     0.02
@@ -29,29 +29,27 @@ class Tuning:
     """
 
     interval_s: float = 1.0
-    """One protocol period: each member probes one other in it."""
+    """The protocol period, in which each member probes one other."""
     suspect_timeout_s: float = 5.0
-    """How long a suspect has at least to refute. At most three times as long."""
+    """The minimum time that a suspect has to refute. The maximum is three times this."""
     dead_timeout_s: float = 30.0
     """How long a dead member stays in the list, and is still told that it is thought dead."""
     exchange_interval_s: float = 30.0
-    """How often whole lists are exchanged with a random member, and one believed dead is called again."""
+    """How often a member exchanges whole lists with a random peer, and tries to reach one that is believed dead."""
     helpers: int = 3
     """k: how many members are asked to probe for us."""
     gossip_fanout: int = 3
-    """To how many members the extra gossip tick sends."""
+    """How many members receive each extra round of gossip."""
     packet_bytes_max: int = PACKET_BYTES_MAX
-    """The largest datagram, before it is sealed."""
+    """The maximum size of a datagram before encryption."""
     members_max: int = 4_096
-    """Members in the list, beyond which newcomers are refused. As many tombstones are kept."""
+    """The size of the member list at which newcomers are refused. It also limits the number of tombstones."""
     cluster: str = "durable"
-    """Packets of a cluster with another name are dropped."""
+    """The cluster's name. Packets with a different name are dropped."""
     settings: Mapping[str, str] = field(default_factory=lambda: NO_SETTINGS)
-    """What must be equal on every member: a node with other values is refused, and told which."""
+    """Values that must be the same on every member. A node with different ones is refused, and told which differ."""
     lifeguard: bool = True
-    """False: plain SWIM (local health, nacks, confirmed suspicion, buddy claims and the stall rule off), to
-    measure against.
-    """
+    """False gives plain SWIM, for comparison: no local health, nacks, confirmed suspicion, buddy claims or stall rule."""
 
     def __post_init__(self) -> None:
         for name in ("interval_s", "suspect_timeout_s", "dead_timeout_s", "exchange_interval_s"):
@@ -74,9 +72,7 @@ class Tuning:
 
     @property
     def nack_timeout_s(self) -> float:
-        """When a helper says that it is still waiting: at 80 % of what the prober gives it (Lifeguard's
-        figure).
-        """
+        """How long a helper waits before it sends a nack: 80% of the time that the prober allows it, as in Lifeguard."""
         return 0.8 * self.probe_timeout_s
 
     @property
@@ -86,7 +82,5 @@ class Tuning:
 
     @property
     def stall_s(self) -> float:
-        """Being woken later than this is a stall of our own: a quarter of a period, half of what a peer has
-        to answer.
-        """
+        """A member that wakes later than this has stalled: a quarter of a period, or half the time that a peer has to answer."""
         return self.interval_s / 4

@@ -1,27 +1,24 @@
-"""What one member believes: the list, the tombstones, the suspicions, and its own claim, which only it may
-raise.
+"""One member's beliefs: the member list, the tombstones, the suspicions, and its own claim, which only it may raise.
 
-**Why it exists.** Everything that is heard, by whatever message, passes one gate (`hear`), so that there is
-one place where a belief changes.
+**Why it exists.** Every claim goes through `hear`, whichever message carried it, so beliefs change in one place.
 
-**How it works.** A claim passes `HEARD` and `SUPERSEDES` (`member`); then by the status that it is entered
-with:
+**How it works.** A claim is filtered through `HEARD` and compared by `SUPERSEDES` (`member`). The next step depends on its
+status:
 
-==========  ==================================================================================================
-entered as  what else happens
-==========  ==================================================================================================
-ALIVE       a suspicion ends; a newcomer is inserted into the probe order at random
-SUSPECT     a suspicion starts with its timer; its end is DEAD. Another accuser confirms it: news as well
-DEAD        out of the probe order; out of the list after ``dead_timeout_s``, with a tombstone left behind
-LEFT        the same
-==========  ==================================================================================================
+===========  ======================================================================================================
+recorded as  what else happens
+===========  ======================================================================================================
+ALIVE        any suspicion ends; a newcomer gets a random place in the probe order
+SUSPECT      a suspicion starts, and ends in DEAD if it times out; confirmations by other accusers are gossiped too
+DEAD         the member leaves the probe order, and after ``dead_timeout_s`` a tombstone replaces it
+LEFT         the same as for DEAD
+===========  ======================================================================================================
 
-A claim about this member itself goes by `OWN_NAME`. Every change is gossiped on, and told as a
-`MemberChanged`.
+`OWN_NAME` decides what to do with a claim about this member itself. Every change is gossiped, and reported as a `MemberChanged`.
 
-**Limits.** A tombstone remembers the last claim about a member that is gone, so that old rumours do not bring
-it back, and its address, so that one believed dead can be called again. As many are kept as members may be;
-past that the oldest goes, and a rumour of it would be believed until its suspicion times out.
+**Limits.** A tombstone keeps the last claim about a former member, so that old rumours cannot bring it back, and its
+address, so that it can be tried again. Beyond ``members_max`` tombstones the oldest is dropped, and a rumour about that
+member would then be believed until its suspicion timed out.
 
 Read next: `joining`.
 """
@@ -51,7 +48,7 @@ HERE, ELSEWHERE = "at my address", "at another address"
 
 
 class Own(Enum):
-    """What a member does about a claim on its own name."""
+    """How a member responds to a claim about its own name."""
 
     REFUTE = "raise the incarnation above the claim's"
     OUTLIVE = "raise the boot number above the claim's"
@@ -59,12 +56,12 @@ class Own(Enum):
 
 
 OWN_NAME: dict[tuple[str, str, bool], Own] = {
-    # (which life it speaks of, where that one is, whether it is believed live): what to do
+    # (which life the claim is about, at which address, whether it is believed live): the response
     (THIS_LIFE, HERE, True): Own.REFUTE,
     (THIS_LIFE, HERE, False): Own.REFUTE,
     (THIS_LIFE, ELSEWHERE, True): Own.GIVE_WAY,
     (THIS_LIFE, ELSEWHERE, False): Own.OUTLIVE,
-    # Our predecessor, by a clock that has since gone back: the boot number is ours to raise.
+    # This was our predecessor, and the clock has gone back since. We may raise the boot number.
     (LATER_LIFE, HERE, True): Own.OUTLIVE,
     (LATER_LIFE, HERE, False): Own.OUTLIVE,
     (LATER_LIFE, ELSEWHERE, True): Own.GIVE_WAY,
@@ -93,15 +90,21 @@ class View:
         dropped: Counter[str],
     ) -> None:
         self.me = me
+        """This member's current claim about itself."""
         self.others: dict[NodeId, Member] = {}
+        """The rest of the member list, including members that died or left within ``dead_timeout_s``."""
         self.changes = 0
-        """Grows with every change of ``me`` and ``others``."""
+        """Counts the changes to ``me`` and ``others``."""
         self.tombstones: dict[NodeId, Member] = {}
+        """The members that have been removed from the list, oldest first."""
         self.live = 1
+        """How many members are ALIVE or SUSPECT, including this one."""
         self.displaced_by: Claim | None = None
+        """The claim of another process that has taken our name, if any."""
         self.cluster_id = b""
         """The id of the cluster whose journals this member keeps; empty until it belongs to one."""
         self._suspicions: dict[NodeId, Suspicion] = {}
+        """One entry for each member whose status is SUSPECT."""
         self._tuning = tuning
         self._timers = timers
         self._queue = queue
@@ -115,7 +118,7 @@ class View:
         return self.others.get(node_id) or self.tombstones.get(node_id)
 
     def live_members(self) -> list[Member]:
-        """The others that are ALIVE or SUSPECT, in the order in which they came."""
+        """The other members that are ALIVE or SUSPECT, in the order in which they were added."""
         return [member for member in self.others.values() if member.status.is_live]
 
     def claims(self) -> tuple[Claim, ...]:
@@ -123,9 +126,7 @@ class View:
         return (self.me, *(self.claim_about(member) for member in self.others.values()))
 
     def claim_about(self, member: Member) -> Claim:
-        """The belief about another member as a claim of this one. A suspicion keeps its first accuser:
-        hearing is not accusing.
-        """
+        """Express our belief about a member as a claim. A suspicion names its first accuser: passing it on is not confirming it."""
         origin = self.me.node_id
         if member.status is MemberStatus.LEFT:
             origin = member.node_id
@@ -134,7 +135,7 @@ class View:
         return Claim(member.node_id, member.address, member.boot, member.incarnation, member.status, origin)
 
     def hear(self, now: float, claim: Claim) -> None:
-        """Merge what somebody claims: keep the greater."""
+        """Merge a claim, keeping the greater of it and what is already known."""
         if claim.node_id == self.me.node_id:
             self._hear_of_myself(now, claim)
             return
@@ -148,13 +149,11 @@ class View:
             self._confirm(entered)
 
     def accuse(self, now: float, probed: Member) -> None:
-        """This member's own probe failed. ``probed`` is the target as it was at the ping: if it refuted
-        since, this is old news.
-        """
+        """Suspect a member that has failed our probe. ``probed`` is its state at the ping, so a later refutation still wins."""
         self.hear(now, self._about(probed, MemberStatus.SUSPECT))
 
     def last_call(self, now: float, node_id: NodeId) -> bool:
-        """The time is up. True: ask the suspect once more, and wait a gossip tick. False: bury it."""
+        """Handle an expired suspicion. Returns True if the suspect gets one more ping and gossip tick, False if it is dead."""
         suspicion = self._suspicions[node_id]
         if not suspicion.last_call(now + self._tuning.gossip_tick_s):
             return False
@@ -162,11 +161,11 @@ class View:
         return True
 
     def bury(self, now: float, node_id: NodeId) -> None:
-        """The suspicion's time is up: the one way in which a member becomes DEAD here."""
+        """Declare a suspect dead. This is the only way in which a member becomes DEAD in this view."""
         self._enter(now, self._about(self.others[node_id], MemberStatus.DEAD))
 
     def reap(self, now: float, node_id: NodeId) -> None:
-        """``dead_timeout_s`` after its end: out of the list; a tombstone stays."""
+        """Replace a member with a tombstone, ``dead_timeout_s`` after it died or left."""
         self.tombstones[node_id] = self.others.pop(node_id)
         self.changes += 1
         while len(self.tombstones) > self._tuning.members_max:
@@ -179,9 +178,7 @@ class View:
         self._queue.add(self.me)
 
     def slept(self, slept_s: float, not_before: float) -> None:
-        """This member itself stood still: the time is no evidence against anybody, and no timer fires before
-        ``not_before``.
-        """
+        """Discount this member's own stall from every suspicion. None of them expires before ``not_before``."""
         for node_id, suspicion in self._suspicions.items():
             suspicion.forgive(slept_s, not_before)
             self._timers.set((SUSPECT, node_id), suspicion.deadline)
@@ -259,5 +256,5 @@ class View:
                 self._health.record(Evidence.REFUTED)
         self.changes += 1
         self._queue.add(self.me)
-        # At once: the accuser's timer runs, and may be about to end.
+        # Gossip at once, because the accuser's timer may be about to expire.
         self._timers.set(GOSSIP, now)

@@ -16,8 +16,8 @@ BASE       a member of the next generation               any holder, up to the s
                                                          a later owner's log
 =========  ============================================  ============================================  ===========================
 
-**How it works.** The receiver asks for one piece at a time, so the source need not track it. It starts at its own ``commit
-+ 1``, because committed entries are the same everywhere. If the source has truncated those entries, it sends a snapshot of
+**How it works.** The receiver asks for one piece at a time, so the source need not track it. It starts at its own ``commit + 1``,
+because committed entries are the same everywhere. If the source has truncated those entries, it sends a snapshot of
 its applied range, which replaces the receiver's, and then the entries that follow.
 
 **Limits.** Staged data is held in memory, up to ``snapshot_bytes_max`` for the whole node. Above that, the smallest

@@ -1,8 +1,8 @@
 """Partitions: 256 equal slices of the hash space, fixed for a cluster's life, each with one journal and one
 owner.
 
-**Why it exists.** Epochs, logs and replica sets are kept per partition. Per key would be too many of them;
-per node would move with every join. So a key first snaps to its slice, and the ring places the slice.
+**Why it exists.** Epochs, logs and replica sets are kept per partition (shard). One set per key would be too many, and one
+per node would change with every join. So a key first snaps to its slice, and the ring places the slice.
 
 ==========  ==============================================================
 partition   the top bits of the key's 64-bit hash: ``hash * partitions >> 64``
@@ -12,11 +12,11 @@ placed at   the first hash value of the slice, on an ordinary `HashRing`
 `PartitionRing` is a `HashRing` that does the snapping itself, so that ``ring.get_node(workflow_id)`` is the
 answer that users see.
 
-**Limits.** The number of partitions cannot change later: every journal key would move. A node of ten owns 26
-slices or so, a small sample: the busiest has 1.29 times the mean (median over random names; 1.52 at the 99th
-percentile), against 1.12 (1.25) for single keys.
+**Limits.** The number of partitions cannot change later, because every journal key would move. With ten nodes, each owns
+only about 26 slices, so the spread is less even. The busiest node has 1.29 times the mean (the median over random names;
+1.52 at the 99th percentile), compared with 1.12 (1.25) if keys were placed individually.
 
-Read next: `durable.membership`, which says who is on the ring.
+Read next: `placement`.
 """
 
 from __future__ import annotations

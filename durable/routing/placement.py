@@ -1,17 +1,17 @@
-"""Who keeps a copy of a partition: the first of the ring, and not too many that could never own it.
+"""Replica placement: a partition's copies go to the first nodes on the ring, with a limit on witnesses.
 
-**Why it exists.** A witness keeps a log and votes, but owns nothing. A replica set of which most are witnesses stops when one
-node dies, though most of its members are alive; one of witnesses only never has an owner.
+**Why it exists.** A witness keeps a log and votes, but owns nothing. A replica set that is mostly witnesses can stop when
+one node dies, even though a majority is alive. A set with nothing but witnesses never has an owner.
 
-==========================================  =====================================================
-of R copies, witnesses keep at most         if
-==========================================  =====================================================
-a minority, ``(R - 1) // 2``                there are enough others for the rest
-what the others leave                       there are not: two nodes and a witness are a set of 3
-==========================================  =====================================================
+===================================  =========================================
+of R copies, witnesses keep at most  if
+===================================  =========================================
+a minority, ``(R - 1) // 2``         there are enough other nodes for the rest
+as many as are left over             there are too few other nodes
+===================================  =========================================
 
-The ring of all voters is walked from the partition's first hash value; a witness that would be one too many is passed by. So a
-node that comes or goes changes one member of a set at most, as on any ring.
+`place` walks the ring of voters from the partition's first hash value, and skips any witness over the limit. As on any
+ring, a node that joins or leaves changes at most one member of a set.
 
 **Limits.** With R = 2 a witness keeps nothing as long as there are two other nodes. Read next: `router`.
 """
@@ -31,7 +31,7 @@ REMEMBERED = 16
 def place(
     voters: tuple[NodeId, ...], witnesses: tuple[NodeId, ...], virtual_nodes: int, partitions: int, replicas: int
 ) -> tuple[tuple[NodeId, ...], ...]:
-    """For each partition: who keeps its copies, in the order of the ring. It depends on names only, and is asked for often.
+    """Return each partition's replica set, in ring order. The result is cached: it depends only on names and is needed often.
 
     >>> place(("a", "b", "w1", "w2"), ("w1", "w2"), 150, 4, 3)
     (('a', 'w1', 'b'), ('w1', 'a', 'b'), ('a', 'b', 'w2'), ('w2', 'b', 'a'))
@@ -48,6 +48,6 @@ def place(
 
 
 def _first(nodes: list[NodeId], passive: frozenset[NodeId], most: int, replicas: int) -> tuple[NodeId, ...]:
-    """The first ``replicas`` of them, without a witness after the first ``most``."""
+    """The first ``replicas`` nodes, skipping every witness after the first ``most``."""
     spare = set([node for node in nodes if node in passive][most:])
     return tuple([node for node in nodes if node not in spare][:replicas])

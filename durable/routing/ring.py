@@ -4,23 +4,21 @@
 key moves. On a ring only 1/(n+1) of them move when a node joins, all of them to the newcomer; and when a node
 leaves, only its own keys move.
 
-**How it works.** Every node stands at ``virtual_nodes_per_node`` pseudo-random positions on a circle of 2**64
-points. A key hashes to a point; its owner is the node at the first position at or after it, clockwise. One
-position a node would make very uneven arcs; 150 bring ten nodes within 1.25 of the mean (99th percentile).
-The positions live in one sorted array and their owners in a list beside it, so a lookup is one hash and one
-binary search, and a change of membership copies the stretches between the 150 positions that come or go,
-nothing else.
+**How it works.** Every node has ``virtual_nodes_per_node`` pseudo-random positions on a circle of 2**64 points. A key
+hashes to a point, and its owner is the node at the first position at or after it, clockwise. One position per node would
+give very uneven arcs; 150 keep ten nodes within 1.25 times the mean (99th percentile). The positions are kept in a sorted
+array and their owners in a parallel list. A lookup is therefore one hash and one binary search, and adding or removing a
+node only copies the stretches between its positions.
 
 =====================  =============================================================================
 point of position i    first 8 bytes, big-endian, of blake2b(digest_size=8) of ``f"{node}#{i}"``
-point of a key         the same of the key's UTF-8
-owner                  first position at or after the point; past the last, the first one
-two nodes, one point   the smaller name stands first (so the order of joining never matters)
+point of a key         the same hash of the key's UTF-8
+owner                  first position at or after the point, wrapping around at the end
+two nodes, one point   the smaller name comes first (so the order of joining never matters)
 =====================  =============================================================================
 
 **Limits.** The spread is random, not balanced: expect a fifth more than the mean on the busiest of ten nodes.
-The ring knows names only; who is alive is `durable.membership`'s business, and who may commit is the
-replica's.
+The ring knows only names. `durable.membership` says who is alive, and `durable.replication` who may commit.
 
 Source: Karger et al., "Consistent Hashing and Random Trees" (STOC 1997), sections 4 and 5; virtual nodes as
 in DeCandia et al., "Dynamo" (SOSP 2007), section 4.2. Read next: `durable.routing.partitions`.
@@ -40,7 +38,7 @@ from durable.membership.member import NodeId
 HASH_BITS = 64
 VIRTUAL_NODES_MAX = 10_000
 NAMES_REMEMBERED = 256
-"""Nodes come and go on a ring, and their positions stay the same: those of so many names are kept."""
+"""How many nodes' positions are cached. A node has the same positions every time it rejoins a ring."""
 
 
 def hash_of(key: str) -> int:
@@ -54,7 +52,7 @@ def hash_of(key: str) -> int:
 
 @lru_cache(maxsize=NAMES_REMEMBERED)
 def points_of(node: str, count: int) -> tuple[int, ...]:
-    """Where a node of that name stands, with ``count`` positions, in order."""
+    """The ``count`` positions of the node with this name, sorted."""
     return tuple(sorted([hash_of(f"{node}#{i}") for i in range(count)]))
 
 
@@ -70,8 +68,7 @@ class HashRing:
     ['node-2', 'node-1']
 
     Args:
-        virtual_nodes_per_node: positions of each node, 1 to 10,000. More: a more even spread, and slower
-        changes.
+        virtual_nodes_per_node: positions per node, 1 to 10,000. More give a more even spread but slower changes.
 
     Raises:
         ValueError: ``virtual_nodes_per_node`` is out of range.
@@ -85,7 +82,9 @@ class HashRing:
             )
         self.virtual_nodes_per_node = virtual_nodes_per_node
         self._points = array("Q")
+        """Every position on the ring, sorted."""
         self._owners: list[NodeId] = []
+        """The node at each of those positions."""
         self._nodes: dict[NodeId, None] = {}
 
     @property
@@ -100,7 +99,7 @@ class HashRing:
         return node in self._nodes
 
     def __iter__(self) -> Iterator[tuple[int, NodeId]]:
-        """Every position in order, as (point, node): what a figure of the ring draws."""
+        """Iterate over the positions in order, as (point, node)."""
         return iter(zip(self._points, self._owners, strict=True))
 
     def add_node(self, node: NodeId) -> None:
@@ -135,7 +134,7 @@ class HashRing:
             raise ValueError(f"{node!r} is not on the ring; it has {', '.join(self.nodes) or 'no nodes'}")
         points, owners, start = array("Q"), [], 0
         for point in points_of(node, self.virtual_nodes_per_node):
-            # Not before start: should two positions of this node share a point, the second stands behind.
+            # If two of this node's positions share a point, the second must be found after the first.
             end = max(start, self._index(point, node))
             points += self._points[start:end]
             owners += self._owners[start:end]
@@ -145,7 +144,7 @@ class HashRing:
         del self._nodes[node]
 
     def hold(self, nodes: Mapping[NodeId, object] | Set[NodeId]) -> None:
-        """Add and remove until these are the nodes of the ring.
+        """Add and remove nodes until the ring has exactly these.
 
         >>> ring = HashRing()
         >>> ring.hold({"node-1", "node-2"}); ring.hold({"node-2", "node-3"}); ring.nodes
@@ -173,12 +172,11 @@ class HashRing:
         return owners[index if index < len(owners) else 0]
 
     def get_nodes(self, key: str, count: int = 3) -> list[NodeId]:
-        """The first ``count`` distinct nodes clockwise from the key: the owner, then who takes over from it,
-        in order.
+        """The first ``count`` distinct nodes clockwise from the key (its preference list): the owner, then its successors.
 
         Args:
             key: any string.
-            count: at least 1; more than there are nodes gives them all.
+            count: at least 1. If the ring has fewer nodes, all of them are returned.
 
         Raises:
             EmptyRing: no node is on the ring.
@@ -187,7 +185,7 @@ class HashRing:
         return self.nodes_from(self.place(key), count, key)
 
     def nodes_from(self, point: int, count: int, key: str = "a key there") -> list[NodeId]:
-        """The same from a point on the circle, in [0, 2**64); ``key`` is for the messages."""
+        """Like `get_nodes`, but from a point in [0, 2**64). ``key`` is used only in error messages."""
         if count < 1:
             raise ValueError(f"count is {count}; ask for at least one node")
         owners = self._owners
@@ -212,7 +210,7 @@ class HashRing:
         return hash_of(key)
 
     def _index(self, point: int, node: NodeId) -> int:
-        """Where (point, node) stands or would stand; one point of two nodes is ordered by their names."""
+        """The index at which (point, node) is or would be inserted. Nodes that share a point are ordered by name."""
         index = bisect_left(self._points, point)
         while index < len(self._points) and self._points[index] == point and self._owners[index] < node:
             index += 1

@@ -1,24 +1,26 @@
-"""`Router`: which node to ask about a workflow, as far as can be known here.
+"""`Router`: the best local guess at which node to ask about a workflow.
 
-**Why it exists.** The ring says who *should* own a key; a majority of replicas says who *does*. They differ while a node is down,
-and after it has come back. Nobody but the owner knows for certain, so everybody else guesses, asks, and is put right.
+**Why it exists.** The ring says who *should* own a key; a majority of replicas says who *does*. The two differ while a node
+is down, and for a while after it comes back. Only the owner knows for certain, so everyone else guesses, asks, and is
+redirected.
 
-**How it works.** What was learned counts for as long as its owner is on the ring; else the ring's word does:
+**How it works.** The router uses the last owner that it learned of while that node is on the ring, and otherwise falls back
+on the ring:
 
-==========================================  ================================================================
-known of the partition                      route
-==========================================  ================================================================
-nothing                                     the ring's first node
-an owner that is on the ring                that owner
-an owner that is not (dead, left)           the ring's first node: whoever takes over is one of the next
-==========================================  ================================================================
+============================  =============================================================
+known owner                   route
+============================  =============================================================
+none                          the ring's first node
+a node on the ring            that node
+a node that has died or left  the ring's first node, since one of the next nodes takes over
+============================  =============================================================
 
 Two claims about a partition are ordered by epoch, ``(counter, owner)``, and the higher one wins, in whatever order they are
 heard.
 
-**Limits.** A route is a hint, never a permission: a wrong one costs a question more.
+**Limits.** A route is a hint, never a permission. A wrong one costs one extra request.
 
-Read next: `durable.rpc.remote`, which asks and follows.
+Read next: `durable.rpc.remote`, which sends requests and follows redirects.
 """
 
 from __future__ import annotations
@@ -32,14 +34,14 @@ from durable.routing.partitions import PartitionRing, first_hash, partition_of
 
 @dataclass(frozen=True, slots=True)
 class Local:
-    """This node owns it. ``epoch`` is 0 if that is the ring's word only."""
+    """This node owns the partition. ``epoch`` is 0 if that is only a guess from the ring."""
 
     epoch: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Remote:
-    """Another node owns it."""
+    """Another node owns the partition."""
 
     owner: NodeId
     epoch: int = 0
@@ -49,7 +51,7 @@ Route: TypeAlias = Local | Remote
 
 
 class Router:
-    """What one node knows of all partitions.
+    """One node's knowledge of who owns each partition.
 
     >>> ring = PartitionRing()
     >>> ring.add_node(NodeId("node-1")); ring.add_node(NodeId("node-2"))
@@ -62,7 +64,7 @@ class Router:
     Local(epoch=4)
 
     Args:
-        ring: the live members; it is read at each question, so it may change.
+        ring: the live members. It is consulted on every lookup, so it may change.
         me: this node; None for a client, which owns nothing.
     """
 
@@ -70,28 +72,29 @@ class Router:
         self.ring = ring
         self.me = me
         self._known: dict[int, tuple[int, NodeId]] = {}
+        """The highest (epoch counter, owner) reported for each partition."""
 
     def partition_of(self, workflow_id: str) -> int:
         """The partition of an id, in [0, partitions)."""
         return partition_of(workflow_id, self.ring.partitions)
 
     def route(self, workflow_id: str) -> Route:
-        """Whom to ask about a workflow. Raises `EmptyRing`."""
+        """The node to ask about a workflow. Raises `EmptyRing`."""
         return self.route_partition(self.partition_of(workflow_id))
 
     def route_partition(self, partition: int) -> Route:
-        """Whom to ask about a partition. Raises `EmptyRing`."""
+        """The node to ask about a partition. Raises `EmptyRing`."""
         epoch, owner = self._known.get(partition, (0, None))
         if owner is None or owner not in self.ring:
             epoch, owner = 0, self.candidates(partition, 1)[0]
         return Local(epoch) if owner == self.me else Remote(owner, epoch)
 
     def candidates(self, partition: int, count: int) -> list[NodeId]:
-        """The first nodes of the ring for a partition, the likeliest first; at most ``count``. Raises `EmptyRing`."""
+        """Up to ``count`` nodes that may own a partition, in ring order and so the likeliest first. Raises `EmptyRing`."""
         return self.ring.nodes_from(first_hash(partition, self.ring.partitions), count, f"partition {partition}")
 
     def learn(self, partition: int, owner: NodeId, epoch: int) -> bool:
-        """Somebody says that ``owner`` has it, in the epoch with this counter. Whether that is news."""
+        """Record a report that ``owner`` has the partition in the epoch with this counter. Returns whether that is news."""
         claim = (epoch, owner)
         known = self._known.get(partition)
         if known is not None and claim <= known:
