@@ -3,10 +3,9 @@
 A function declares the type of its result, but not the types of its exceptions' attributes. So a value that is more than plain JSON
 is written with the name of its type, and with its own JSON as text: ``{"$type": "decimal:Decimal", "$value": "\\"9.90\\""}``. Only
 types that hold data are built from such a name: those in `PLAIN_DATA`, enums, dataclasses, `msgspec.Struct`, attrs and pydantic
-models, and subclasses of text and of numbers. An exception among the values is recorded like any other exception. Of an HTTP
-request, only the method and the address are recorded, and of a response, only the status and the headers (`HttpSummary`).
-Contents and
-cookies are left out, and so are the headers of requests, because they may hold a key.
+models, and subclasses of text and of numbers. An exception among the values is recorded like any other exception. For an HTTP
+request, only the method and URL are recorded, and for a response, only the status and headers (`HttpSummary`). Bodies and
+cookies are left out, and so are request headers, because they may hold a key.
 
 `durable.journal.forms` writes the names of classes without their modules, ``{"Approved": {…}}``: the declared type says which class
 is meant. Here, no type is declared.
@@ -58,7 +57,7 @@ class HttpSummary(types.SimpleNamespace):
 
 
 class Headers(UserDict[str, str]):
-    """The headers of an `HttpSummary`. Their names may be written in upper or lower case."""
+    """The headers of an `HttpSummary`. Their names are case-insensitive."""
 
     def __getitem__(self, name: str) -> str:
         return self.data[name.lower()]
@@ -76,7 +75,7 @@ def find(module: str, qualname: str) -> Any:
 
 
 def find_class(name: str) -> Any:
-    """Return the class that `name_of` returned this name for."""
+    """The inverse of `name_of`."""
     return find(*name.split(":"))
 
 
@@ -150,7 +149,7 @@ def _exchange(value: Any) -> Any:
 
 
 def _headers(value: Any) -> Any:
-    """The JSON form of a mapping whose keys may be written in upper or lower case; None for any other value."""
+    """The JSON form of a case-insensitive mapping; None for any other value."""
     try:
         found = {name.lower(): str(text) for name, text in value.items()}
         if not all(name.upper() in value and name in value for name in found):
@@ -181,7 +180,7 @@ def _read(form: Any) -> Any:
     if name == _HEADERS:
         return Headers(form[_VALUE])
     kind = find_class(name)
-    if not (isinstance(kind, type) and _holds_data(kind)):  # a journal must not be able to call what it likes
+    if not (isinstance(kind, type) and _holds_data(kind)):  # a journal must not be able to run arbitrary code
         raise TypeError(f"{name} is not a type that holds data")
     if issubclass(kind, enum.Enum):  # by its name: its value may be anything
         return kind(form[_VALUE]) if issubclass(kind, enum.Flag) else kind[form[_VALUE]]
@@ -199,7 +198,7 @@ def _holds_data(kind: type) -> bool:
     )
 
 
-# --- of an exception ------------------------------------------------------------------------------------------------
+# --- an exception's attributes --------------------------------------------------------------------------------------
 
 
 def of(error: BaseException) -> dict[str, Any]:

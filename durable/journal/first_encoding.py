@@ -21,7 +21,7 @@ import msgspec
 
 
 def encode(value: Any) -> bytes:
-    """JSON bytes as the first release wrote them. Raises what msgspec raises."""
+    """Encode a value as the first release did. msgspec's exceptions pass through."""
     return _encode_sorted(_sort_sets(value)) if _holds_set(value) else _encode(value)
 
 

@@ -17,7 +17,7 @@ a value of a type that pydantic knows           pydantic's JSON, if the value co
 `form` is for writing: it turns a value into one that msgspec writes as described. `readable` is for reading: in a declared type, it
 replaces each part that msgspec cannot read with a type of its own, and msgspec passes such parts to `read_part`.
 
-Read next: `durable.journal.codec`, which turns forms into bytes.
+Read next: `durable.journal.moments` and `durable.journal.models`, for two kinds of value that need more care.
 """
 
 from __future__ import annotations
@@ -188,7 +188,7 @@ def form(value: Any, hint: Any = Any) -> Any:
 
 
 def _member(value: Any, hint: Any) -> tuple[str | None, Any]:
-    """Return the member of a union that a value belongs to, after the name that is written with it (None: no name is needed)."""
+    """Return the name to write with a value (None if it needs none), and the member of the union that it belongs to."""
     kind, named = type(value), named_members(hint)
     if named is not None and kind in PLAIN - {bytes}:
         return None, Any
@@ -598,7 +598,7 @@ def _read_member(hint: Any, zoned: bool, value: Any) -> Any:
 def _read_object(hint: Any, zoned: bool, value: Any) -> Any:
     """Read an object of a class if msgspec does not know all of its fields. It is made as msgspec would make it."""
     kind, inner = class_of(hint), fields(hint) or ()
-    if isinstance(value, list):  # a `NamedTuple`; or a Struct as an array, whose tag stands before its fields
+    if isinstance(value, list):  # a `NamedTuple`, or a Struct as an array, whose tag precedes its fields
         value = dict(zip([field.key for field in inner], value[max(0, len(value) - len(inner)) :], strict=False))
     if not isinstance(value, dict):
         raise TypeError(f"expected an object for {kind.__qualname__}, got {type(value).__name__}")

@@ -1,8 +1,8 @@
-"""Reads from a declared type what its values are like: their fields, and whether JSON can tell the members of a union apart.
+"""Inspects declared types: which fields their values have, and whether JSON can tell the members of a union apart.
 
 Nothing here looks at a value. Each answer is worked out once for a type, and cached.
 
-Read next: `durable.journal.forms`, which writes and reads values by them.
+Read next: `durable.journal.forms`, which uses the answers to write and read values.
 """
 
 from __future__ import annotations
@@ -239,7 +239,7 @@ def has_defaults_of_fields(kind: type) -> bool:
 
 
 def enum_kind(kind: type[enum.Enum]) -> type | None:
-    """``str`` or ``int``, if all values of an enum are; msgspec reads no others."""
+    """``str`` or ``int`` if all of an enum's values have that type, otherwise None. msgspec reads no other enums."""
     for wanted in (int, str):
         if all(isinstance(member.value, wanted) and not isinstance(member.value, bool) for member in kind):
             return wanted

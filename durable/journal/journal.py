@@ -1,12 +1,12 @@
 """The journal of one run, as a reader sees it: rows put together into entries.
 
-What always holds of a journal:
+Every journal has these invariants:
 
 1. Row 0 is the `Start`, and there is no other.
 2. Rows are appended, never changed, never removed while the run lasts.
 3. Commands are numbered 0, 1, 2, … in the order of their rows.
-4. A completion stands behind the command that it answers, and a command has at most one.
-5. An instant operation (state, patch, checkpoint, first) has no completion: its row says all.
+4. A completion comes after the command that it answers, and a command has at most one.
+5. An instant operation (state, patch, checkpoint, first) has no completion: its row says everything.
 
 `entries` builds what people look at. Replay does not use it: replay reads the rows themselves (`durable.journal.replay`).
 """
@@ -40,7 +40,7 @@ def decode_rows(workflow_id: str, raw: Iterable[bytes]) -> list[Row]:
         except CorruptRow as error:
             commands = sum(type(row) is Command for row in rows)
             raise JournalCorrupted(
-                f"row {index} of the journal of {workflow_id!r} (behind entry {commands - 1}) cannot be read: {error}. Only "
+                f"row {index} of the journal of {workflow_id!r} (after entry {commands - 1}) cannot be read: {error}. Only "
                 "this execution stops; all others go on. Restore the store from a backup, or fork the execution before "
                 "that entry."
             ) from error
@@ -65,11 +65,11 @@ class Journal(list[JournalEntry]):
         return bundle(self)
 
     def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
-        printer.text(str(self))  # IPython would print every list alike
+        printer.text(str(self))  # IPython would otherwise print it like any other list
 
 
 def entries(rows: Sequence[Row], attempts: Sequence[Attempt] = ()) -> Journal:
-    """The operations of a run in the order in which the code made them; requests to cancel stand where they came.
+    """The operations of a run in the order in which the code made them, with cancellation requests where they arrived.
 
     >>> from durable.journal.entries import EntryType
     >>> call = Command(EntryType.CALL, "charge", b"[7]", 1_000)
@@ -126,7 +126,7 @@ def _entry(
 
 
 def _cancel_entry(row: Completion, place: int, order: int) -> JournalEntry:
-    """A request to cancel is no operation of the code: it bears the number of the operation that comes after it."""
+    """A cancellation request is not one of the code's operations, so it borrows the number of the next one."""
     return JournalEntry(
         sequence_number=place,
         entry_type=EntryType.CANCEL,

@@ -1,8 +1,8 @@
 """Writes and reads what pydantic knows: models, and types such as ``HttpUrl``.
 
-pydantic writes JSON for others to read, and leaves out or masks what they must not see. But a journal needs all of it. So every
-value that was written is read back at once, and refused if it comes back as another: a `SecretStr` comes back as a row of stars,
-and a field with ``exclude=True`` is missing. The error names the field.
+pydantic writes JSON for others to read, and omits or masks what they must not see, but a journal needs all of it. So every
+value is read back as soon as it is written, and refused if it has changed: a `SecretStr` comes back as asterisks, and a
+field with ``exclude=True`` is missing. The error names the field.
 """
 
 from __future__ import annotations

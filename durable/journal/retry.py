@@ -1,4 +1,4 @@
-"""How long to wait before a function is tried again, and when to give up.
+"""Exponential backoff: how long to wait before a function is retried, and when to give up.
 
 The delay before attempt n+1 is ``initial_delay * factor**(n-1)``, at most ``max_delay``, then moved at random by up to
 ``jitter`` of itself in either direction: without it, a thousand clients that failed together come back together. The random
@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 from durable.errors import FunctionFailed
 
 LONGEST_DELAY_S = 100 * 365 * 86_400.0
-"""The bound for a delay that has no other: a timer holds milliseconds in 64 bits."""
+"""Caps delays that are otherwise unlimited, because a timer stores milliseconds in 64 bits."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,7 +61,7 @@ class RetryPolicy:
         if not isinstance(self.no_retry, tuple) or not all(isinstance(kind, type) for kind in self.no_retry):
             raise TypeError(f"RetryPolicy: no_retry is a tuple of exception types, not {self.no_retry!r}")
 
-    if TYPE_CHECKING:  # for who checks types: more may be given than is read
+    if TYPE_CHECKING:  # the constructor accepts more types than the fields hold
 
         def __init__(
             self,
@@ -131,4 +131,4 @@ def checked(what: str, retry: Any) -> RetryPolicy | None:
 
 
 NO_RETRY = RetryPolicy(max_attempts=1)
-"""What a function without a policy has: one attempt, and its error goes to the workflow, as for any Python call."""
+"""The default for a function without a policy: one attempt, whose error reaches the workflow as in any Python call."""

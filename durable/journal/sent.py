@@ -1,9 +1,9 @@
-"""Which messages of a run went where: so that each can name the one before it, and a receiver sees a gap.
+"""Tracks a run's messages by receiver, so that each can name its predecessor and the receiver can detect a gap.
 
-A message that was refused never arrived, so the next one must not name it; neither must it name what a fork's origin sent.
-Behind a refused message, those that were under way already are refused as well: none overtakes another.
+A refused message never arrived, so the next one must not name it. Nor may it name a message that a fork's origin sent.
+Messages that were already in flight after a refused one are refused too, so that none overtakes another.
 
-A pure core: numbers in, the number before out.
+This is a pure core that deals only in sequence numbers.
 """
 
 from __future__ import annotations
@@ -30,11 +30,12 @@ class SendIndex:
 
     def __init__(self) -> None:
         self._by_receiver: dict[str, list[int]] = {}
+        """For each receiver, in order: the last message answered, if it was accepted, and those sent after it."""
         self.under_way: dict[int, str] = {}
-        """The receivers of messages without an answer. It is recorded even if the code no longer waits for it."""
+        """The receiver of each unanswered message. The answer is recorded even if the code no longer waits for it."""
 
     def add(self, receiver: str, number: int) -> int | None:
-        """A message is sent. The sequence number of the one before it to this receiver, None for the first."""
+        """Record a message. Returns the sequence number of the previous one to this receiver, or None for the first."""
         numbers = self._by_receiver.setdefault(receiver, [])
         if number not in self.under_way:
             insort(numbers, number)
@@ -43,14 +44,14 @@ class SendIndex:
         return numbers[place - 1] if place else None
 
     def answered(self, number: int, accepted: bool) -> None:
-        """The receiver has it, or has refused it."""
+        """Record that the receiver has accepted or refused a message."""
         receiver = self.under_way.pop(number, None)
         if receiver is not None:
             numbers = self._by_receiver[receiver]
             self._by_receiver[receiver] = [other for other in numbers if other > number or (accepted and other == number)]
 
     def restore(self, sends: Mapping[int, str], rows: Iterable[Row], forked_at: int) -> None:
-        """Take up the SENDs of a journal. What stands before ``forked_at`` and has its answer, the origin sent."""
+        """Rebuild the index from a journal. Answered SENDs before ``forked_at`` belong to the origin and are skipped."""
         answers = {row.sequence_number: row for row in rows if type(row) is Completion and row.sequence_number in sends}
         self._by_receiver.clear()
         self.under_way.clear()

@@ -4,8 +4,8 @@ A timer is a row in the store, so that it survives. Keeping a million of them in
 objects; so only the timers of the next few seconds are here. `window_end_ms` says how far this queue has read: a timer
 beyond it stays in its row, and is read when the window moves (`TimerQueue.extend`).
 
-A pure core: ``now`` comes in, due timers come out. A timer that was cancelled is not taken out of the heap; whoever gets it
-checks whether anybody still waits for it.
+A pure core: ``now`` comes in, due timers come out. A cancelled timer stays in the heap, so the caller must check whether
+anything is still waiting for it.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class TimerQueue:
         return len(self._heap)
 
     def add(self, timer: Timer) -> bool:
-        """Keep a timer whose row is in the store. False when it lies beyond the window, and its row is enough."""
+        """Add a timer whose row is in the store. Returns False if it lies beyond the window, where the row is enough."""
         if timer[0] >= self.window_end_ms:
             return False
         heapq.heappush(self._heap, timer)
@@ -60,7 +60,7 @@ class TimerQueue:
         return now_ms >= self.window_end_ms - self.window_ms // 2
 
     def due(self, now_ms: int) -> list[Timer]:
-        """Take out every timer whose time has come, soonest first. One may come twice: check before use."""
+        """Remove and return the timers that are due, soonest first. A timer may be returned twice, so check it before use."""
         found: list[Timer] = []
         while self._heap and self._heap[0][0] <= now_ms:
             timer = heapq.heappop(self._heap)

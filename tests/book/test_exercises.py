@@ -423,10 +423,10 @@ WRONG["greater_claim"] = {
     "0, ALIVE, 10.0.0.3` and then `boot 0, incarnation 0, ALIVE, 10.0.0.9`. Another": f"""{GREATER}
     return (a.boot, a.incarnation, a.status) > (b.boot, b.incarnation, b.status)
 """,
-    "should lose: the member itself answered what was said before": f"""{GREATER}
+    "should lose: the member itself has refuted the earlier claims": f"""{GREATER}
     return (a.boot, a.status, a.incarnation, a.address) > (b.boot, b.status, b.incarnation, b.address)
 """,
-    "should lose: a restart outranks everything that was said of earlier lives": f"""{GREATER}
+    "should lose: a restart outranks everything said about earlier lives": f"""{GREATER}
     return (a.incarnation, a.boot, a.status, a.address) > (b.incarnation, b.boot, b.status, b.address)
 """,
     "`greater` returns `None`": f"{GREATER}a.boot > b.boot",

@@ -69,7 +69,7 @@ def test_entries_put_rows_together() -> None:
 
 def test_a_row_that_cannot_be_read_is_named_by_workflow_and_index() -> None:
     raw = [pack(START), pack(CALL), pack(CALL)]
-    with pytest.raises(JournalCorrupted, match=r"row 2 of the journal of 'order-1' \(behind entry 0\)"):
+    with pytest.raises(JournalCorrupted, match=r"row 2 of the journal of 'order-1' \(after entry 0\)"):
         decode_rows("order-1", [*raw[:2], raw[2][:-1] + b"\xff"])
     with pytest.raises(JournalCorrupted, match="no start"):
         decode_rows("order-1", raw[1:])
