@@ -3,22 +3,21 @@
 Why it exists: to show that the journal needs nothing but ordered keys and atomic batches, and that a cluster
 may mix engines. It needs the extra: ``pip install 'durable-book[leveldb]'``.
 
-How it works: ``write`` appends to LevelDB's log without waiting, ``sync`` makes the log durable. LevelDB has
-no call for the second, and a write with ``sync=True`` does not stand in for one:
+How it works: ``write`` appends to LevelDB's write-ahead log without waiting, and ``sync`` makes the log durable. LevelDB
+has no call for the latter, and a write with ``sync=True`` is not a substitute:
 
-- When its table in memory is full (4 MiB) LevelDB begins another log file, and closes the old one *without*
-  syncing it (its issue 193). Until the table has been written out, which is synced, the old file is all there
-  is of those writes; and any write of another thread may be the one that begins the next file.
-- They wait in one queue with all other writes: a ``write`` on the event loop would wait for the disk.
+- When its memtable is full (4 MiB), LevelDB starts a new log file and closes the old one *without* syncing it (LevelDB
+  issue 193). Until the memtable has been written out and synced, the old file is the only record of those writes. Any write
+  from another thread may trigger the switch.
+- Synced writes share a queue with all other writes, so a ``write`` on the event loop would wait for the disk.
 
-So `sync` leaves LevelDB alone and syncs its log files itself, the oldest first, and the folder when there is a
-new name in it. LevelDB hands every record to the system before a write returns, so an fsync of the file reaches
-it, whoever calls it. And what was written before the sync is in a file that is there when the folder is listed,
-or in a table: LevelDB syncs a table, and the list of tables, before it deletes the log.
+So `sync` bypasses LevelDB and syncs the log files itself, oldest first, and then the folder if it has a new log. LevelDB
+hands every record to the system before a write returns, so any fsync of the file covers it. Every earlier write is either
+in one of the logs listed or in a table, and LevelDB syncs a table and the manifest before it deletes the log.
 
-Limits: one process a folder (`StoreLocked`). Checksums are verified on every read, which LevelDB leaves off
-by default: a damaged byte would be handed out as data. Damage in the log is `StoreCorrupted`, except at the end, if a power cut has
-torn it (`durable.storage.torn`). plyvel has no wheel for Python 3.13 and later.
+Limits: one process per folder (`StoreLocked`). Checksums are verified on every read; by default, LevelDB would return a
+damaged byte as data. Damage in the log raises `StoreCorrupted`, unless a power cut has merely torn its end
+(`durable.storage.torn`). plyvel has no wheel for Python 3.13 and later.
 
 Read next: `durable.storage.beside`.
 """
@@ -48,7 +47,7 @@ try:
 except ImportError as missing:
     raise ImportError(
         "LevelDB needs the package plyvel, which is not installed here: pip install 'durable-book[leveldb]'. "
-        "Without it, RocksDB is there: durable.storage.RocksDBStore."
+        "Or use RocksDB instead: durable.storage.RocksDBStore."
     ) from missing
 
 
@@ -75,7 +74,7 @@ class LevelDBStore(DiskStore):
     def __init__(self, folder: Path, db: Any, hold: Hold) -> None:
         super().__init__(folder, hold)
         self._db = db
-        self._named = 0  # the newest log file whose name in the folder is durable: they are numbered, from 1
+        self._named = 0  # the number of the newest log whose directory entry is durable; logs count from 1
 
     @classmethod
     def _make(cls, folder: Path, hold: Hold) -> Self:
@@ -118,7 +117,7 @@ class LevelDBStore(DiskStore):
         for log in logs:
             try:
                 _fsync(log)
-            except FileNotFoundError:  # a table by now
+            except FileNotFoundError:  # it has already become a table
                 continue
         if logs and (newest := int(logs[-1].stem)) > self._named:
             _fsync(self.folder)
@@ -151,7 +150,7 @@ def _rows(
     source: Any, low: bytes, high: bytes | None, reverse: bool, folder: Path, closed: StoreError
 ) -> Iterator[tuple[bytes, bytes]]:
     """The rows of the range. The iterator is made at once: later writes do not show in it."""
-    # Reversed, plyvel (1.5.1) loses the only row of a range with a start: so its end is looked for here.
+    # In reverse, plyvel (1.5.1) skips the only row of a range that has a start. So we check the lower bound ourselves.
     first = None if reverse else low
     try:
         iterator = source.iterator(start=first, stop=high, reverse=reverse, verify_checksums=True)

@@ -1,10 +1,12 @@
 """Group commit: many batches, one fsync.
 
-``append`` puts a batch with the others of the moment; they are written together and made durable by one ``sync``, and then
-everybody who waits goes on. While a sync is under way the next group collects. So the cost of an fsync is shared by every
-workflow that is ready, and the busier the node, the cheaper a step.
+``append`` adds a batch to the current group. The group is written together and made durable by one ``sync``, and then all
+its callers continue. The next group collects while that sync runs. So every workflow that is ready shares the cost of an
+fsync, and the busier the node, the cheaper a step.
 
-``LocalLog`` is the `Log` of one node; a replicated log has the same port and another meaning of "durable".
+``LocalLog`` is the `Log` of a single node. A replicated log has the same port, but a different meaning of "durable".
+
+Read next: `durable.storage.node`.
 """
 
 from __future__ import annotations
@@ -18,16 +20,20 @@ from durable.storage.syncer import Syncer, Syncs
 
 
 class LocalLog:
-    """Makes batches durable in one store. ``syncs`` counts the fsyncs, ``batches`` what they covered."""
+    """Makes batches durable in one store. ``syncs`` counts the fsyncs, and ``batches`` the batches appended."""
 
     batch_bytes_max = sys.maxsize
 
     def __init__(self, store: Store, *, inline: bool | None = None, syncer: Syncs | None = None) -> None:
         self._store = store
         self._writes: list[Write] = []
+        """The writes of the group that is collecting."""
         self._group: asyncio.Future[None] | None = None
+        """The future that this group's callers share, or None if the group is empty."""
         self._failure: DurableError | None = None
+        """The first failure of a write or sync. Every later append fails with it."""
         self._confirmed: asyncio.Future[None] | None = None
+        """A completed future that `confirm` reuses."""
         self._syncer = syncer or Syncer(store, inline=inline)
         self.batches = 0
 
@@ -36,12 +42,12 @@ class LocalLog:
         return self._syncer.syncs
 
     def sync_on_the_loop(self) -> None:
-        """However slow the disk is: for a loop whose time must stand still meanwhile."""
+        """Always sync on the loop, however slow the disk. A loop in virtual time needs this."""
         if isinstance(self._syncer, Syncer):
             self._syncer.inline = True
 
     def append(self, partition: int, batch: Batch) -> asyncio.Future[None]:
-        """Done when the batch is durable. Every append of one moment gets the same future."""
+        """Return a future that completes when the batch is durable. All appends in a group get the same one."""
         group = self._group
         if group is None:
             loop = asyncio.get_running_loop()
@@ -57,7 +63,7 @@ class LocalLog:
         return group
 
     def check(self, partition: int) -> None:
-        """Nothing stands in the way of one node."""
+        """Do nothing: a single node can always append."""
 
     def confirm(self, partition: int) -> asyncio.Future[None]:
         """Done at once: no other process can have this store."""
@@ -88,7 +94,7 @@ class LocalLog:
             self._flush()
 
     def _fail(self, group: asyncio.Future[None], error: DurableError) -> None:
-        """Nothing is acknowledged any more: after a failed fsync nobody knows what the disk has."""
+        """Fail all pending and future appends. After a failed fsync, nobody knows what is on the disk."""
         self._failure = error
         for waiting in (group, self._group):
             if waiting is not None and not waiting.done():

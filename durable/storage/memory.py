@@ -3,11 +3,10 @@
 Why it exists: it says what `durable.ports.Store` means without an engine in the way, it is what tests and
 simulations run on, and the browser has no disk.
 
-How it works: the keys are cut into *pages* of a few hundred, sorted, and an index holds the first key of each
-page. To find a key is two binary searches, to insert one moves a few hundred pointers at most, and to scan is
-to walk pages: each cost stays flat as the store grows to millions of keys. A snapshot takes the index and
-leaves the pages where they are; from then on the first write to a page copies that page (*copy on write*), so
-a snapshot costs nothing until something changes.
+How it works: the keys are split into sorted *pages* of a few hundred, and an index holds the first key of each page.
+Finding a key takes at most two binary searches, inserting one moves at most a few hundred pointers, and a scan walks the
+pages. These costs stay flat as the store grows to millions of keys. A snapshot copies the index and shares the pages. The
+next write to a shared page copies it (*copy on write*), so a snapshot costs almost nothing until something changes.
 
 ::
 
@@ -18,7 +17,7 @@ a snapshot costs nothing until something changes.
 Limits: nothing outlives the process, and ``sync`` only counts its calls. Reads on another thread are safe; a
 scan of the live store there may see the first half of a batch and not the second, a snapshot never does.
 
-Read next: `durable.storage.rocksdb`.
+Read next: `durable.storage.ranges`.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ class _Page:
 class _Pages:
     """The pages and the first key of each.
 
-    Replaced as a whole when a page comes or goes: another thread holds the old index or the new one.
+    It is replaced as a whole when a page is added or removed, so another thread sees either the old index or the new one.
     """
 
     __slots__ = ("firsts", "pages")
@@ -64,7 +63,7 @@ class _Pages:
         self.pages = pages
 
     def find(self, key: bytes) -> int:
-        """Where the page of the key is. The first page begins at ``b""``, so there always is one."""
+        """The position of the key's page. The first page begins at ``b""``, so there always is one."""
         return bisect_right(self.firsts, key) - 1
 
     def replaced(self, at: int, pages: list[_Page]) -> _Pages:
@@ -90,7 +89,9 @@ class InMemoryStore:
 
     def __init__(self) -> None:
         self._index: _Pages | None = _Pages([b""], [_Page([], {}, 0)])
+        """The pages, or None once the store is closed."""
         self._version = 0
+        """Counts the snapshots. A page with an older version may be shared, and is copied before it changes."""
         self._changing = Lock()  # a snapshot taken on another thread must not fall into the middle of a batch
         self.syncs = 0
 
@@ -106,7 +107,7 @@ class InMemoryStore:
     def scan(
         self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        """As the port says. What is written meanwhile shows in it from the next page on."""
+        """See `durable.ports.Store`. Writes made during the scan are visible from the next page on."""
         self._opened()
         low, high = key_range(prefix, start, reverse)
         return self._walk_back(low, high) if reverse else self._walk(low, high)
@@ -148,7 +149,7 @@ class InMemoryStore:
         if key in page.values:
             page.values[key] = value
             return
-        page.values[key] = value  # before its key shows: a reader must find the value of each key it sees
+        page.values[key] = value  # first, because a reader must find a value for every key that it sees
         insort(page.keys, key)
         if len(page.keys) > PAGE_KEYS_MAX:
             half = PAGE_KEYS_MAX // 2
@@ -166,7 +167,7 @@ class InMemoryStore:
             self._index = index.replaced(at, [])
 
     def _own_page(self, key: bytes) -> tuple[int, _Page]:
-        """The page of the key, and where it is; copied first if a snapshot holds it too."""
+        """Return the key's page and its position, copying the page first if a snapshot shares it."""
         index = self._index or self._opened()
         at = bisect_right(index.firsts, key) - 1
         page = index.pages[at]

@@ -1,10 +1,10 @@
 """Which keys a scan covers: every scan is one half-open range ``low <= key < high``.
 
-A scan is asked for by prefix, by starting key and by direction; an engine wants two bounds. Turning the one
-into the other is small and easy to get wrong (what follows a prefix of ``0xff`` bytes? may the starting key
-lie outside the prefix?), so it is done once, here, for all engines.
+Callers specify a scan by prefix, starting key and direction, but an engine wants two bounds. The conversion is short and
+easy to get wrong (what follows a prefix of ``0xff`` bytes? may the starting key lie outside the prefix?), so it is done
+once, here, for all engines.
 
-Read next: `durable.storage.folder`.
+Read next: `durable.storage.engines`.
 """
 
 from __future__ import annotations

@@ -1,27 +1,27 @@
-"""What is left of a cluster that has lost a majority of its disks, made into a store that runs by itself.
+"""Disaster recovery: builds a standalone store from a cluster that has lost a majority of its disks.
 
-**Why it exists.** When two of three disks are lost, no rule can know what they had, so the third one accepts nothing any more. To
-go on with what it has is a decision, and takes a person: `recover` carries it out, and says for which partitions something may
-be missing.
+**Why it exists.** When two of three disks are lost, there is no way to know what they held, so the third stops accepting
+writes. A person has to decide to continue with what remains. `recover` carries out that decision, and reports which
+partitions may be missing data.
 
-**How it works.** The folders that are left are read, never written. Of each partition the furthest copy counts, by the rule by
-which an owner is elected (R2):
+**How it works.** The surviving folders are read, never written. For each partition the most advanced copy is used, chosen
+by the same rule as in an election (R2):
 
-======================================  ==========================================================================
-a copy in these folders                 then
-======================================  ==========================================================================
-was never filled, or has a hole         it is passed by: it holds a part
-is of the newest generation here        before those of older ones; of several the highest ``log_epoch``, then the longest log
-was voted for by a majority of disks    when so many of its members are given: nothing can be missing
-has entries that are not applied        they are applied: of what a client was told, some may be there only
-======================================  ==========================================================================
+===========================================  ===============================================================================
+if a copy                                    then
+===========================================  ===============================================================================
+is incomplete, or has a hole                 it is skipped
+has the newest generation                    it beats older ones; ties go to the highest ``log_epoch``, then the longest log
+comes with a majority of its members' disks  nothing can be missing
+has entries that are not applied             they are applied, since they may be the only record of something acknowledged
+===========================================  ===============================================================================
 
-The result is a store as ``durable.open`` makes it, of the engine that is named, or else that of the first folder. It is written
-aside, and gets its name when it is whole.
+The result is an ordinary store for ``durable.open``. It uses the engine named, or else that of the first folder. It is
+written under a temporary name, and renamed when it is complete.
 
-**Limits.** Who runs the result and one of the old nodes runs everything twice; nobody can prevent that from here.
+**Limits.** Running both the result and one of the old nodes runs everything twice. This module cannot prevent that.
 
-Read next: `durable.replication.replica`, for the rules.
+Read next: `durable.storage.card`.
 """
 
 from __future__ import annotations
@@ -48,19 +48,19 @@ BATCH_BYTES = 4 << 20
 
 @dataclass(frozen=True, slots=True)
 class Recovered:
-    """What came of it. ``unsure``: the partitions of which too few copies were given to exclude that something is missing;
-    ``missing``: those without any.
-    """
+    """The result of `recover`."""
 
     folder: Path
     executions: int
     unsure: tuple[int, ...]
+    """The partitions with too few surviving copies to rule out data loss."""
     missing: tuple[int, ...]
+    """The partitions with no surviving copy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """One copy of one partition, whole, on the disk that the others know as ``store_id``."""
+    """A complete copy of one partition, on the disk that the cluster knows as ``store_id``."""
 
     store_id: bytes | None
     reader: Reader
@@ -74,7 +74,7 @@ class Copy:
 
     @property
     def rank(self) -> tuple[int, Epoch, int]:
-        """R2, over generations: what one begins with holds all that was committed in those before."""
+        """R2, extended across generations: each begins with everything that was committed in earlier ones."""
         return self.state.generation, self.state.log_epoch, self.last
 
     @property
@@ -85,7 +85,7 @@ class Copy:
 
 
 def copies_in(reader: Reader, store_id: bytes | None, loaded: Loaded) -> dict[int, Copy]:
-    """The whole copies that a store holds, by partition: filled to the end, and without a hole."""
+    """The complete copies in a store, by partition: fully transferred, and without a hole in the log."""
     found = {}
     for number, state in loaded.states.items():
         applied, entries = loaded.applied.get(number, 0), loaded.logs.get(number, ())
@@ -96,13 +96,14 @@ def copies_in(reader: Reader, store_id: bytes | None, loaded: Loaded) -> dict[in
 
 
 def furthest(copies: Iterable[Copy]) -> Copy:
-    """The one that has most."""
+    """The most advanced copy."""
     return max(copies, key=lambda copy: copy.rank)
 
 
 def is_sure(copies: Collection[Copy]) -> bool:
-    """Whether a majority of those who vote is here, and nobody knows that the partition has moved on from them: then the furthest
-    has everything that was committed.
+    """Whether the most advanced copy is certain to hold every committed entry.
+
+    It is if a majority of its members' copies are present, and none shows that the partition has moved.
     """
     best = furthest(copies).state
     voting = {copy.store_id for copy in copies if copy.state.generation == best.generation}
@@ -111,7 +112,7 @@ def is_sure(copies: Collection[Copy]) -> bool:
 
 
 class _Folder:
-    """What a node of a cluster has left."""
+    """The folder of a stopped cluster node, opened for reading."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -124,7 +125,7 @@ class _Folder:
             loaded = Loaded(self.reader.scan(PREFIX))
             if loaded.roster is None:
                 raise StoreError(
-                    f"{path} is of no cluster's node, so there is nothing to recover: durable.open takes it as it is, and "
+                    f"{path} does not belong to a cluster node, so there is nothing to recover: durable.open takes it as is, and "
                     "`durable node --bootstrap` founds a cluster with it. Nothing was touched."
                 )
             self.cluster_id = loaded.roster.cluster_id
@@ -135,11 +136,12 @@ class _Folder:
 
 
 def recover(folders: Sequence[str | Path], to: str | Path) -> Recovered:
-    """Make a store at ``to`` of the furthest copy of each partition in the ``folders`` of a cluster's nodes.
+    """Build a store at ``to`` from the most advanced copy of each partition in the ``folders`` of a cluster's nodes.
 
-    All of them may be written as `open_store` takes them. The nodes must have stopped. Raises `StoreLocked` when one of them runs,
-    `StoreError` when there is something at ``to``, when a folder does not belong to a cluster's node, or when the folders belong to
-    different clusters, and `ValueError` for a name that is not a folder.
+    Every folder may be named in any form that `open_store` accepts. The nodes must have stopped.
+
+    Raises `StoreLocked` if one is still running; `StoreError` if ``to`` exists, a folder does not belong to a cluster node,
+    or the folders belong to different clusters; and `ValueError` for a name that is not a folder.
 
     >>> recover(["node-3.db"], "orders.db")
     Traceback (most recent call last):
@@ -163,7 +165,7 @@ def recover(folders: Sequence[str | Path], to: str | Path) -> Recovered:
 def _are_of_one_cluster(folders: Sequence[_Folder]) -> None:
     for one in folders[1:]:
         if one.cluster_id != folders[0].cluster_id:
-            raise StoreError(f"{folders[0].path} and {one.path} are of two clusters. Nothing was touched. Recover each by itself.")
+            raise StoreError(f"{folders[0].path} and {one.path} belong to two clusters. Nothing was touched. Recover each alone.")
 
 
 def _recover(folders: Sequence[_Folder], target: Path, engine: str) -> Recovered:
@@ -171,7 +173,7 @@ def _recover(folders: Sequence[_Folder], target: Path, engine: str) -> Recovered
     copies = {number: [one.copies[number] for one in folders if number in one.copies] for number in numbers}
     aside = target.with_name(f".{target.name}.recovering")
     if aside.exists():
-        raise StoreError(f"{aside} was left by a recovery that was broken off. Nothing was touched. Delete it, and try again.")
+        raise StoreError(f"{aside} was left by an interrupted recovery. Nothing was touched. Delete it, and try again.")
     best = {number: furthest(found) for number, found in copies.items() if found}
     try:
         executions = _fill(f"{engine}:{aside}", best)
@@ -185,7 +187,7 @@ def _recover(folders: Sequence[_Folder], target: Path, engine: str) -> Recovered
 
 
 def _fill(url: str, copies: Mapping[int, Copy]) -> int:
-    """A store of these copies; how many executions it has."""
+    """Write these copies to a new store, and return how many executions it has."""
     store = open_store(url)
     try:
         storage = NodeStorage.make(store)
@@ -199,7 +201,7 @@ def _fill(url: str, copies: Mapping[int, Copy]) -> int:
 
 
 def writes_of(partition: int, copy: Copy) -> Iterator[Batch]:
-    """Its rows, and then what its log would have done to them."""
+    """Yield the copy's applied rows, and then the writes of its unapplied entries."""
     batch: list[Write] = []
     size = 0
     for key, value in copy.reader.scan(partition.to_bytes(2, "big")):

@@ -1,10 +1,10 @@
-"""One fsync at a time: where it runs, and who is told.
+"""Runs one fsync at a time, on the event loop or in a thread, whichever is cheaper.
 
 **Why it exists.** A thread that does nothing but sync costs a hop in each direction, about as much as an fsync on a fast disk,
 and beside a busy event loop it can wait long for the GIL. On a slow disk a sync on the loop stops everything else.
 
-**How it works.** The time of a sync is averaged. While it is short the loop itself syncs; else a thread does, and the loop
-takes the job back if the thread has not begun within a millisecond.
+**How it works.** The syncer keeps a moving average of how long a sync takes. While that is short, the loop syncs. Otherwise
+a thread does, and the loop takes the job back if the thread has not started within a millisecond.
 
 Read next: `durable.storage.log`.
 """
@@ -21,13 +21,13 @@ from durable.ports import Store
 from durable.world import IN_BROWSER, monotonic_s
 
 FAST_SYNC_S = 0.002
-"""A disk that syncs within this is synced on the loop: it stops the loop for less than two thread hops on a busy one."""
+"""Syncs faster than this run on the loop. They block it for less time than two thread hops take when it is busy."""
 STEAL_AFTER_S = 0.001
 Done = Callable[[StoreError | None], None]
 
 
 class Syncs(Protocol):
-    """What makes the store's writes durable: a `Syncer`, or a simulated disk."""
+    """Makes a store's writes durable. Implemented by `Syncer` and by the simulated disk."""
 
     @property
     def busy(self) -> bool: ...
@@ -44,23 +44,24 @@ class Syncs(Protocol):
 
 
 class Syncer:
-    """Makes durable what was written to one store. ``syncs`` counts; ``busy`` while one is under way; ``last_s``: how long the
-    last one took.
-
-    ``inline`` says where: True on the loop, False in the thread, None by the time that it takes. A browser has only the loop.
-    """
+    """Makes one store's writes durable."""
 
     def __init__(self, store: Store, *, inline: bool | None = None) -> None:
         self._store = store
         self.inline = True if IN_BROWSER else inline
+        """Where to sync: True for the loop, False for the thread, None to choose by speed. A browser has only the loop."""
         self._mean_s = 0.0
+        """The moving average of a sync's duration."""
         self._flusher = _Flusher(store)
         self.busy = False
+        """Whether a sync is in progress."""
         self.syncs = 0
+        """Counts the successful syncs."""
         self.last_s = 0.0
+        """How long the last one took."""
 
     def start(self, done: Done) -> None:
-        """Sync, and call ``done`` on the loop: with the error if it failed. Not while `busy`. It may be done at once."""
+        """Sync, then call ``done`` on the loop with the error or None, possibly before returning. Do not call while `busy`."""
         self.busy = True
         if self.inline or (self.inline is None and self._mean_s < FAST_SYNC_S):
             began = monotonic_s()
@@ -89,7 +90,7 @@ class Syncer:
 
 
 class _Flusher:
-    """One daemon thread that syncs when told, and gives the job back when it is slow to begin."""
+    """A daemon thread that syncs on request. The caller can take the job back if the thread is slow to start."""
 
     def __init__(self, store: Store) -> None:
         self._store = store

@@ -3,12 +3,13 @@
 =================== ================================================================================================
 `run`               ``asyncio.run`` in virtual time: ``durable.open`` inside it gives a node on that clock
 `virtual_time`      the same as a block, for several coroutines one after another
-`crash_everywhere`  a crash before and after every journal write; every run must end alike
+`crash_everywhere`  a crash before and after every journal write; every run must end the same way
 `check_replay`      does this code still do what an exported journal says it did?
 `debug`             the workflow stopped at a position of its journal, with its true locals
 =================== ================================================================================================
 
-Nothing in ``durable`` imports this room. Read in this order: `virtual`, `lives`, `crashes`, `report`, `replays`, `debugger`.
+The runtime does not import this package. Read in this order: `virtual`, `lives`, `crashes`, `report` (with `plaintables`),
+`replays`, `debugger`.
 """
 
 from durable.testing.crashes import crash_everywhere, crash_everywhere_async

@@ -1,12 +1,13 @@
 """`debug`: the workflow stopped at a position of its journal, with its true locals.
 
-An execution that went wrong in production is exported, and replayed here up to the operation in question. The coroutines then
-stand where they stood: not a log of what they might have held, but the very variables. Nothing runs and nothing is sent.
+Export an execution that went wrong in production, and replay it here up to the operation in question. Its coroutines are
+then suspended exactly where they were, so you see the actual variables rather than a log of them. No function runs and
+nothing is sent.
 
-It stops when the code has made operation ``at`` and waits, before any later answer is given to it.
+The replay stops once the code has made operation ``at`` and is waiting, before it gets any later answer.
 
-Limits: the code must still match the journal up to that place. Operations that need no answer (state, checkpoint) do not
-make the code wait, so it stops behind them, at the next operation that does.
+Limits: the code must still match the journal up to that point. Operations that need no answer (state, checkpoint) do not
+make the code wait, so it stops at the next operation that does.
 
 Read next: `durable.cli`, the same journals at the command line.
 """
@@ -37,7 +38,7 @@ _NOT_THE_AUTHORS = tuple(str(Path(module.__file__ or "").parent) + "/" for modul
 
 
 class StoppedFrame:
-    """One function of the author's, stopped: ``function``, ``file``, ``line``, its source in ``code``, and its ``locals``."""
+    """A suspended function in the user's code: ``function``, ``file``, ``line``, that line's ``code``, and its ``locals``."""
 
     def __init__(self, task: str, frame: FrameType) -> None:
         code: CodeType = frame.f_code
@@ -53,13 +54,13 @@ class StoppedFrame:
 
 
 class Stopped:
-    """A workflow that stands still. Made by `debug`.
+    """A workflow stopped in the middle of a replay. Made by `debug`.
 
-    ``frames`` are the author's functions, task by task in the order in which they were made, outermost first; empty when the
-    workflow has returned. ``locals`` are those of the innermost function of the workflow itself. ``now``, ``state`` and
-    ``waits_for`` are what `Context` shows at this place.
+    ``frames`` lists the user's functions, grouped by task in order of creation, outermost first. It is empty if the
+    workflow has returned. ``locals`` belongs to the innermost function of the workflow's own task. ``now``, ``state`` and
+    ``waits_for`` are what `Context` shows at this point.
 
-    The workflow is alive as long as this object is: then its coroutines are closed.
+    The workflow's coroutines are closed when this object is garbage-collected.
     """
 
     def __init__(self, machine: WorkflowMachine, workflow_id: str, at: int, operations: int, operation: str) -> None:
@@ -80,10 +81,10 @@ class Stopped:
         """The variables of the innermost function of the workflow's own task. Raises `WorkflowError` when it has returned."""
         own = [frame for frame in self.frames if frame.task == self.frames[0].task]
         if not own:
-            raise WorkflowError(f"{self.workflow_id!r} has returned at this place: no function of it is left")
+            raise WorkflowError(f"{self.workflow_id!r} has returned by this point, so it has no local variables")
         return own[-1].locals
 
-    # --- to look at
+    # --- display
 
     def __repr__(self) -> str:
         lines = [self._title()]
@@ -172,7 +173,7 @@ def _frames(machine: WorkflowMachine) -> Iterator[StoppedFrame]:
 
 
 def _shown(frame: StoppedFrame) -> list[tuple[str, str]]:
-    """The variables worth showing: the context is the same everywhere."""
+    """The variables worth showing: all but the context, which is the same everywhere."""
     return [(name, _short(value)) for name, value in frame.locals.items() if not isinstance(value, Context)]
 
 

@@ -1,4 +1,4 @@
-"""A table as plain text and as HTML, for reports that must not need anything to be shown."""
+"""Tables as plain text and HTML, so that reports can be displayed without any dependencies."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def text_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def html_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """The same as HTML, without colours of its own: it looks right on light and on dark."""
+    """The same table as HTML. It sets no colours, so it suits both light and dark themes."""
     head = "".join(f'<th style="text-align:left">{escape(cell)}</th>' for cell in header)
     body = "".join(
         "<tr>" + "".join(f'<td style="text-align:left">{escape(cell)}</td>' for cell in row) + "</tr>" for row in rows

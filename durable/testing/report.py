@@ -1,7 +1,7 @@
-"""What `crash_everywhere` found: a table to read, and a check to assert.
+"""The findings of `crash_everywhere`: a table to read, and a check to assert.
 
-A line for each step: its name, how often its body ran (once undisturbed; twice, when the crash came between its work and its
-record: that is what "at least once" means), and whether its recorded result was the same in every run.
+The table has a line for each step: its name, how often its body ran, and whether its recorded result was the same in every
+run. A body runs twice if the crash falls between doing its work and recording it. That is what "at least once" means.
 
 Read next: `durable.testing.replays`.
 """
@@ -20,7 +20,7 @@ PROBLEMS_SHOWN_MAX = 10
 
 
 class StepLine(msgspec.Struct, frozen=True, kw_only=True):
-    """One step. ``runs_max`` is the most that its body ran in any one run, None for a step that has no body."""
+    """One step. ``runs_max`` is the most times that its body ran in any one run, or None if it has no body."""
 
     workflow_id: str
     run: int
@@ -35,8 +35,8 @@ class StepLine(msgspec.Struct, frozen=True, kw_only=True):
 class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
     """The result of `crash_everywhere`.
 
-    ``writes`` journal writes were made undisturbed, ``crashes`` runs were disturbed; ``ending`` is how the undisturbed run
-    ended; ``problems`` says what went otherwise, a sentence each, and is empty when nothing did.
+    ``writes`` and ``ending`` describe the undisturbed run, and ``crashes`` counts the runs with a crash. ``problems`` has a
+    sentence for each difference or violation found.
     """
 
     workflow: str
@@ -49,23 +49,23 @@ class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def ok(self) -> bool:
-        """Every run ended as the undisturbed one did, and nothing happened that must not."""
+        """Whether every run ended like the undisturbed one, without breaking an invariant."""
         return not self.problems
 
     def check(self) -> CrashReport:
-        """Itself when it is `ok`; otherwise raises `AssertionError` with the problems and the table."""
+        """Return this report if it is `ok`. Otherwise raise `AssertionError` with the problems and the table."""
         if not self.ok:
             raise AssertionError(str(self))
         return self
 
     def runs_max(self, name: str) -> int:
-        """The most that the body of any step of this name ran in one run. Raises KeyError for a name that has no body."""
+        """The most times that any step with this name ran in one run. Raises KeyError if no such step has a body."""
         runs = [line.runs_max for line in self.steps if line.name == name and line.runs_max is not None]
         if not runs:
             raise KeyError(name)
         return max(runs)
 
-    # --- to look at
+    # --- display
 
     def __str__(self) -> str:
         table = text_table(_HEADER, self._cells())

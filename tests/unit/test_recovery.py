@@ -223,16 +223,16 @@ def test_a_recovery_says_what_it_cannot_use_and_touches_nothing(tmp_path: Path) 
 
     run(body)
     here, there = tmp_path / "a" / "left-1", tmp_path / "b" / "left-1"
-    with pytest.raises(StoreError, match="of two clusters"):
+    with pytest.raises(StoreError, match="belong to two clusters"):
         recover([here, there], tmp_path / "new")
-    with pytest.raises(StoreError, match="is of no cluster's node"):
+    with pytest.raises(StoreError, match="does not belong to a cluster node"):
         recover([tmp_path / "single"], tmp_path / "new")
     with pytest.raises(StoreError, match="there is something at"):
         recover([here], tmp_path / "single")
     with pytest.raises(StoreError, match="holds no store"):
         recover([tmp_path / "nowhere"], tmp_path / "new")
     (tmp_path / ".new.recovering").mkdir()
-    with pytest.raises(StoreError, match="broken off"):
+    with pytest.raises(StoreError, match="interrupted recovery"):
         recover([here], tmp_path / "new")
     (tmp_path / ".new.recovering").rmdir()
     assert not (tmp_path / "new").exists()
@@ -471,7 +471,7 @@ def test_a_founder_whose_cluster_never_began_is_no_node_of_one(tmp_path: Path) -
     store = open_store(tmp_path / "left-1")
     NodeStorage.make(store).store.write([(FOUND_KEY, encode_row(Found(("127.0.0.1:1",), (NodeId("a"),), {})))])
     store.close()
-    with pytest.raises(StoreError, match="is of no cluster's node"):
+    with pytest.raises(StoreError, match="does not belong to a cluster node"):
         recover([tmp_path / "left-1"], tmp_path / "new")
 
     async def body() -> None:

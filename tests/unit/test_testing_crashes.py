@@ -129,7 +129,7 @@ def test_a_life_that_goes_round_in_circles_is_ended() -> None:
     life = virtual.in_own_thread_if_needed(lambda: live(Scenario(endless, (), "e"), store, witness, writes_max=50))
     assert life.endings is not None
     assert not life.endings["e"].status.finished
-    assert witness.faults == ["it came to no end within 50 journal writes"]
+    assert witness.faults == ["it did not finish within 50 journal writes"]
 
 
 def test_in_a_notebook_it_works_both_ways() -> None:
