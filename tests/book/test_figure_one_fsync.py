@@ -49,7 +49,7 @@ def test_a_goal_is_reached_by_its_trail_and_stays_reached(name: str) -> None:
 
 
 def test_the_words_of_the_page_play_what_they_say() -> None:
-    chapter = (REPOSITORY / "book/chapters/03-node.md").read_text("utf8")
+    chapter = (REPOSITORY / "book/chapters/03-group-commit.md").read_text("utf8")
     links = re.findall(r"\{play\}`([^<]*?)\s+<slow-disk\?([^>]*)>`", chapter)
     seen = {}
     for words, moment in links:

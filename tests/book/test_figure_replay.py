@@ -59,7 +59,7 @@ def test_a_change_is_shown_where_it_parts_from_the_journal(change: str) -> None:
 
 
 def test_the_words_of_the_page_play_what_they_say() -> None:
-    chapter = (REPOSITORY / "book/chapters/02-core-concepts.md").read_text("utf8")
+    chapter = (REPOSITORY / "book/chapters/02-changing-code.md").read_text("utf8")
     links = re.findall(r"\{play\}`([^<]*?)\s+<replay-it\?([^>]*)>`", chapter)
     played = {}
     for words, moment in links:

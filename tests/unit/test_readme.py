@@ -196,7 +196,7 @@ def test_the_promise_is_the_book_s_word_for_word() -> None:
         "again."
     )
     assert promise in words("README.md")
-    assert promise in words("book/chapters/01-introduction.md")
+    assert promise in words("book/chapters/01-exactly-once.md")
 
 
 def test_the_table_names_every_folder() -> None:

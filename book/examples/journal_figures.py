@@ -1,0 +1,68 @@
+"""The figures of chapters 2 and 3 that are drawn from real executions, run in virtual time."""
+
+import logging
+from contextlib import suppress
+from datetime import date
+from decimal import Decimal
+from typing import Any
+
+import shapes
+
+import durable
+from durable import Context, JournalEntry, WorkflowFailed
+from durable.notebook import Figure, fan_out, journal_timeline, table
+from durable.testing import run
+
+VALUES = {date: date(2030, 5, 17), Decimal: Decimal("42.00"), tuple[int, int]: (3, 4), set[str]: {"tea"}, dict[int, str]: {1: "a"}}
+
+
+async def execute(workflow: Any, *given: Any) -> tuple[Any, list[JournalEntry]]:
+    """Return the result of an execution, or None if it fails, and its journal. Its failures are intended, so none is logged."""
+    logging.disable()
+    try:
+        async with durable.open("memory:") as runtime:
+            handle, result = await runtime.submit(workflow, *given, workflow_id="drawn"), None
+            with suppress(WorkflowFailed):
+                result = await handle.result()
+            return result, await handle.journal()
+    finally:
+        logging.disable(logging.NOTSET)
+
+
+def journal_of(workflow: Any, given: Any) -> list[JournalEntry]:
+    return run(execute(workflow, given))[1]
+
+
+def received(value: object, declared: Any) -> str:
+    """Show what a workflow gets from a function that returns this value and declares this type."""
+
+    @durable.function
+    async def give() -> declared:
+        return value
+
+    @durable.workflow
+    async def take(ctx: Context) -> str:
+        return repr(await ctx.call(give))
+
+    return run(execute(take))[0]
+
+
+def round_trips() -> Figure:
+    rows = [(received(value, declared), received(value, Any)) for declared, value in VALUES.items()]
+    return table(rows, "with a type, the workflow gets", "without one, it gets")
+
+
+def retries() -> Figure:
+    return journal_timeline([entry for entry in journal_of(shapes.careful_order, "order-7") if entry.attempts])
+
+
+def undoing() -> Figure:
+    return journal_timeline(journal_of(shapes.careful_order, "order-13"))
+
+
+def at_once() -> Figure:
+    return fan_out(journal_of(shapes.ship_all, [f"order-{number}" for number in range(10)]))
+
+
+def plain_asyncio() -> Figure:
+    return journal_timeline(journal_of(shapes.cooling_off, "order-7"))
