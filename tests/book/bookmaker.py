@@ -97,6 +97,12 @@ class Book:
         return (self.root / "_build" / "html" / f"{name}.html").read_text("utf8")
 
 
+def contents() -> dict[str, list[str]]:
+    """Return the pages of this project's book in reading order, by the caption of their part. The first page's caption is empty."""
+    front, *parts = (REPOSITORY / "_toc.yml").read_text("utf8").split("- caption: ")
+    return {part.partition("\n")[0]: re.findall(r"(?:root|file): (\S+)", part) for part in (f"\n{front}", *parts)}
+
+
 def copy_of_this_book(target: Path) -> Book:
     """This project's own book (style, configuration, chapters), without its notebooks and results."""
     target.mkdir(parents=True)

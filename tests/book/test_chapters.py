@@ -5,12 +5,17 @@ from __future__ import annotations
 import ast
 import importlib
 import inspect
+import multiprocessing
 import re
+import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
+from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
 
 import pytest
+from bookmaker import contents
 
 ROOT = Path(__file__).resolve().parents[2]
 CHAPTERS = sorted((ROOT / "book" / "chapters").rglob("*.md"))
@@ -51,23 +56,34 @@ def test_what_is_quoted_is_there(chapter: Path) -> None:
                 assert text in source, f"{path} has no line with {text!r}"
 
 
+def test_every_page_is_in_the_table_of_contents() -> None:
+    assert sorted(ROOT / f"{name}.md" for part in contents().values() for name in part) == CHAPTERS
+
+
+@pytest.fixture(scope="module")
+def elsewhere() -> Iterator[Executor]:
+    """Another process. Figures register workflows, under names that other tests use too."""
+    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+        yield process
+
+
 @each_chapter
-def test_what_is_drawn_and_tabulated_is_there(chapter: Path) -> None:
+def test_what_is_drawn_and_tabulated_is_there(chapter: Path, elsewhere: Executor) -> None:
     for name, options, _ in directives(chapter, "drawn"):
         drawn = pytest.importorskip("bookstitch.drawn", reason="the extra `book` is not installed")
         folder = chapter.parent / options["folder"] if "folder" in options else None
-        assert drawn.shown(name, folder)[0]
+        assert elsewhere.submit(drawn.shown, name, folder).result()[0]
     for name, _, _ in directives(chapter, "doctable"):
         assert "\n====" in (inspect.getdoc(importlib.import_module(name)) or "")
     for _, options, _ in directives(chapter, "raw"):
         assert (chapter.parent / options["file"]).exists()
 
 
-@each_chapter
-def test_the_tests_that_it_names_exist(chapter: Path) -> None:
-    named = set(re.findall(r"`(test_\w+)`", chapter.read_text("utf8")))
+def test_the_tests_that_it_names_exist() -> None:
     text = "".join(path.read_text("utf8") for path in (ROOT / "tests").rglob("test_*.py"))
-    assert named <= set(re.findall(r"def (test_\w+)", text))
+    there = set(re.findall(r"def (test_\w+)", text))
+    named = [(chapter.stem, name) for chapter in CHAPTERS for name in re.findall(r"`(test_\w+)`", chapter.read_text("utf8"))]
+    assert [(page, name) for page, name in named if name not in there] == []
 
 
 def test_every_term_that_is_used_is_defined_and_every_defined_one_is_used() -> None:
@@ -123,6 +139,23 @@ def test_the_order_that_survives_is_charged_once_and_the_column_twice() -> None:
     )
     assert column.partition("$ cat ledger.txt\n")[2].count("42.00") == 2
     assert workflow.partition("$ cat ledger.txt\n")[2].count("42.00") == 1
+
+
+@pytest.mark.slow
+def test_the_first_workflow_survives_as_its_page_says(tmp_path: Path) -> None:
+    terminal = pytest.importorskip("bookstitch.terminal", reason="the extra `book` is not installed")
+    page = ROOT / "book/chapters/01-your-first-workflow.md"
+    names = re.findall(r"^Save this.* as `(.+)`:$", page.read_text("utf8"), re.MULTILINE)
+    for name, (listing, options, _) in zip(names, directives(page, "literalinclude"), strict=True):
+        assert not options, "the reader must see the whole file"
+        shutil.copy(page.parent / listing, tmp_path / name)
+    [(_, _, lines)] = directives(page, "terminal")
+    session = terminal.session(terminal.parse([*lines, "python run.py"]), tmp_path)
+    _, first, journal, _, second, third = re.split(r"^\$ .*\n", session, flags=re.MULTILINE)
+    assert first == "charging order-7\nKilled\n"
+    assert "charge" in journal and "address" in journal
+    assert second == "shipping order-7 to 12 Mill Lane\norder-7 is on its way\n"
+    assert third == "order-7 is on its way\n"
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from bookmaker import REPOSITORY
+from bookmaker import REPOSITORY, contents
 from bookstitch.cell import MODULE, PRINTED_CHARS_MAX, Verdict, judged
 from bookstitch.drawn import importable
 from bookstitch.exercise import programs, tried
@@ -21,7 +21,7 @@ from bookstitch.stage import answer
 
 LIVE = REPOSITORY / "book" / "live"
 NAMES = sorted(path.parent.name for path in LIVE.glob("exercises/*/check.py"))
-CHAPTERS = "\n".join(path.read_text("utf8") for path in sorted((REPOSITORY / "book" / "chapters").rglob("*.md")))
+CHAPTERS = "\n".join((REPOSITORY / f"{name}.md").read_text("utf8") for part in contents().values() for name in part)
 
 RIGHT: dict[str, list[str]] = {}
 WRONG: dict[str, dict[str, str]] = {}  # for each exercise: a part of what is said, and the answer
