@@ -8,11 +8,10 @@ from __future__ import annotations
 import argparse
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable
 from typing import Any, NoReturn, TypeVar
 
-from durable.cli.tables import UsageError, complain
+from durable.cli.tables import complain, usage
 from durable.desk.face import Face
 from durable.runtime.opening import connect
 from durable.storage.names import is_database, without_password
@@ -53,17 +52,8 @@ def _modules(text: str) -> str:
     return ",".join(name.removesuffix(".py") for name in text.split(","))
 
 
-@contextmanager
-def _usage() -> Iterator[None]:
-    """Report a bad URL or a missing driver in one line."""
-    try:
-        yield
-    except (ValueError, ImportError) as error:
-        raise UsageError(str(error)) from error
-
-
 def _migrate(options: argparse.Namespace) -> int:
-    with _usage():
+    with usage():
         from durable.postgres import migrate
 
         before, after = migrate(options.store)
@@ -74,7 +64,7 @@ def _migrate(options: argparse.Namespace) -> int:
 
 def who(url: str) -> bool:
     """Print the workers, and return whether there are any."""
-    with _usage():
+    with usage():
         from durable.postgres import schema
         from durable.postgres.database import Database
 
@@ -93,5 +83,5 @@ def ask(url: str, question: Callable[[Face], Awaitable[T]]) -> T:
         async with connect(url) as client:
             return await question(client)
 
-    with _usage():
+    with usage():
         return asyncio.run(connected())

@@ -6,7 +6,8 @@ Read next: `durable.cli`.
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any
 
@@ -74,3 +75,12 @@ def when(ms: int) -> str:
 
 def complain(message: str) -> None:
     sys.stderr.write(f"durable: {message}\n")
+
+
+@contextmanager
+def usage() -> Iterator[None]:
+    """Report a bad value or a missing package in one line."""
+    try:
+        yield
+    except (ValueError, ImportError) as error:
+        raise UsageError(str(error)) from error

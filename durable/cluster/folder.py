@@ -27,7 +27,7 @@ from durable.journal.keys import NODE, STORE_ID
 from durable.membership.member import NodeId
 from durable.ports import Entropy, Store
 from durable.replication.replication import Replication
-from durable.storage.diskstore import DiskStore
+from durable.storage.diskstore import on_disk
 from durable.storage.folder import distrusted
 
 STORE_ID_BYTES = 16
@@ -43,7 +43,7 @@ def store_id(store: Store, entropy: Entropy) -> bytes:
         known = entropy.random_bytes(STORE_ID_BYTES)
         store.write([(STORE_ID, known)])
         store.sync()
-    return (distrusted(store.folder) if isinstance(store, DiskStore) else None) or known
+    return (distrusted(disk.folder) if (disk := on_disk(store)) else None) or known
 
 
 def claim(store: Store, core: Replication) -> None:
@@ -54,7 +54,7 @@ def claim(store: Store, core: Replication) -> None:
         disks = {core.home.store_id, store.get(STORE_ID)}
         names = [NodeId(named.decode())] if named is not None else names_of(disks, core)
         if names and me not in names:
-            folder = store.folder if isinstance(store, DiskStore) else "this store"
+            folder = disk.folder if (disk := on_disk(store)) else "this store"
             raise JoinRejected(
                 f"{folder} belongs to {names[0]}: start it with --id {names[0]} (node_id). Nothing was touched. If {me} is a new "
                 "node, give it an empty folder"

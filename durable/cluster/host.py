@@ -55,7 +55,7 @@ from durable.rpc.remote import RemoteDesk
 from durable.runtime.config import NodeConfig
 from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
-from durable.storage.diskstore import DiskStore
+from durable.storage.diskstore import on_disk
 from durable.storage.folder import distrust
 from durable.storage.node import NodeStorage
 from durable.storage.syncer import Syncs
@@ -130,7 +130,7 @@ class Host:
             replicas=config.replicas,
             owners=self.owners,
         )
-        if isinstance(store := storage.store, DiskStore):
+        if store := on_disk(storage.store):
             folder = store.folder
             store.on_sync_failed = lambda error: self._distrust(folder, entropy, error)
         self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final)

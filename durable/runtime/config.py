@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from durable.storage.keyring import Keyring
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,6 +33,8 @@ class NodeConfig:
     """The largest input, result or message; a larger one is refused."""
     mailbox_max: int = 10_000
     """Unread messages of one execution; past it a sender is refused."""
+    keyring: Keyring | None = None
+    """The keys that encrypt inputs, results, messages and errors on the disk. Ids stay readable. Not for PostgreSQL."""
 
     drain: float = 5.0
     """How many seconds `NodeRuntime.close` waits for running functions. Those that take longer are cancelled, and run again when
@@ -41,3 +47,5 @@ class NodeConfig:
         for name in ("park_after", "max_waiting_in_memory", "drain"):
             if getattr(self, name) < 0:
                 raise ValueError(f"NodeConfig: {name} must not be negative, and is {getattr(self, name)}")
+        if self.keyring is not None and not hasattr(self.keyring, "seal"):
+            raise TypeError(f"NodeConfig: keyring must be a durable.Keyring, not {type(self.keyring).__name__}")

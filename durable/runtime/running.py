@@ -115,7 +115,7 @@ class Running:
     @classmethod
     async def on(cls, store: Store, config: NodeConfig, syncer: Syncs | None = None) -> Self:
         """Run the workflows of a store, and close that store at the end."""
-        return await cls.make(NodeStorage.make(store), config, syncer=syncer, owns_store=True).start()
+        return await cls.make(NodeStorage.make(store, config.keyring), config, syncer=syncer, owns_store=True).start()
 
     async def start(self) -> Self:
         """Take up the unfinished executions."""

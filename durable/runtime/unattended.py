@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from durable.desk.face import Face
 from durable.errors import NotRegistered, StoreError
@@ -26,11 +27,14 @@ from durable.runtime.state import Tenure
 from durable.storage import open_store
 from durable.storage.card import say_busy
 from durable.storage.folder import engine_of
-from durable.storage.node import NodeStorage
+from durable.storage.node import NodeStorage, is_sealed
+
+if TYPE_CHECKING:
+    from durable.storage.keyring import Keyring
 
 
 @asynccontextmanager
-async def unattended(folder: Path) -> AsyncIterator[Face]:
+async def unattended(folder: Path, keyring: Keyring | None = None) -> AsyncIterator[Face]:
     """Raises `StoreLocked` if another process has the folder, and `StoreError` if there is no store in it."""
     kind = engine_of(folder) if folder.is_dir() else None  # noqa: ASYNC240
     if kind is None:
@@ -38,7 +42,7 @@ async def unattended(folder: Path) -> AsyncIterator[Face]:
     store = open_store(f"{kind.lower()}:{folder}")
     try:
         say_busy(folder)  # so that a process that starts now waits for the folder
-        running = Running.make(NodeStorage.make(store), NodeConfig())
+        running = Running.make(NodeStorage.make(store, keyring if is_sealed(store) else None), NodeConfig())
         engine = running.engine
         engine.scheduler.close()
         engine.here.update({partition: Tenure(partition, 0, 0) for partition in range(keys.PARTITIONS)})

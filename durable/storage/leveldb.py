@@ -123,6 +123,9 @@ class LevelDBStore(DiskStore):
             _fsync(self.folder)
             self._named = newest
 
+    def _compact(self) -> None:
+        self._db.compact_range(start=b"", stop=b"\xff" * 3)
+
     def _snapshot(self) -> DiskSnapshot:
         return _LevelDBSnapshot(self.folder, self._db.snapshot())
 

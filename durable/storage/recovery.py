@@ -30,18 +30,22 @@ import shutil
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from durable.copies.messages import Epoch
 from durable.copies.rows import PREFIX, ROSTER, Loaded, ReplicaState, decode_entry, decode_seal, is_seal
 from durable.errors import StoreError
 from durable.journal import keys
-from durable.ports import Batch, Reader, Write
+from durable.ports import Batch, Reader, Snapshot, Write
 from durable.storage import open_store
-from durable.storage.beside import CopiedStore, open_read_only
+from durable.storage.beside import open_read_only
 from durable.storage.folder import distrusted, engine_of, sync_names
 from durable.storage.holding import is_held, locked
 from durable.storage.names import engine_and_path, named_folder
-from durable.storage.node import NodeStorage
+from durable.storage.node import NodeStorage, decrypted, is_sealed
+
+if TYPE_CHECKING:
+    from durable.storage.keyring import Keyring
 
 BATCH_BYTES = 4 << 20
 
@@ -114,12 +118,14 @@ def is_sure(copies: Collection[Copy]) -> bool:
 class _Folder:
     """The folder of a stopped cluster node, opened for reading."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, keyring: Keyring | None) -> None:
         self.path = path
         if path.is_dir() and is_held(path):
             raise locked(path)
-        self.reader: CopiedStore = open_read_only(path)
+        self.reader: Snapshot = open_read_only(path)
         try:
+            self.is_sealed = is_sealed(self.reader)
+            self.reader = decrypted(self.reader, keyring)
             if NodeStorage(self.reader).check_format() is None:
                 raise StoreError(f"{path} is a store, but not one of durable's. Nothing was touched. Check the path.")
             loaded = Loaded(self.reader.scan(PREFIX))
@@ -135,13 +141,15 @@ class _Folder:
             raise
 
 
-def recover(folders: Sequence[str | Path], to: str | Path) -> Recovered:
+def recover(folders: Sequence[str | Path], to: str | Path, keyring: Keyring | None = None) -> Recovered:
     """Build a store at ``to`` from the most advanced copy of each partition in the ``folders`` of a cluster's nodes.
 
     Every folder may be named in any form that `open_store` accepts. The nodes must have stopped.
 
     Raises `StoreLocked` if one is still running; `StoreError` if ``to`` exists, a folder does not belong to a cluster node,
     or the folders belong to different clusters; and `ValueError` for a name that is not a folder.
+
+    If a folder is encrypted, ``keyring`` opens it, and encrypts the new store.
 
     >>> recover(["node-3.db"], "orders.db")
     Traceback (most recent call last):
@@ -154,9 +162,10 @@ def recover(folders: Sequence[str | Path], to: str | Path) -> Recovered:
     opened: list[_Folder] = []
     try:
         for folder in dict.fromkeys(named_folder(each) for each in folders):
-            opened.append(_Folder(folder))
+            opened.append(_Folder(folder, keyring))
         _are_of_one_cluster(opened)
-        return _recover(opened, target, engine or str(engine_of(opened[0].path)).lower())
+        keyring = keyring if any(each.is_sealed for each in opened) else None
+        return _recover(opened, target, engine or str(engine_of(opened[0].path)).lower(), keyring)
     finally:
         for each in opened:
             each.reader.close()
@@ -168,7 +177,7 @@ def _are_of_one_cluster(folders: Sequence[_Folder]) -> None:
             raise StoreError(f"{folders[0].path} and {one.path} belong to two clusters. Nothing was touched. Recover each alone.")
 
 
-def _recover(folders: Sequence[_Folder], target: Path, engine: str) -> Recovered:
+def _recover(folders: Sequence[_Folder], target: Path, engine: str, keyring: Keyring | None) -> Recovered:
     numbers = range(keys.PARTITIONS)
     copies = {number: [one.copies[number] for one in folders if number in one.copies] for number in numbers}
     aside = target.with_name(f".{target.name}.recovering")
@@ -176,7 +185,7 @@ def _recover(folders: Sequence[_Folder], target: Path, engine: str) -> Recovered
         raise StoreError(f"{aside} was left by an interrupted recovery. Nothing was touched. Delete it, and try again.")
     best = {number: furthest(found) for number, found in copies.items() if found}
     try:
-        executions = _fill(f"{engine}:{aside}", best)
+        executions = _fill(f"{engine}:{aside}", best, keyring)
         aside.rename(target)
     except BaseException:
         shutil.rmtree(aside, ignore_errors=True)
@@ -186,14 +195,14 @@ def _recover(folders: Sequence[_Folder], target: Path, engine: str) -> Recovered
     return Recovered(target, executions, unsure, tuple([number for number in numbers if number not in best]))
 
 
-def _fill(url: str, copies: Mapping[int, Copy]) -> int:
+def _fill(url: str, copies: Mapping[int, Copy], keyring: Keyring | None) -> int:
     """Write these copies to a new store, and return how many executions it has."""
     store = open_store(url)
     try:
-        storage = NodeStorage.make(store)
+        storage = NodeStorage.make(store, keyring)
         for partition, copy in copies.items():
             for batch in writes_of(partition, copy):
-                store.write(batch)
+                storage.store.write(batch)
         store.sync()
         return sum(1 for _ in storage.statuses())
     finally:
