@@ -13,6 +13,8 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any, TypeVar, overload
 
+from msgspec.structs import replace
+
 from durable.desk.arguments import check_id, check_number, check_text, checked_seconds
 from durable.desk.desk import Desk
 from durable.desk.handle import WorkflowHandle
@@ -25,6 +27,7 @@ from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.ports import Entropy
 from durable.workflows.definition import REGISTRY, Workflow
+from durable.workflows.observer import Observers
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
@@ -34,6 +37,8 @@ class Face:
     """Submits, lists, purges and exports executions. ``runs_code`` says that workflow code must be registered in this process;
     a client may name a workflow that only the cluster's nodes have.
     """
+
+    _observers: Observers | None = None
 
     def __init__(self, desk: Desk, entropy: Entropy, value_bytes_max: int, *, runs_code: bool = True) -> None:
         self._desk = desk
@@ -57,6 +62,8 @@ class Face:
         and `EncodingError` for an input that cannot be recorded; then nothing was accepted.
         """
         request, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._needs_code())
+        if self._observers is not None:
+            request = replace(request, trace=self._observers.tell("submitted", request.workflow, request.workflow_id, ""))
         await self._desk.ask(request)
         return WorkflowHandle(self, request.workflow_id, result_type)
 

@@ -104,6 +104,7 @@ class Submit(Change[None], frozen=True, tag="submit"):
     input_json: bytes
     workflow_id: str
     module: str = ""
+    trace: str = ""
 
 
 class RowsBefore(OfOne[list[Row]], frozen=True, tag="rows_before"):

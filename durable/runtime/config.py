@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from durable.workflows.observer import Observer, Observers
 
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring
@@ -33,6 +36,8 @@ class NodeConfig:
     """The largest input, result or message; a larger one is refused."""
     mailbox_max: int = 10_000
     """Unread messages of one execution; past it a sender is refused."""
+    observer: Observer | Sequence[Observer] | None = None
+    """Hears of submits, attempts and ends: ``durable.otel.Tracing()``, ``durable.prometheus.Metrics()``, or a list of several."""
     keyring: Keyring | None = None
     """The keys that encrypt inputs, results, messages and errors on the disk. Ids stay readable. Not for PostgreSQL."""
 
@@ -49,3 +54,4 @@ class NodeConfig:
                 raise ValueError(f"NodeConfig: {name} must not be negative, and is {getattr(self, name)}")
         if self.keyring is not None and not hasattr(self.keyring, "seal"):
             raise TypeError(f"NodeConfig: keyring must be a durable.Keyring, not {type(self.keyring).__name__}")
+        Observers.of(self.observer)

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from durable.desk.face import Face
 from durable.errors import NotRegistered, StoreError
@@ -55,9 +55,9 @@ async def unattended(folder: Path, keyring: Keyring | None = None) -> AsyncItera
 
 
 class _Desk(LocalDesk):
-    async def submit(self, workflow: str, version: int | None, input_json: bytes, workflow_id: str, module: str = "") -> None:
+    async def submit(self, workflow: str, *others: Any) -> None:
         try:
-            await super().submit(workflow, version, input_json, workflow_id, module)
+            await super().submit(workflow, *others)
         except NotRegistered:
             raise NotRegistered(
                 f"nobody runs the workflows of this store now, and {workflow!r} is not known here. Nothing was started. Name its "

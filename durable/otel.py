@@ -1,0 +1,102 @@
+"""OpenTelemetry: one trace for an execution, across retries, crashes and processes.
+
+::
+
+    durable.open("orders.db", durable.NodeConfig(observer=durable.otel.Tracing()))
+
+    POST /orders                       your span
+    └── submit process_order           its ``traceparent`` is recorded with the execution
+        ├── charge                     one span for each attempt, in whichever process runs it
+        │   └── POST bank              spans that the body makes
+        ├── submit deliver             a child, with its own spans below
+        └── finish process_order
+
+No span covers a whole workflow, because it would stay open for days and be lost with its process. ``continue_as_new`` begins a new
+trace that links to the old one, so that no trace grows for ever.
+
+Read next: `durable.prometheus`.
+"""
+
+from __future__ import annotations
+
+from asyncio import CancelledError
+
+from durable.journal.entries import Status
+from durable.workflows.observer import ObservedCall, ObservedEnd, Observer
+
+try:
+    from opentelemetry.context import Context, attach
+    from opentelemetry.trace import (
+        Link,
+        Span,
+        SpanKind,
+        StatusCode,
+        TracerProvider,
+        get_current_span,
+        get_tracer,
+        set_span_in_context,
+    )
+    from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+except ImportError as missing:
+    raise ImportError("tracing needs the package opentelemetry-api: pip install 'durable-book[otel]'") from missing
+
+_W3C = TraceContextTextMapPropagator()
+
+
+class Tracing(Observer):
+    """Makes spans with ``tracer_provider``, or with the global one. They hold names, ids and errors, but no inputs or results."""
+
+    def __init__(self, tracer_provider: TracerProvider | None = None) -> None:
+        self._tracer = get_tracer("durable", tracer_provider=tracer_provider)
+        self._open: dict[ObservedCall, Span] = {}
+
+    def submitted(self, workflow: str, workflow_id: str, parent_trace: str) -> str:
+        parent = _context_of(parent_trace) if parent_trace else None
+        with self._tracer.start_span(f"submit {workflow}", parent, SpanKind.PRODUCER, _about(workflow, workflow_id)) as span:
+            return _trace_of(span)
+
+    def continued(self, workflow: str, workflow_id: str, trace: str) -> str:
+        links = [Link(get_current_span(_context_of(trace)).get_span_context())] if trace else []
+        about = _about(workflow, workflow_id)
+        with self._tracer.start_span(f"continue {workflow}", Context(), SpanKind.PRODUCER, about, links) as span:
+            return _trace_of(span)
+
+    def began(self, call: ObservedCall) -> None:
+        about = _about(call.workflow, call.workflow_id) | {"durable.step": call.step, "durable.attempt": call.attempt}
+        span = self._open[call] = self._tracer.start_span(call.function, _context_of(call.trace), SpanKind.CONSUMER, about)
+        attach(set_span_in_context(span))  # no detach: the context belongs to this attempt, and ends with it
+
+    def ended(self, call: ObservedCall, error: BaseException | None) -> None:
+        with self._open.pop(call) as span:
+            if isinstance(error, CancelledError):
+                span.set_attribute("durable.cancelled", True)
+            elif error is not None:
+                span.record_exception(error)
+                _mark_failed(span, type(error).__qualname__, str(error))
+
+    def finished(self, execution: ObservedEnd) -> None:
+        about = _about(execution.workflow, execution.workflow_id) | {"durable.status": execution.status.value}
+        with self._tracer.start_span(f"finish {execution.workflow}", _context_of(execution.trace), attributes=about) as span:
+            if execution.status is Status.FAILED and execution.error is not None:
+                _mark_failed(span, execution.error.qualname, execution.error.message)
+
+
+def _about(workflow: str, workflow_id: str) -> dict[str, str | int]:
+    return {"durable.workflow": workflow, "durable.workflow_id": workflow_id}
+
+
+def _mark_failed(span: Span, kind: str, message: str) -> None:
+    span.set_attribute("error.type", kind)
+    span.set_status(StatusCode.ERROR, message)
+
+
+def _trace_of(span: Span) -> str:
+    """Return the span's ``traceparent`` and, after a space, its ``tracestate``."""
+    headers: dict[str, str] = {}
+    _W3C.inject(headers, set_span_in_context(span))
+    return f"{headers.get('traceparent', '')} {headers.get('tracestate', '')}".strip()
+
+
+def _context_of(trace: str) -> Context:
+    parent, _, state = trace.partition(" ")
+    return _W3C.extract({"traceparent": parent, "tracestate": state})

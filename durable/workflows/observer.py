@@ -1,0 +1,104 @@
+"""`Observer`: the one hook for traces and metrics. `durable.otel` and `durable.prometheus` are built on it.
+
+An observer hears of things as they happen, and never during a replay. Unlike the journal, it is not durable: if a process is
+killed, nobody reports the end of the attempts that were running in it.
+
+Read next: `durable.otel`.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from durable.journal.entries import Failure, Status
+
+log = logging.getLogger("durable")
+
+
+class ObservedCall(msgspec.Struct, frozen=True, eq=False):
+    """One attempt of a function or a side effect. `Observer.began` and `Observer.ended` get the same object, which is hashable."""
+
+    workflow: str
+    workflow_id: str
+    trace: str
+    """The text that `Observer.submitted` or `Observer.continued` returned for this run, in whichever process."""
+    function: str
+    step: int
+    """The call's sequence number in the journal."""
+    attempt: int
+    """Counts from 1."""
+    is_side_effect: bool
+
+
+class ObservedEnd(msgspec.Struct, frozen=True):
+    """An execution that has completed, failed or been cancelled."""
+
+    workflow: str
+    workflow_id: str
+    trace: str
+    status: Status
+    error: Failure | None
+    seconds: float
+    """The time since it was submitted."""
+
+
+class Observer:
+    """Override the methods that you need, and pass an instance as `NodeConfig.observer`.
+
+    The methods run on the event loop of the workflows, so they must not block. An exception in one is logged, and changes nothing.
+    """
+
+    def submitted(self, workflow: str, workflow_id: str, parent_trace: str) -> str | None:
+        """Return a text to record as the trace of a new execution. For a child, ``parent_trace`` is the trace of its parent.
+
+        The submitting process calls this, with the caller's context variables. If no trace comes from there, the process that
+        accepts the execution calls it too, so it is not a way to count executions.
+        """
+        return None
+
+    def continued(self, workflow: str, workflow_id: str, trace: str) -> str | None:
+        """Return the trace for the run that ``continue_as_new`` begins. ``trace`` belongs to the run that ends."""
+        return None
+
+    def began(self, call: ObservedCall) -> None:
+        """An attempt begins. The body sees context variables that are set here, unless it runs in a process of its own."""
+
+    def ended(self, call: ObservedCall, error: BaseException | None) -> None:
+        """The attempt has returned or raised. ``error`` is a `CancelledError` if nobody waits for the attempt any more."""
+
+    def finished(self, execution: ObservedEnd) -> None:
+        """The end of an execution is durable."""
+
+
+class Observers:
+    """The observers of a process, as the library calls them."""
+
+    def __init__(self, each: Sequence[Observer]) -> None:
+        self.each = each
+        self._failed: set[tuple[type, str]] = set()
+        """The methods whose failure has been logged: a broken one would otherwise write a traceback for every step."""
+
+    @classmethod
+    def of(cls, given: Observer | Sequence[Observer] | None) -> Observers | None:
+        """Returns None if there is no observer. Raises `TypeError` for anything that is not an `Observer`."""
+        each = () if given is None else tuple(given) if isinstance(given, Sequence) else (given,)
+        if not all(isinstance(one, Observer) for one in each):
+            raise TypeError(f"observer must be an instance of durable.Observer or a list of them, not {given!r}")
+        return cls(each) if each else None
+
+    def tell(self, method: str, *arguments: Any) -> str:
+        """Call a method of every observer, and return the first trace that one of them returns."""
+        trace = ""
+        for one in self.each:
+            try:
+                if isinstance(answer := getattr(one, method)(*arguments), str):
+                    trace = trace or answer
+            except Exception:
+                if (type(one), method) not in self._failed:
+                    self._failed.add((type(one), method))
+                    log.exception("%s.%s failed; its further failures are not logged", type(one).__name__, method)
+        return trace
