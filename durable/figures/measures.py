@@ -1,7 +1,7 @@
-"""What SWIM and Lifeguard promise, measured in the swarm: one function a claim, each a number for a seed.
+"""The claims of SWIM and Lifeguard, measured in the swarm. Each function measures one claim for one seed.
 
-The tests hold these numbers to the papers' claims, the bench script draws them for larger clusters, and the
-book sets them beside the formulas.
+The tests compare these numbers with the papers, the benchmark script plots them for larger clusters, and the book shows
+them beside the formulas.
 
 ==========================  ==============================================  ==================================
 function                    the claim                                       source
@@ -13,7 +13,7 @@ agreement_s                 suspicion bounds it                             SWIM
 pauses                      slow members bury no healthy ones               Lifeguard, its evaluation
 ==========================  ==============================================  ==================================
 
-**Limits.** Packets take 0.5 to 2.5 ms and nothing is computed: real clusters add their own delays.
+**Limits.** Packets take 0.5 to 2.5 ms and computation takes no time. Real clusters add their own delays.
 """
 
 from __future__ import annotations
@@ -29,12 +29,10 @@ from durable.sim.records import Sent
 
 
 def first_detection_rounds(members: int, seed: int, crashes: int = 1) -> tuple[int, ...]:
-    """In which of its own periods after a crash the first member pings the dead one, for each of ``crashes``
-    at one moment: 1, 2, ...
+    """Crash ``crashes`` members at once, and return for each the period (1, 2, ...) in which it is first pinged.
 
-    Each member counts its own periods from the crash; the smallest count is the period in which the crash is
-    noticed. What is said about it afterwards has no part in this, so little is said: a thousand members are
-    affordable.
+    Each member counts its own periods from the crash, and the smallest count is the period in which the crash is noticed.
+    Later gossip does not affect the result, so it is turned down, which makes a thousand members affordable.
     """
     swarm = Swarm(seed, Tuning(gossip_fanout=1, packet_bytes_max=512))
     swarm.start_converged(members)
@@ -51,7 +49,7 @@ def first_detection_rounds(members: int, seed: int, crashes: int = 1) -> tuple[i
         elif isinstance(message, Ping):
             source = swarm.processes[sent.source].address
             if message.target in found and asked[source]:
-                asked[source] -= 1  # on behalf of another: not a period of its own
+                asked[source] -= 1  # an indirect probe, which does not start a period
                 return
             rounds[sent.source] += 1
             if message.target in found:
@@ -60,15 +58,14 @@ def first_detection_rounds(members: int, seed: int, crashes: int = 1) -> tuple[i
     for victim in victims:
         swarm.crash(victim)
     swarm.on_sent = look
-    # Past this moment every member that could still find one in an earlier period of its own has had that
-    # period.
+    # After the first hits, keep going until no member could still ping a victim in a lower-numbered period of its own.
     swarm.run_until(lambda: all(found.values()), 2.0 * members)
     swarm.run(max(map(min, found.values())) * swarm.tuning.interval_s)
     return tuple(min(found[victim]) for victim in victims)
 
 
 def message_load(members: int, seed: int, periods: int = 60) -> float:
-    """Datagrams sent per member and period while nothing happens."""
+    """Datagrams sent per member and period in an idle cluster."""
     swarm = Swarm(seed)
     swarm.start_converged(members)
     swarm.run(periods * swarm.tuning.interval_s)
@@ -76,7 +73,7 @@ def message_load(members: int, seed: int, periods: int = 60) -> float:
 
 
 def spread_s(members: int, seed: int, loss: float = 0.0) -> float:
-    """Seconds until the last of ``members`` has heard one piece of news, here that one leaves."""
+    """Seconds until every member has heard one piece of news: that a member is leaving."""
     swarm = Swarm(seed, faults=Faults(loss=loss))
     swarm.start_converged(members)
     swarm.run(2.0)
@@ -98,7 +95,7 @@ def spread_s(members: int, seed: int, loss: float = 0.0) -> float:
 
 
 def agreement_s(members: int, seed: int, tuning: Tuning | None = None) -> float:
-    """Seconds from a SIGKILL until every survivor believes it."""
+    """Seconds from a SIGKILL until every survivor has declared the member dead."""
     swarm = Swarm(seed, tuning)
     swarm.start_converged(members)
     swarm.run((5 + 30 * swarm.random.random()) * swarm.tuning.interval_s)
@@ -117,7 +114,7 @@ def agreement_s(members: int, seed: int, tuning: Tuning | None = None) -> float:
 
 
 def join_s(members: int, seed: int, loss: float = 0.0) -> float:
-    """Seconds from the start of one more process until everybody has it in the list, and it everybody."""
+    """Seconds from a newcomer's start until it knows every member and every member knows it."""
     swarm = Swarm(seed, faults=Faults(loss=loss))
     swarm.start_converged(members)
     swarm.run(5 + swarm.random.random())
@@ -134,7 +131,7 @@ def join_s(members: int, seed: int, loss: float = 0.0) -> float:
 
 @dataclass(frozen=True)
 class Pauses:
-    """What came of a run with pauses. ``of_healthy``: false deaths of members that were never paused."""
+    """The result of `pauses`. ``of_healthy`` counts the false deaths of members that were never paused."""
 
     false_deaths: int
     of_healthy: int
@@ -153,11 +150,9 @@ def pauses(
     one: bool = True,
     at_once: int = 1,
 ) -> Pauses:
-    """Stop ``at_once`` members at a time for ``pause_s``, again and again, for ``run_s``; count the living that
-    were called dead.
+    """Repeatedly pause ``at_once`` members for ``pause_s``, over ``run_s``, and count the false deaths.
 
-    Between two pauses everybody runs for a time drawn from ``awake_s``. ``one``: they are the same members
-    each time.
+    Between pauses, all members run for a time drawn from ``awake_s``. With ``one``, the same members are paused each time.
     """
     swarm = Swarm(seed, Tuning(lifeguard=lifeguard))
     swarm.start_converged(members)

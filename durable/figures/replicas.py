@@ -1,8 +1,8 @@
 """`Replicas`: the replication cores of some nodes with a network, disks and a clock, all decided by a seed.
 
-**Why it exists.** To see what the replicated journal says and does, message by message, without an engine above it. The cores
-are those that run in production; what is made up is only what they are told: when a frame arrives, when a disk has synced, who
-is held alive.
+**Why it exists.** It shows what the replicated journal does, message by message, without an engine on top. The cores are
+the production ones. Only their inputs are simulated: when a frame arrives, when a disk has synced, and who is considered
+alive.
 
 ===============  ==========================================================================================
 of the world     here
@@ -13,7 +13,7 @@ who is alive     what `believe` says, to everybody
 one partition    number 0, three copies; the roster's own partition beside it
 ===============  ==========================================================================================
 
-**Limits.** No random faults: they are put by hand. Storms are played on whole nodes, by `world`.
+**Limits.** Faults are injected explicitly, never at random. `durable.sim.world` plays storms on whole nodes.
 
 Read next: `replicascript`.
 """
@@ -54,7 +54,7 @@ RANGE = P.to_bytes(2, "big")
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """A message that left. ``arrives``: whether the path was whole."""
+    """A message that was sent. ``arrives`` is false if its path was cut."""
 
     at: float
     source: NodeId
@@ -65,7 +65,7 @@ class Said:
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """What a core told its shell."""
+    """An effect that a core reported to its shell."""
 
     at: float
     node: NodeId
@@ -79,16 +79,23 @@ class Station:
         self.name = name
         self.store_id = store_id
         self.core: Replication | None = None
+        """The running core, or None after a crash."""
         self.paused = False
         self.rows: dict[bytes, bytes] = {}
+        """The readable rows, synced or not."""
         self.safe: dict[bytes, bytes] = {}
+        """The rows that would survive a crash."""
         self.held: list[tuple[NodeId, Message]] = []
+        """The messages that are waiting for the next sync."""
         self.syncing = False
         self.mark = self.synced = 0
+        """The marks of the last write and of the last synced write."""
         self.life = 0
+        """Grows with each start and crash, which invalidates the events scheduled before it."""
         self.meant: list[Callable[[], None]] = []
+        """The calls made on this node while it was paused. They run first when it resumes."""
         self.missed: list[Callable[[], None]] = []
-        """While it was paused: what it was about to do, which it does first when it goes on; and what came, which it reads then."""
+        """The messages and timers that became due while it was paused. They run next."""
 
     def write(self, writes: list[Write], clear: tuple[bytes, ...] = ()) -> None:
         if clear:
@@ -101,7 +108,7 @@ class Station:
 
 
 class Replicas:
-    """Nodes node-1 to node-N, founders of one cluster. All that is said and told is in ``seen``.
+    """A cluster founded by node-1 to node-N. ``seen`` records their messages and reported effects.
 
     >>> replicas = Replicas(seed=1, count=3)
     >>> replicas.run_until(lambda: replicas.owner() is not None)
@@ -119,10 +126,12 @@ class Replicas:
         self.stations: dict[NodeId, Station] = {}
         self.live: dict[NodeId, bool] = {}
         self.carry: Callable[[Said, Callable[[], None]], bool] | None = None
-        """Asked before each message that can arrive. If it returns True, the message arrives when the function that it was given is
-        called, and never if it is not."""
+        """A hook that can intercept each deliverable message. If it returns True, the message arrives only when the hook calls
+        the function that it was given.
+        """
         self._cuts: dict[tuple[NodeId, NodeId], None] = {}
         self._last_at: dict[tuple[NodeId, NodeId], float] = {}
+        """The latest arrival time on each path, used to keep messages in order."""
         founders = tuple(NodeId(f"node-{number}") for number in range(1, count + 1))
         for name in founders:
             self.start(name)
@@ -132,10 +141,10 @@ class Replicas:
         self.began_s = self.queue.now
         self.seen.clear()
 
-    # What is done to them
+    # Actions
 
     def start(self, name: NodeId) -> None:
-        """A new process, on the disk that it has, or on an empty one."""
+        """Start a process on the node's existing disk, or on an empty one if the node is new."""
         station = self.stations.get(name)
         if station is None:
             station = self.stations[name] = Station(name, name.encode())
@@ -155,21 +164,21 @@ class Replicas:
         self._turn(station)
 
     def crash(self, name: NodeId) -> None:
-        """Gone, with everything that its disk had not synced."""
+        """Kill the node's process, and lose its unsynced writes."""
         station = self.stations[name]
         station.core = None
         station.life += 1
         station.rows = dict(station.safe)
 
     def wipe(self, name: NodeId) -> None:
-        """Gone, and its disk, too: the next one under this name has another id."""
+        """Kill the node's process, and give it an empty disk with a new store id."""
         self.crash(name)
         station = self.stations[name]
         station.rows, station.safe = {}, {}
         station.store_id += b"'"
 
     def pause(self, name: NodeId) -> None:
-        """It stands still. What comes meanwhile, it finds when it goes on."""
+        """Pause the node. Anything that arrives waits until it resumes."""
         self.stations[name].paused = True
 
     def resume(self, name: NodeId) -> None:
@@ -187,7 +196,7 @@ class Replicas:
         self._cuts.clear()
 
     def believe(self, name: NodeId, live: bool) -> None:
-        """Membership holds a node alive, or not; every other node is told."""
+        """Tell every other node whether membership considers this one alive."""
         self.live[name] = live
         for station in self.stations.values():
             if station.name != name:
@@ -202,7 +211,7 @@ class Replicas:
         self.tell(name, lambda core: core.confirm(self.queue.now, P))
 
     def tell(self, name: NodeId, what: Callable[[Replication], object]) -> None:
-        """Call one of a core's methods, as soon as its process runs; then do what it wants."""
+        """Call ``what`` on a node's core as soon as the node is not paused, then carry out the effects."""
         station = self.stations[name]
 
         def happen() -> None:
@@ -223,16 +232,16 @@ class Replicas:
         self.queue.run_until(self.queue.now + seconds)
 
     def run_until(self, holds: Callable[[], bool], within_s: float = 60.0) -> None:
-        """Raises `TimeoutError`."""
+        """Run until the condition holds. Raises `TimeoutError` after ``within_s``."""
         end = self.queue.now + within_s
         while not holds():
             if not self.queue.step(end):
-                raise TimeoutError(f"it did not come about within {within_s:g} virtual seconds")
+                raise TimeoutError(f"the condition did not hold within {within_s:g} virtual seconds")
 
-    # What is to be seen
+    # Inspection
 
     def owner(self) -> NodeId | None:
-        """The node in office; if two believe it, the one of the higher epoch."""
+        """The owner in office. If two nodes claim to be, the one with the higher epoch."""
         owners = [
             (station.core.epoch(P), station.name)
             for station in self.stations.values()
@@ -240,7 +249,7 @@ class Replicas:
         ]
         return max(owners)[1] if owners else None
 
-    # How
+    # The shell
 
     def _when_running(self, station: Station, happen: Callable[[], None]) -> None:
         if station.paused:
@@ -249,7 +258,7 @@ class Replicas:
             happen()
 
     def _plan(self, station: Station, delay_s: float, happen: Callable[[Replication], None]) -> None:
-        """For this life of the node only; later, if it is paused then."""
+        """Schedule a call on the core. It is dropped if the node crashes first, and delayed if the node is paused."""
         life = station.life
 
         def due() -> None:
@@ -285,7 +294,7 @@ class Replicas:
         self._plan(station, max(0.0, deadline - self.queue.now), lambda core: self._tick(station, core, deadline))
 
     def _tick(self, station: Station, core: Replication, deadline: float) -> None:
-        if core.next_deadline() == deadline:  # else a later turn has planned it anew
+        if core.next_deadline() == deadline:  # otherwise a later turn has rescheduled it
             core.tick(self.queue.now)
             self._turn(station)
 

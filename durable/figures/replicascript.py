@@ -13,8 +13,8 @@ cut A -> B, cut A <-> B, heal          one way, or both
 believe X dead, believe X alive        what membership tells everybody but X
 append X VALUE ...                     X is asked to append entries; the error, if it refuses
 confirm X                              X is asked whether it still owns the partition
-ask-in X, ask-out X, leave X           X wants to become a voter, or to be none; leave: it hands over first
-run T                                  T seconds of it, without digests
+ask-in X, ask-out X, leave X           X asks to become a voter, or to stop being one; leave: X hands over what it owns
+run T                                  run for T seconds, showing everything but digests
 run T changes                          only what the cores told their shells
 run T about A B                        only what A or B say, are sent, or tell their shells
 run until owned                        until somebody owns the partition; also with ``changes`` or ``about``
@@ -62,7 +62,7 @@ from durable.membership.member import NodeId
 from durable.replication import ROSTER, ZERO, Epoch, Message, ReplicationTuning
 
 QUIET = (Digest, DigestAnswer, AskChange, Plan, PlanReady, Confirm, Confirmed)
-"""Said every second, whatever happens."""
+"""Routine messages, which transcripts leave out."""
 ENTRIES_SHOWN = 3
 """How many of a log's last entries ``copies`` shows."""
 
@@ -73,7 +73,7 @@ def epoch_words(epoch: Epoch) -> str:
 
 
 def entry_words(entry: bytes) -> str:
-    """What an entry holds: the values that were appended, or the seal."""
+    """Describe an entry: its appended values, or its seal."""
     if is_seal(entry):
         return f"SEAL to roster {decode_seal(entry).version}"
     return " ".join(key.removeprefix(RANGE).decode() for key, _ in decode_entry(entry))
@@ -120,7 +120,7 @@ def _span(start: int, entries: list[bytes]) -> str:
 
 
 def effect_words(effect: Effect) -> str:
-    """What a core told its shell."""
+    """Describe an effect in a few words."""
     match effect:
         case Owned(epoch=epoch):
             return f"owns it in epoch {epoch_words(epoch)}"
@@ -136,7 +136,7 @@ def effect_words(effect: Effect) -> str:
 
 
 def is_shown(seen: Said | Told) -> bool:
-    """Whether it is about the partition, or the roster, and says something new."""
+    """Whether a transcript shows this event. Routine messages and the roster's own partition are left out."""
     what = seen.message if isinstance(seen, Said) else seen.effect
     return not isinstance(what, QUIET) and getattr(what, "partition", P) != ROSTER
 
@@ -149,7 +149,7 @@ class ReplicaStage:
         self.replicas = Replicas(seed, count, replace(tuning, piece_bytes=piece_bytes) if piece_bytes else tuning)
 
     def do(self, verb: str, words: list[str]) -> list[str] | None:
-        """The answer to a command; None if there is no such command."""
+        """Run a command and return its output, or None if there is no such command."""
         replicas = self.replicas
         simple: dict[str, Callable[[NodeId], None]] = {
             "start": replicas.start,

@@ -1,20 +1,20 @@
 """A swarm: many bare membership cores, without the shells around them, for figures about many members.
 
-**Why it exists.** What SWIM promises is about *n*: a thousand members, a hundred deaths. A simulated node (`durable.sim.world`)
-costs three times as much a packet as a bare core, and a hundred of them take 9 s of CPU to find each other (0.1 s here), more than
-the square of it as they grow more: each has a ring of its own. So figures up to 1,000 members are taken here, and what must hold
-is held against whole nodes.
+**Why it exists.** SWIM's claims are about large *n*: a thousand members, a hundred deaths. A simulated node
+(`durable.sim.world`) costs three times as much per packet as a bare core. A hundred nodes take 9 s of CPU to find each
+other, compared with 0.1 s here, and that cost grows more than quadratically because each has its own ring. So measurements
+with up to 1,000 members are taken here, while invariants are checked on whole nodes.
 
-**How it works.** Each process holds a `Swim` and nothing else. What it sends is encoded, put through
-`SimNetwork`, and decoded at the other end, as on a wire. The swarm keeps what a judge needs: every change of
-belief, the deaths that were false, and a running hash of every packet, by which two runs are compared.
+**How it works.** Each process holds a `Swim` and nothing else. Its packets are encoded, passed through `SimNetwork`, and
+decoded at the other end, as on a real wire. The swarm records every change of belief, every false death, and a running hash
+of all packets for comparing runs.
 
 ===========  ===========================================================================================
 crash        the process is gone; what it had not sent is never sent
 pause        as by SIGSTOP: packets pile up in its sockets (256, then they are lost), its timers come late
 ===========  ===========================================================================================
 
-**Limits.** Nobody comes back: a name is started once.
+**Limits.** There are no restarts: each name is started only once.
 
 Read next: `durable.figures.measures`.
 """
@@ -53,7 +53,7 @@ class Process:
 
 
 class Swarm:
-    """The world.
+    """Membership cores on a simulated network, in virtual time.
 
     >>> swarm = Swarm(seed=1)
     >>> swarm.start_converged(5)
@@ -63,8 +63,8 @@ class Swarm:
 
     Args:
         seed: decides everything: one integer, one run.
-        tuning: of all members.
-        faults: of the network, from the start; ``swarm.network.faults`` may be replaced at any time.
+        tuning: the settings for all members.
+        faults: the network's initial faults. ``swarm.network.faults`` may be replaced at any time.
     """
 
     def __init__(self, seed: int, tuning: Tuning | None = None, faults: Faults | None = None) -> None:
@@ -75,8 +75,11 @@ class Swarm:
         self.random = Random(f"faults/{seed}")
         self.processes: dict[NodeId, Process] = {}
         self.beliefs: list[Belief] = []
+        """Every change of belief so far, in order."""
         self.false_deaths: list[Belief] = []
+        """The changes that declared a running process dead."""
         self.datagrams: dict[NodeId, int] = {}
+        """How many datagrams each member has sent."""
         self.on_sent: Callable[[Sent], None] | None = None
         self._by_address: dict[NodeAddress, Process] = {}
         self._hash = sha256()
@@ -84,7 +87,7 @@ class Swarm:
     # Processes
 
     def start(self, name: str, *, seeds: Sequence[str] = (), remembered: Iterable[Claim] = ()) -> Process:
-        """Start a process; it joins by ``seeds``."""
+        """Start a process, which joins through ``seeds``."""
         node_id, address = NodeId(name), self.address_of(name)
         random = Random(f"{self.seed}/{name}/1/{address}")
         swim = Swim(node_id, address, boot=1, random=random, tuning=self.tuning, remembered=remembered)
@@ -116,7 +119,7 @@ class Swarm:
         self.processes[NodeId(name)].paused = True
 
     def resume(self, name: str) -> None:
-        """SIGCONT: late timers first, then what waits in the sockets."""
+        """SIGCONT. Overdue timers fire first, and then the buffered packets are read."""
         process = self.processes[NodeId(name)]
         if not process.paused:
             return
@@ -135,13 +138,11 @@ class Swarm:
     # Time
 
     def run(self, seconds: float) -> None:
-        """Let so much time pass."""
+        """Let this much time pass."""
         self.queue.run_until(self.queue.now + seconds)
 
     def run_until(self, holds: Callable[[], bool], limit_s: float) -> bool:
-        """Let time pass until the condition holds, looked at every 10 ms, at most ``limit_s``. Whether it
-        does.
-        """
+        """Let up to ``limit_s`` pass, checking the condition every 10 ms. Returns whether it came true."""
         until = self.queue.now + limit_s
         while not holds():
             if self.queue.now >= until:
@@ -149,10 +150,10 @@ class Swarm:
             self.queue.run_until(min(until, self.queue.now + LOOK_S))
         return True
 
-    # What is to be seen
+    # Inspection
 
     def address_of(self, host: str) -> NodeAddress:
-        """Where a process listens: on the host of its own name."""
+        """The address of a process. Its host has the same name as the process."""
         return NodeAddress(host, 7800)
 
     def alive(self) -> list[Process]:
@@ -160,14 +161,14 @@ class Swarm:
         return [process for process in self.processes.values() if process.running]
 
     def belief(self, observer: str, subject: str) -> MemberStatus | None:
-        """What a process believes of a name; None if it is not in its list."""
+        """The subject's status according to the observer, or None if it is not in the observer's list."""
         for member in self.processes[NodeId(observer)].swim.members():
             if member.node_id == subject:
                 return member.status
         return None
 
     def beliefs_about(self, subject: str) -> dict[NodeId, MemberStatus | None]:
-        """What every running process but the subject itself believes of it."""
+        """The subject's status according to each other running process."""
         return {
             process.node_id: self.belief(process.node_id, subject)
             for process in self.alive()
@@ -175,10 +176,10 @@ class Swarm:
         }
 
     def fingerprint(self) -> str:
-        """A hash of every packet so far, with its time: equal for equal runs, to the byte."""
+        """A hash of every packet so far, with its time. Identical runs have the same one."""
         return self._hash.hexdigest()
 
-    # The world's own doings
+    # The shell
 
     def _tick(self, process: Process) -> None:
         if process.running and not process.paused:

@@ -1,8 +1,8 @@
 """Transcripts: a run of a world written down, so that one text is a test and a figure at once.
 
-**How it works.** Lines that begin with ``> `` are commands; the indented lines under each are what happened.
-`play` runs the commands and writes the answers anew: a test compares the two texts, and regenerating is
-writing the new one. Everything else is prose.
+**How it works.** Lines that begin with ``> `` are commands, and the indented lines under each are its output. Everything
+else is prose. `play` runs the commands and regenerates their output. A test compares the old text with the new; to update a
+transcript, save the new one.
 
 =====================================  =======================================================================
 command                                does
@@ -20,7 +20,7 @@ members [A]                            what A (or everybody) believes
 replicas N seed S                      in place of ``nodes``: copies of a partition (`durable.figures.replicascript`)
 =====================================  =======================================================================
 
-The clock starts when they do; what they said before, to find each other, is left out.
+The clock starts once the nodes have found each other, and earlier messages are left out.
 
 **Limits.** Sequence numbers are left out: they start at random and say nothing.
 """
@@ -39,7 +39,7 @@ from durable.sim.world import SimWorld
 
 
 def play(text: str) -> str:
-    """The transcript with its answers written anew.
+    """Return the transcript with its output regenerated.
 
     >>> print(play("> nodes 2 seed 1\\n> run 0.01 changes\\n> members node-1\\n"), end="")
     > nodes 2 seed 1
@@ -135,7 +135,7 @@ class _Stage:
         return []
 
     def _watch(self, world: SimWorld, happen: Callable[[], object], chosen: _Filter) -> list[str]:
-        """Let something happen, and write down what of it is chosen, in the order of time."""
+        """Call ``happen``, and return a line for each resulting event that ``chosen`` accepts, in time order."""
         seen: list[tuple[float, int, str]] = []
         before = len(world.notes)
 
@@ -156,7 +156,7 @@ _Filter = Callable[[Sent | Note], bool]
 
 
 def _is_told(note: Note) -> bool:
-    """What the nodes do; what was done to them is said by the commands."""
+    """Whether a note records a node's own action. The commands already show what was done to it."""
     return note.what.startswith(("believes:", "has joined", "has left", "ended:"))
 
 

@@ -1,13 +1,12 @@
-"""The cluster under a seed: virtual time, a network that loses and delays, processes that stop and die, disks that forget.
+"""Deterministic simulation: virtual time, a network that drops and delays, processes that pause and die, disks that forget.
 
 Read in this order:
 
-1. `network` (what may happen to a packet), `eventqueue` (what happens next), `loop` (an event loop that is told the time);
-2. `disk`, `process`, `sockets`, `links`, `places` (a machine, and the ports of its processes), `world` (all of it: whole nodes);
-3. `records` (what is written down), `checks` (what must hold whatever happens), `faults` (a storm of them), `__main__` (seeds, as
-   many as one likes).
+1. `network` (what can happen to a packet), `eventqueue` (what happens next), `loop` (an event loop on virtual time);
+2. `disk`, `process`, `sockets`, `links`, `places` (a machine and its processes' ports), `world` (whole nodes on them);
+3. `records` (the trace), `checks` (the invariants), `faults` (fault injection), `__main__` (playing many seeds).
 
-What whole clusters are asked for in it, and the laws that they are held to, is in `durable.trials`.
+The workloads for whole clusters, and their invariants, are in `durable.trials`.
 
-Nothing in `durable` imports this folder but `durable.testing`, which shares its loop, and `durable.figures`.
+Production code never imports this package. `durable.testing` shares its loop, and `durable.figures` builds on it.
 """

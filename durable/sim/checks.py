@@ -1,22 +1,22 @@
-"""What must hold in a world, whatever happens in it: laws, checked after each step of any process, and once it is healed.
+"""Laws: the invariants of a simulated world, checked after every step of every process and again once it has healed.
 
-**How it works.** A `Law` watches a world. `Law.stepped` looks at the one process that has just run, and fails at once if
-something is as it must never be. `Law.missing` says, at any moment, what is not yet as it must be when faults have ended and
-time has passed. Whoever has more to hold a world to, the journals of its workflows for one, writes a law and adds it to the list.
+**How it works.** A `Law` watches a world. `Law.stepped` checks safety: it inspects the process that has just run, and fails
+at once on a violation. `Law.missing` checks liveness: it reports anything that must hold eventually, after the faults have
+ended, but does not hold yet. To check something else, such as the workflows' journals, write a law and add it to the list.
 
-====================  ========================================================================================
+====================  ===================================================================================
 law of membership     says
-====================  ========================================================================================
-own word              nobody believes a boot or an incarnation that the member itself has not reached
-only upwards          within one process's list a member's claim never becomes lesser
-one of a name         a list holds each name once, and the holder itself as it claims to be
-packets fit           no datagram is larger than the bound
-the truth in the end  everybody believes exactly the running nodes alive, in their present life
-====================  ========================================================================================
+====================  ===================================================================================
+own word              nobody believes a boot number or incarnation that the member itself has not reached
+only upwards          within one process's list, a member's claim never decreases
+one of a name         a list holds each name once, including its holder's own
+packets fit           no datagram exceeds the size limit
+the truth in the end  everybody believes exactly the running nodes to be alive, in their current life
+====================  ===================================================================================
 
-And for every world: nothing is raised that nobody catches.
+One more law applies to every world: no exception goes uncaught.
 
-**Limits.** "Only upwards" is forgotten with a tombstone; no run here has that many members.
+**Limits.** "Only upwards" can fail once a tombstone is evicted, but no run here has that many members.
 
 Read next: `durable.sim.faults`.
 """
@@ -43,7 +43,7 @@ class LawBroken(AssertionError):
 
 
 class Law:
-    """One thing that must hold. Made for one world; it watches from then on."""
+    """An invariant. It starts watching its world when it is created."""
 
     def __init__(self, world: SimWorld) -> None:
         self.world = world
@@ -59,15 +59,15 @@ class Law:
         """The nodes have found each other, and the storm begins."""
 
     def healed(self) -> None:
-        """The storm is over, and every fault has been taken back."""
+        """The storm is over, and every fault has been repaired."""
 
     def missing(self) -> str | None:
-        """What does not yet hold that must hold once all is healed; None when all of it does."""
+        """Describe something that must hold after healing but does not hold yet, or return None."""
         return None
 
 
 class NothingUnhandled(Law):
-    """Nothing is raised in a process that nobody catches."""
+    """No exception goes uncaught in any process."""
 
     def stepped(self, process: SimProcess) -> None:
         if self.world.errors:
@@ -80,13 +80,16 @@ class Membership(Law):
     def __init__(self, world: SimWorld) -> None:
         super().__init__(world)
         self._reached: dict[NodeId, tuple[int, int]] = {}
+        """The highest (boot, incarnation) that each node has claimed for itself."""
         self._best: dict[NodeId, dict[NodeId, Member]] = {}
+        """Each node's latest belief about each member, in its current life."""
         self._seen: dict[str, tuple[Member, ...]] = {}
+        """Each node's member list at the last check, kept so that an unchanged one can be skipped."""
         for process in world.running():
             self._learn(process)
 
     def _learn(self, process: SimProcess) -> None:
-        """What a node has reached by its own word."""
+        """Record the boot number and incarnation that a node claims for itself."""
         me = NodeId(process.name)
         for member in process.node.members():
             if member.node_id == me:
@@ -144,11 +147,11 @@ class Membership(Law):
 
 LOOK_S = 0.1
 Laws = Sequence[Law]
-"""What a world is held to."""
+"""The laws that a world must obey."""
 
 
 def missing(laws: Laws) -> str | None:
-    """The first thing that does not yet hold that must hold in the end."""
+    """Describe the first liveness condition that does not hold yet, or return None."""
     for law in laws:
         found = law.missing()
         if found is not None:
@@ -157,6 +160,6 @@ def missing(laws: Laws) -> str | None:
 
 
 def hold_in_the_end(world: SimWorld, laws: Laws, limit_s: float) -> None:
-    """Let time pass until everything holds that must hold in the end. Raises `LawBroken` past the limit."""
+    """Run the world until every liveness condition holds. Raises `LawBroken` after ``limit_s``."""
     if not world.run_until(lambda: missing(laws) is None, limit_s, look_s=LOOK_S):
         raise LawBroken("the truth in the end", world, f"after {limit_s:g} s of peace: {missing(laws)}")

@@ -1,11 +1,11 @@
-"""A disk under a seed: what was not synced when the machine died is gone, but for as much as the disk happened to have.
+"""A simulated disk. When its machine dies, it loses a random part of the writes that were not synced.
 
-**Why it exists.** What a node promises it has fsynced before. Whether it really has is seen only when the power goes at the worst
-moment, on a disk that is slow, full of surprises, and once in a while broken.
+**Why it exists.** A node must fsync before it promises anything. A missing fsync shows only when the power fails at the
+worst moment, on a disk that is slow, unpredictable and occasionally broken.
 
-**How it works.** A `SimDisk` outlives the processes that use it; a `SimStore` is one process's open store on it, and knows
-the disk no more once that process is dead. Batches are visible at once (in a store in memory) and *durable* after a sync. The
-disk remembers of each batch that is not yet durable what it has overwritten, and takes it back at a crash.
+**How it works.** A `SimDisk` outlives the processes that use it. A `SimStore` is one process's open store on it, and is
+detached when that process dies. Batches are visible at once, in an in-memory store, and *durable* after a sync. The disk
+keeps an undo record for each batch that is not durable yet, and rolls back with them after a crash.
 
 ================  ==========================================================================================================
 fault             what happens
@@ -13,14 +13,14 @@ fault             what happens
 crash             a prefix of the unsynced batches survives, cut at a random *byte*: a batch that the cut goes through is
                   dropped whole. A real disk may keep later pages and lose earlier ones; `durable.storage.torn` turns that
                   into a prefix when the store is opened
-slow fsync        a sync takes ``sync_s`` seconds. `SimStore.sync` stops the process's event loop for as long, as a real one does;
-                  `SimStore.begin_sync` is one on a thread
-failing fsync     it raises `StoreError`, and from then on the store takes nothing more until it is opened anew. What was not
-                  synced may be gone after that, though it could be read
+slow fsync        a sync takes ``sync_s`` seconds. `SimStore.sync` blocks the process's event loop for that long, as a
+                  real one does; `SimStore.begin_sync` simulates a sync in a thread
+failing fsync     it raises `StoreError`, and the store refuses writes until it is reopened. Unsynced writes may then be
+                  gone, even though they were readable
 wiped disk        everything is gone, durable or not
 ================  ==========================================================================================================
 
-**Limits.** What was synced is never damaged: nothing here is a disk that lies.
+**Limits.** Synced data is never damaged: this disk does not lie.
 
 Read next: `durable.sim.process`.
 """
@@ -38,7 +38,7 @@ SYNC_S = (0.0002, 0.001)
 
 
 class SimDisk:
-    """What outlives a process.
+    """A machine's disk, which outlives its processes.
 
     >>> disk = SimDisk(Random(1))
     >>> store = disk.open()
@@ -50,23 +50,25 @@ class SimDisk:
 
     def __init__(self, random: Random) -> None:
         self.sync_s = SYNC_S
-        """How long a sync takes, from and to; drawn anew each time."""
+        """The range from which each sync's duration is drawn."""
         self.failing_syncs = 0
-        """So many of the next syncs fail."""
+        """How many of the next syncs will fail."""
         self.on_write: Callable[[Batch], object] | None = None
-        """Called before each batch takes effect: for a judge."""
+        """Called before each batch takes effect, so that laws can inspect it."""
         self.torn = 0
+        """How many times a loss has cut through the middle of a batch."""
         self.lost_batches = 0
+        """How many unsynced batches have been lost."""
         self.wiped: dict[bytes, bytes] = {}
-        """What was durable when a disk was replaced by an empty one: for a judge."""
+        """The rows that were durable when the disk was wiped, for laws to inspect."""
         self._random = random
         self._rows = InMemoryStore.open()
-        self._unsynced: list[tuple[int, list[Write]]] = []  # bytes of a batch; what undoes it
+        self._unsynced: list[tuple[int, list[Write]]] = []  # each batch's size in bytes, and the writes that undo it
         self._durable = 0
         self._store: SimStore | None = None
 
     def open(self, blocks: Callable[[float], object] = lambda seconds: None) -> SimStore:
-        """The store of a process. ``blocks`` is told how long the process stands still for a sync."""
+        """Open the store for a process. ``blocks`` is called with the duration of each blocking sync."""
         if self._store is not None:
             if self._store.failed:
                 self.lose_unsynced()
@@ -75,7 +77,7 @@ class SimDisk:
         return self._store
 
     def crash(self) -> None:
-        """The machine dies. The store that was open knows its disk no more."""
+        """Simulate the machine's death: detach the open store, and lose unsynced writes."""
         if self._store is not None:
             self._store.forget()
         self.lose_unsynced()
@@ -87,7 +89,7 @@ class SimDisk:
         self._rows = InMemoryStore.open()
 
     def get(self, key: bytes) -> bytes | None:
-        """What can be read now, whether durable or not: for a judge."""
+        """Read a key, whether or not it is durable. For use by laws."""
         return self._rows.get(key)
 
     def scan(self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
@@ -99,7 +101,7 @@ class SimDisk:
         return dict(self._rows.scan(prefix))
 
     def durable(self, prefix: bytes = b"") -> dict[bytes, bytes]:
-        """What would be there if the machine died now, at the very least."""
+        """The rows as they would be if the machine died now and lost every unsynced write."""
         rows = self.rows(prefix)
         for _, undo in reversed(self._unsynced):
             for key, value in undo:
@@ -111,18 +113,18 @@ class SimDisk:
                     rows[key] = value
         return rows
 
-    # What the open store asks of it
+    # Called by the open store
 
     def wrote(self, size: int, undo: list[Write]) -> None:
         self._unsynced.append((size, undo))
 
     @property
     def written(self) -> int:
-        """How many batches were written since it was new: what a sync that begins now will cover."""
+        """How many batches the disk holds, synced or not. A sync that starts now covers all of them."""
         return self._durable + len(self._unsynced)
 
     def synced(self, written: int) -> None:
-        """So many batches are durable."""
+        """Mark the first ``written`` batches as durable."""
         done = max(0, written - self._durable)
         del self._unsynced[:done]
         self._durable += done
@@ -132,7 +134,7 @@ class SimDisk:
         return low + (high - low) * self._random.random()
 
     def lose_unsynced(self) -> None:
-        """Take back what the disk did not happen to have."""
+        """Keep a random prefix of the unsynced batches, and undo the rest."""
         have = self._random.randint(0, sum(size for size, _ in self._unsynced)) if self._unsynced else 0
         kept = 0
         for size, _ in self._unsynced:
@@ -193,7 +195,7 @@ class SimStore:
         self._end_sync(disk, disk.written)
 
     def begin_sync(self) -> tuple[float, Callable[[], StoreError | None]]:
-        """A sync beside the process, as by a thread: how long it takes, and what to call at its end; it gives the error."""
+        """Start a background sync. Returns its duration, and a function that completes it and returns the error, if any."""
         disk = self._working()
         written = disk.written
 
@@ -214,22 +216,22 @@ class SimStore:
         disk.synced(written)
 
     def close(self) -> None:
-        """Sync, unless a sync has failed, and let go of the disk."""
+        """Sync, unless a sync has failed, and release the disk."""
         if self._disk is not None and self._failure is None:
             self._disk.synced(self._disk.written)
         self.forget()
 
     def forget(self) -> None:
-        """Know the disk no more: the process is dead, and its last words are not written."""
+        """Detach from the disk, so that a dead process cannot write to it."""
         self._disk = None
 
     def _opened(self) -> SimDisk:
         if self._disk is None:
-            raise StoreClosed("this store was closed, or its process is dead; open the disk anew")
+            raise StoreClosed("this store was closed, or its process is dead; open the disk again")
         return self._disk
 
     def _working(self) -> SimDisk:
         disk = self._opened()
         if self._failure is not None:
-            raise StoreError(f"{self._failure}; since then this store takes nothing: open it anew")
+            raise StoreError(f"{self._failure}; this store refuses writes until it is opened again")
         return disk

@@ -1,7 +1,6 @@
 """Virtual time: a queue of what happens next, and a clock that jumps from one to the next.
 
-**How it works.** Things that happen at one moment happen in the order in which they were planned. So a run is
-a function of its seed.
+**How it works.** Events at the same moment happen in the order in which they were scheduled, so a run is a function of its seed.
 
 Read next: `loop`.
 """
@@ -13,7 +12,7 @@ from heapq import heappop, heappush
 
 
 class EventQueue:
-    """What happens when.
+    """Callbacks, ordered by virtual time.
 
     >>> queue, seen = EventQueue(), []
     >>> queue.at(2.0, lambda: seen.append(queue.now))
@@ -28,14 +27,12 @@ class EventQueue:
         self._number = 0
 
     def at(self, when: float, happen: Callable[[], object]) -> None:
-        """Plan something, in seconds; what is planned for the past happens now."""
+        """Schedule a callback for ``when``, in seconds. A time in the past means now."""
         self._number += 1
         heappush(self._planned, (when if when > self.now else self.now, self._number, happen))
 
     def step(self, until: float) -> bool:
-        """Let the next thing happen, if it is not after ``until``. False if there is none; the clock is then
-        at ``until``.
-        """
+        """Run the next event, if it is due by ``until``. Otherwise advance the clock to ``until`` and return False."""
         if not self._planned or self._planned[0][0] > until:
             self.now = max(self.now, until)
             return False
@@ -44,6 +41,6 @@ class EventQueue:
         return True
 
     def run_until(self, until: float) -> None:
-        """Let everything happen up to and including ``until``."""
+        """Run every event up to and including ``until``."""
         while self.step(until):
             pass

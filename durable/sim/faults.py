@@ -1,15 +1,15 @@
-"""A storm: faults of every kind at moments that the seed chooses, and peace at the end.
+"""A storm (Jepsen's nemesis): faults of every kind at moments that the seed chooses, followed by calm.
 
-**How it works.** `Storm` draws when faults begin, of which kind each is, whom it hits and how long it lasts. Faults overlap.
-The table `FAULTS` is what can happen and how often, relative to the others; a fault that cannot happen now (a crash where
-nothing runs) is drawn anew. At the end `Storm.heal` takes everything back: nodes that were not asked to leave run again,
-every way is open, disks are quick and whole. A node that was asked to leave and could not hand over in time is started again.
+**How it works.** `Storm` draws each fault's start, kind, victim and duration. Faults overlap. The table `FAULTS` lists the
+kinds with their relative frequencies. If a fault is impossible, such as a crash when nothing is running, another is drawn.
+At the end `Storm.heal` repairs everything: it restores the network and the disks, and restarts the nodes that were not
+asked to leave. It also restarts a node that was asked to leave but could not hand over in time.
 
-**What may be lost.** Faults that lose synced data (a wiped disk, a failing fsync) are limited to `losses_max` machines: a cluster
-that keeps three copies promises to survive the loss of one, and nothing can survive the loss of all. So no disk is lost where fewer
-than three voters stay, and when one was lost, nobody leaves three.
+**What may be lost.** Faults that lose synced data (a wiped disk, a failing fsync) are limited to `losses_max` machines,
+because a cluster with three copies only promises to survive the loss of one. For the same reason, no disk is lost unless at
+least three voters are staying, and after a loss no node may leave if fewer than three would remain.
 
-Read next: `durable.trials.runs`.
+Read next: `durable.sim.__main__`.
 """
 
 from __future__ import annotations
@@ -31,36 +31,38 @@ Ending = Callable[[], object]
 GROW_MAX = 2
 DRAWS_MAX = 20
 STAYS = 0.15
-"""The share of faults that are there until all is healed; most of the others are short."""
+"""The fraction of faults that last until the storm is healed. Most of the others are short."""
 
 CALL_BACK_S = 40.0
-"""After so long whoever was leaving when all was healed has left."""
+"""This long after healing, any node that was leaving has left."""
 
 RUNNING_MIN = 3
-"""No node is asked to leave when so few run."""
+"""No node is asked to leave unless more than this many are running."""
 
 COPIES = 3
 
 
 @dataclass(frozen=True)
 class Fault:
-    """``begin`` does it and returns what ends it, or None if it cannot be done now. It lasts from ``low_s`` to ``high_s``."""
+    """A kind of fault, which lasts between ``low_s`` and ``high_s``."""
 
     weight: int
+    """How often it happens, relative to the other kinds."""
     begin: Callable[[Storm], Ending | None]
+    """Injects the fault and returns a function that ends it, or returns None if the fault is impossible now."""
     low_s: float
     high_s: float
 
 
 class Storm:
-    """Faults on one world.
+    """Injects faults into one world.
 
     Args:
-        world: with its nodes started.
-        seconds, count: so many faults begin within so long.
-        kinds: what may happen; `FAULTS` by default.
+        world: a world whose nodes have been started.
+        seconds, count: ``count`` faults begin within ``seconds``.
+        kinds: the possible faults; `FAULTS` by default.
         losses_max: how many machines may lose data that they have synced.
-        company: whom a node is cut off from by a partial cut: those who keep copies of what it owns. Two others by default.
+        company: returns the nodes from which a partial cut separates a node, such as its followers. Any two by default.
     """
 
     def __init__(
@@ -76,20 +78,27 @@ class Storm:
         self.world, self.random = world, world.random
         self.seconds, self.count, self.losses_max = seconds, count, losses_max
         self.happened: Counter[str] = Counter()
+        """Counts the faults injected, by kind."""
         self.left: dict[str, None] = {}
+        """The nodes that have been asked to leave."""
         self.lost: dict[str, None] = {}
+        """The machines that may have lost synced data."""
         self._kinds = FAULTS if kinds is None else kinds
         self._company = company or (lambda world, name: self.others(name)[:2])
         self._born = self.grown = 0
+        """How many machines there were at the start, and how many the storm has added."""
         self._calm = world.network.faults
+        """The network's behaviour before the storm."""
         self._weather: dict[int, dict[str, Any]] = {}
+        """The active changes to that behaviour, oldest first."""
         self._cuts: Counter[tuple[str, str]] = Counter()
+        """How many faults are cutting each path. A path is mended when its count reaches 0."""
         self.healed = False
 
-    # The course of it
+    # Beginning and ending
 
     def begin(self) -> None:
-        """Put the faults into the world's future: they happen while it runs. Call it when the first nodes run."""
+        """Schedule the faults, which then happen as the world runs. Call this once the first nodes are running."""
         self._born = len(self.world.machines)
         for _ in range(self.count):
             self.world.queue.at(self.world.now + self.seconds * self.random.random(), self._strike)
@@ -127,8 +136,9 @@ class Storm:
         world.queue.at(world.now + CALL_BACK_S, self._call_back)
 
     def _call_back(self) -> None:
-        """Start again who had to go before the others held what it held, as its operator is told: it still has a vote, or a copy of
-        a partition that nobody owns without it.
+        """Restart the nodes that left while they were still needed, as their operators would be told to do.
+
+        Such a node is still a voter, or has a copy of a partition that has no owner.
         """
         hosts, needed = self._hosts(), {*self._voters()}
         owned = {partition for host in hosts for partition in host.owned_now}
@@ -142,11 +152,11 @@ class Storm:
         return [host for host in (getattr(process.node, "_host", None) for process in self.world.running()) if host is not None]
 
     def _voters(self) -> Collection[NodeId]:
-        """Of the newest roster that a running node knows; nobody if there is none."""
+        """The voters in the newest roster that any running node knows, if there is one."""
         rosters = [host.core.roster for host in self._hosts() if host.core.roster is not None]
         return max(rosters, key=lambda roster: roster.version).voters if rosters else ()
 
-    # What faults use
+    # Helpers for faults
 
     def running(self) -> list[str]:
         return [process.name for process in self.world.running() if not process.paused and process.name not in self.left]
@@ -156,7 +166,7 @@ class Storm:
         return self.random.choice(running) if running else None
 
     def others(self, name: str) -> list[str]:
-        """Everybody else, in an order that is drawn."""
+        """The other machines, in random order."""
         names = [one for one in self.world.machines if one != name and one not in self.left]
         self.random.shuffle(names)
         return names
@@ -183,7 +193,7 @@ class Storm:
         return mend
 
     def weather(self, **changes: Any) -> Ending:
-        """The network is worse for a while. Of two at once, the later wins."""
+        """Degrade the network for a while. If two changes to the same setting overlap, the later one wins."""
         number = len(self.happened) + self.happened.total()
         self._weather[number] = changes
         self._change_weather()
@@ -202,7 +212,7 @@ class Storm:
         self.world.note("network", f"has {faults}")
 
     def stay(self, *gone: str) -> int:
-        """How many voters there would be, as far as anybody knows, when all who leave have left."""
+        """How many known voters would remain without the departing nodes and ``gone``."""
         voters = self._voters() or self.world.machines
         return len({*map(str, voters)} - self.left.keys() - {*gone})
 

@@ -1,26 +1,25 @@
 """`SimLink`: a connection between two simulated processes: frames in order, none missing, until it breaks.
 
-**How it works.** Each of the two ends keeps what it has sent and the other kernel has not acknowledged, in its *flight*. A frame
-arrives after the network's delay for it (a lost one is sent again, and comes later) and never before the one in front of it.
-Whether there is a way is asked when it arrives: in the middle of a cut it waits, is tried again with growing pauses, and goes
-on when the cut is healed, or the connection times out.
+**How it works.** Each end keeps the frames that it has in *flight*. A frame arrives after the network's delay (a lost one
+is retransmitted, and so comes later), and never before its predecessor. The path is checked on arrival. During a cut, the
+frame is retried with growing delays until the cut is healed or the connection times out.
 
-====================================  =======================================================================================
-the way                               what the ends see
-====================================  =======================================================================================
-cut there                             nothing arrives; past `LINK_TIMEOUT_S` the sender's end is lost
-cut back                              frames arrive, and the sender does not know: past `LINK_TIMEOUT_S` its end is lost
-both, and nothing is sent             nothing: a silent connection does not notice
-the other process is killed           what was in flight arrives, then its end (its kernel says goodbye)
-the other machine loses power         what was on the wire may arrive; then silence, and a reset if it is up again
-the reader is paused                  `RECEIVE_BYTES_MAX` go into its socket, then the sender's flight fills
-====================================  =======================================================================================
+=================================  ==============================================================================
+fault                              what the ends see
+=================================  ==============================================================================
+the outbound path is cut           nothing arrives; the sender loses the link after `LINK_TIMEOUT_S`
+the return path is cut             frames arrive unacknowledged; the sender loses the link after `LINK_TIMEOUT_S`
+both are cut, and nothing is sent  nothing: an idle connection does not notice
+the other process is killed        frames in flight arrive, and then its kernel closes the connection
+the other machine loses power      frames on the wire may arrive; then silence, and a reset once it is back up
+the reader is paused               its socket buffers `RECEIVE_BYTES_MAX`, and then the sender's queue fills
+=================================  ==============================================================================
 
-A frame that would fill the flight beyond `LINK_BYTES_MAX` is refused.
+A frame that would take the sender's queue beyond `LINK_BYTES_MAX` is refused.
 
 **Limits.** An acknowledgement takes no time, and costs no packets.
 
-Read next: `durable.sim.world`.
+Read next: `durable.sim.places`.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ DIAL_AGAIN_S = 1.0
 
 
 class SimLink:
-    """One end. Implements `durable.ports.Link`.
+    """One end of a connection. Implements `durable.ports.Link`.
 
     Args:
         process: whose end it is.
@@ -58,6 +57,7 @@ class SimLink:
         self.peer = peer
         self.here, self.there = here, there
         self.why = ""
+        """Why the link closed, or empty while it is open."""
         self.on_frame: Callable[[SimLink, bytes], object] = lambda link, data: None
         self.on_lost: Callable[[SimLink], object] = lambda link: None
         self.on_gone: Callable[[SimLink], object] = lambda link: None
@@ -65,12 +65,15 @@ class SimLink:
         self._way = f"{process.name} {there} ".encode()
         self._other: SimLink | None = None
         self._closed = self._lost_told = False
-        self._flight: deque[tuple[float, bytes | None]] = deque()  # when it arrives; None: no more will come
+        self._flight: deque[tuple[float, bytes | None]] = deque()  # arrival time and frame; None marks the end of the stream
         self._last_arrival = 0.0
         self._queued_bytes = self._unacknowledged_bytes = self._unread_bytes = 0
+        """Bytes sent but not acknowledged; the part of those that has been delivered; and bytes received but not read."""
         self._stalled_at: float | None = None
+        """When a cut began to hold up this link, or None."""
         self._retry_s = RETRY_S
         self._retrying = self._full = False
+        """Whether a retry is scheduled, and whether the other end's buffer is full."""
 
     @property
     def closed(self) -> bool:
@@ -79,7 +82,7 @@ class SimLink:
     # Opening
 
     def dial(self, opened: asyncio.Future[None], arrive: Callable[[], SimLink | None]) -> None:
-        """Knock, and again each second, until somebody answers or the caller loses patience."""
+        """Try to connect once a second, until the other machine answers or the caller gives up."""
         world = self._world
 
         def knock() -> None:
@@ -111,10 +114,10 @@ class SimLink:
         knock()
 
     def meet(self, caller: SimLink) -> None:
-        """Be the other end of a call."""
+        """Become the other end of the caller's connection."""
         self._other = caller
 
-    # What its owner does
+    # Called by the link's owner
 
     def send(self, frame: bytes) -> bool:
         if not 1 <= len(frame) <= LINK_FRAME_BYTES_MAX:
@@ -137,16 +140,16 @@ class SimLink:
             self._end("closed here")
             self._send_reset()
 
-    # What happens to it
+    # Faults and delivery
 
     def killed(self) -> None:
-        """Its process is gone, its kernel says goodbye."""
+        """Close the connection as the kernel does when a process dies."""
         if not self._closed:
             self._launch(None)
             self._closed = True
 
     def vanish(self) -> None:
-        """Its machine has lost power: some of what was on the wire arrives, and nobody says goodbye."""
+        """Simulate a power cut: some frames on the wire still arrive, but the other end is not told."""
         self._closed = True
         for _ in range(self._world.random.randint(0, len(self._flight))):
             self._flight.pop()
@@ -158,7 +161,7 @@ class SimLink:
         self._world.queue.at(arrives, self._pump)
 
     def _pump(self) -> None:
-        """Let arrive what is due."""
+        """Deliver the frames that are due."""
         world = self._world
         while self._flight and self._flight[0][0] <= world.now:
             other = self._other
@@ -222,10 +225,10 @@ class SimLink:
             self._stall()
         self._pump()
 
-    # The end
+    # Closing
 
     def _reset(self) -> None:
-        """The connection is broken, as this end has found out; the other learns it if there is a way."""
+        """Close this end as broken, and send the other a reset, which arrives unless the path is cut."""
         if not self._closed:
             self._end("broken")
             self._send_reset()

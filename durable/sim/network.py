@@ -1,10 +1,10 @@
 """A network that is decided by a seed: which copies of a packet arrive, and after how long.
 
-**Why it exists.** What a cluster does under loss, delay and partitions must be tried a hundred thousand
-times, and a failure must happen again.
+**Why it exists.** A cluster's behaviour under loss, delay and partitions must be tested a hundred thousand times, and every
+failure must be reproducible.
 
-**How it works.** `SimNetwork` holds no queue and no clock: asked for a packet from one host to another, it
-answers with the delays of its copies, none for a lost packet. Whoever drives the world schedules them, be it
+**How it works.** `SimNetwork` has no queue and no clock. Given a packet's source and target, it returns the delay of each
+copy that arrives, and none for a lost packet. The caller schedules the deliveries, usually on a
 `durable.sim.eventqueue.EventQueue`.
 
 ============  ==================================================  ===========================================
@@ -34,7 +34,7 @@ RETRANSMITS_MAX = 6
 
 @dataclass(frozen=True, kw_only=True)
 class Faults:
-    """How bad the network is. Shares are within 0 and 1.
+    """How bad the network is. Probabilities are between 0 and 1.
 
     >>> Faults(loss=0.05).loss
     0.05
@@ -48,7 +48,7 @@ class Faults:
 
 
 class SimNetwork:
-    """Hosts are any hashable names. The same seed and the same questions give the same answers.
+    """A network whose hosts are any hashable values. The same seed and the same calls give the same results.
 
     >>> network = SimNetwork(Random(1))
     >>> network.cut("a", "b")
@@ -59,18 +59,18 @@ class SimNetwork:
     def __init__(self, random: Random, faults: Faults | None = None) -> None:
         self.faults = faults or Faults()
         self._random = random
-        self._cut: set[tuple[object, object]] = set()  # only ever asked, never iterated
+        self._cut: set[tuple[object, object]] = set()  # never iterated, so its order cannot affect a run
 
     def cut(self, source: object, target: object) -> None:
-        """Let nothing pass from ``source`` to ``target``. The other way is another cut."""
+        """Block all traffic from ``source`` to ``target``, in that direction only."""
         self._cut.add((source, target))
 
     def mend(self, source: object, target: object) -> None:
-        """Take back one cut."""
+        """Remove one cut."""
         self._cut.discard((source, target))
 
     def partition(self, groups: Sequence[Iterable[object]]) -> None:
-        """Cut every pair of hosts that are not in one group, both ways. Hosts in no group are untouched."""
+        """Cut both directions between hosts in different groups. Hosts in no group are unaffected."""
         sides = [list(group) for group in groups]
         for index, side in enumerate(sides):
             for other in sides[index + 1 :]:
@@ -80,7 +80,7 @@ class SimNetwork:
                         self._cut.add((b, a))
 
     def heal(self) -> None:
-        """Take back every cut. Loss and delay stay as they are."""
+        """Remove every cut. Loss and delay are unchanged."""
         self._cut.clear()
 
     def passes(self, source: object, target: object) -> bool:
@@ -104,8 +104,9 @@ class SimNetwork:
         return tuple(delays)
 
     def stream(self, source: object, target: object) -> float | None:
-        """The delay in seconds of a question or its answer, for who simulates no connections; None if there is no way there
-        or none back.
+        """The delay in seconds of a request or reply, for callers that do not simulate connections.
+
+        Returns None if either direction is cut, or if every retransmission is lost.
         """
         if (source, target) in self._cut or (target, source) in self._cut:
             return None
@@ -117,7 +118,7 @@ class SimNetwork:
         return None
 
     def frame_s(self) -> float:
-        """After how many seconds the next piece of a connection arrives, if there is a way: each loss costs it 200 ms."""
+        """The delay in seconds of a connection's next frame, ignoring cuts. Each loss adds 200 ms."""
         delay_s, loss = self._delay_s(), self.faults.loss
         if loss:
             for _ in range(RETRANSMITS_MAX):

@@ -3,7 +3,7 @@
 **How it works.** A `SimFolder` is a disk with a lock. As on a real machine, the lock is free once its process has died or closed
 the store, and a paused process keeps it. A host that dies may lose what it had not synced, which is harsher than SIGKILL.
 
-Read next: `durable.sharing.seat`.
+Read next: `durable.sim.world`.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ HANG_UP_S = 0.001
 
 
 class SimFolder:
-    """What outlives the processes."""
+    """The shared folder, which outlives the processes."""
 
     def __init__(self, seed: int) -> None:
         self.disk = SimDisk(Random(f"{seed}/folder"))

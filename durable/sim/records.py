@@ -1,4 +1,4 @@
-"""What is written down of a run: who sent what, who came to believe what of whom, and the deaths in it that were false.
+"""The records of a run: who sent what, who came to believe what, and which members were wrongly declared dead.
 
 Read next: `durable.sim.checks`.
 """
@@ -34,7 +34,7 @@ class Belief:
 
 @dataclass(frozen=True, slots=True)
 class Sent:
-    """A packet of the membership that left. ``arrivals``: when each of its copies will be there; empty if it is lost."""
+    """A membership packet that was sent. ``arrivals`` holds each copy's arrival time, and is empty if it was lost."""
 
     at: float
     source: NodeId
@@ -44,13 +44,13 @@ class Sent:
 
     @property
     def copies(self) -> int:
-        """How many of it will arrive."""
+        """How many copies will arrive."""
         return len(self.arrivals)
 
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """Anything that one machine says to another: a datagram, or a frame of a connection. ``arrives``: whether it gets there."""
+    """Any datagram or frame that one machine sends to another, and whether it arrives."""
 
     at: float
     source: NodeId
@@ -79,7 +79,7 @@ def packet_of(data: bytes) -> Packet | None:
 
 
 class Beliefs:
-    """Listens to every node of a world. ``of_false_death``: somebody was called dead while that very life of it ran."""
+    """Records every node's changes of belief. ``of_false_death`` holds those that declared a running process dead."""
 
     def __init__(self, world: SimWorld) -> None:
         self.all: list[Belief] = []
@@ -88,11 +88,11 @@ class Beliefs:
         world.watchers.append(self)
 
     def began(self, process: SimProcess) -> None:
-        """Listen to it from its first word on."""
+        """Subscribe to the new node's events."""
         process.loop.create_task(self._listen(process))
 
     def stepped(self, process: SimProcess) -> None:
-        """Its changes have been told already."""
+        """Do nothing: the changes arrive as events."""
 
     async def _listen(self, process: SimProcess) -> None:
         async for change in process.node.events():
@@ -110,7 +110,7 @@ class Beliefs:
         return bool(own) and own[0].boot == member.boot
 
     def about(self, subject: str) -> dict[str, MemberStatus | None]:
-        """What every running node but the subject itself believes of it now."""
+        """The subject's current status according to each other running node."""
         believed: dict[str, MemberStatus | None] = {}
         for process in self._world.running():
             if process.name != subject:

@@ -1,18 +1,18 @@
-"""`SimTransport`: datagrams, questions and links over a `SimNetwork`. What a process of a simulated world has for a network.
+"""`SimTransport`: a simulated process's datagrams, requests and links, over a `SimNetwork`.
 
-**How it works.** A datagram is a delay for each copy of it that arrives, and an event of the world at its end. Questions and
-links are connections (`durable.sim.links`): one round trip to open, then frames in order. A host on which nothing listens
-refuses at once, one that has lost power does not answer at all, a paused one accepts (its kernel does) and says nothing.
+**How it works.** Each copy of a datagram becomes an event in the world, after its delay. Requests and links use connections
+(`durable.sim.links`), which take one round trip to open and then carry frames in order. A host with no listener refuses at
+once, and one without power does not answer at all. A paused process's kernel accepts the connection, but nothing replies.
 
-==================  =========================================================================================================
-bound               past it
-==================  =========================================================================================================
-`CONNECT_S`         nobody answered: `Unreachable`
-`ASK_S`             no answer to a question: `Unreachable`
-`ANSWER_S`          the receiver took longer over a question: the connection is closed
-==================  =========================================================================================================
+===========  ===================================================================
+timeout      when it expires
+===========  ===================================================================
+`CONNECT_S`  the connection was not accepted: `Unreachable`
+`ASK_S`      a request got no answer: `Unreachable`
+`ANSWER_S`   the receiver took too long over a request: the connection is closed
+===========  ===================================================================
 
-**Limits.** Nothing is sealed: who gets in is a matter of the real transports, and of their tests.
+**Limits.** Nothing is encrypted or authenticated. That is left to the real transports and their tests.
 
 Read next: `durable.sim.links`.
 """
@@ -136,18 +136,18 @@ class SimTransport:
         return link
 
     def _port(self) -> NodeAddress:
-        """An end of a connection by which nobody can be called."""
+        """An address with an ephemeral port, on which nothing listens."""
         return NodeAddress(self._host.host, FIRST_EPHEMERAL_PORT + self._asking % 28_000)
 
     def _arrive(self, caller: SimLink, to: NodeAddress, mine: NodeAddress, purpose: str) -> SimLink | None:
-        """The call has reached the other machine: the end that accepts it, or None where nothing listens."""
+        """Deliver a connection request. Returns the accepting end, or None if nothing is listening."""
         target = self._process.world.listening(to)
         return None if target is None else target.transport.accept(caller, mine, self._port(), purpose)
 
     # An acceptor's side
 
     def accept(self, caller: SimLink, theirs: NodeAddress, port: NodeAddress, purpose: str) -> SimLink:
-        """What the kernel does, whether the process runs or is paused."""
+        """Accept a connection as the kernel does, even if the process is paused."""
         link = SimLink(self._process, caller.there, caller.here, theirs)
         link.meet(caller)
         self._hold(link)

@@ -1,37 +1,37 @@
-"""`SimWorld`: whole nodes, the very ones of production, in a world that a seed decides.
+"""`SimWorld`: whole production nodes, in a world that a seed determines.
 
-**Why it exists.** What a cluster promises must hold when five machines die, stop, lose packets and disks in any order. Nobody can
-try that on machines a hundred thousand times, nor do it again when it failed once.
+**Why it exists.** A cluster's guarantees must hold when five machines die, pause, and lose packets and disks in any order.
+Nobody can try that a hundred thousand times on real machines, or reproduce the one run that failed.
 
-**How it works.** The world holds the time, the network and the machines; what happens next is the next entry of its queue. Each
-process has an event loop of its own (`durable.sim.process`), and on it a node that is made by ``make_node``: by default a
-`ClusterNode` as anybody would make it, with the simulated `Transport`, `Clock`, `Entropy` and `Store` of its process in place
-of the real ones. There is no protocol here.
+**How it works.** The world holds the time, the network and the machines, and its event queue decides what happens next.
+Each process has its own event loop (`durable.sim.process`), which runs a node created by ``make_node``. By default that is
+an ordinary `ClusterNode`, with a simulated `Transport`, `Clock` and `Entropy` in place of the real ones; each process also
+has a simulated `Store`. This module contains no protocol logic.
 
-Everything random is drawn from generators that are made of the seed; nothing asks the operating system. So a seed and the same
-calls give the same run, in another process and under another hash seed, and `digest` says whether they did: it is a hash of
-every packet, every frame and every line of the `trace`.
+All randomness is derived from the seed, and none comes from the operating system. So the same seed and calls give the same
+run, even in another process with another hash seed. `digest` verifies that: it is a hash of every packet, every frame and
+every line of the `trace`.
 
-=======================  ==================================================================================================
-call                     what it does
-=======================  ==================================================================================================
-start, restart           a process on the machine of that name; its node joins by the seeds
-start_converged          so many, that know each other
-crash                    SIGKILL; with ``power=True`` the machine goes dark, and nobody is told that its connections have ended
-pause, resume            SIGSTOP, SIGCONT
-wipe                     an empty disk, for a machine that does not run
-leave                    ask the node to leave; its process ends when it has
-cut, mend                one way of one pair
-partition, heal          groups that cannot reach each other; no cut any more
-set_clock                an operator, or NTP, moves a machine's wall clock
-spawn, call              run a coroutine in a process; the same, until it is done
-run, run_until           let time pass
-=======================  ==================================================================================================
+===============  ===================================================================================
+call             what it does
+===============  ===================================================================================
+start, restart   starts a process on the named machine; its node joins through the seeds
+start_converged  starts several nodes, and waits until they know each other
+crash            SIGKILL; with ``power=True`` the machine goes dark, without closing its connections
+pause, resume    SIGSTOP, SIGCONT
+wipe             gives a stopped machine an empty disk
+leave            asks the node to leave; its process ends once it has
+cut, mend        blocks or restores one direction between two machines
+partition, heal  splits the machines into groups; removes every cut
+set_clock        moves a machine's wall clock, as an operator or NTP would
+spawn, call      runs a coroutine in a process; ``call`` waits for its result
+run, run_until   lets time pass
+===============  ===================================================================================
 
-**Limits.** Work takes no time, but for an fsync. What a callback does after an fsync is done in the same step: nothing arrives
-in between, as nothing does while a real loop stands still.
+**Limits.** Work takes no time, except for an fsync. A callback continues after an fsync in the same step, so nothing
+arrives in between, just as on a real loop that is blocked.
 
-Read next: `durable.sim.checks`.
+Read next: `durable.sim.records`.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def make_member(
 
 
 class SimWorld:
-    """The world.
+    """Simulated machines on a simulated network, in virtual time.
 
     >>> with SimWorld(seed=1) as world:
     ...     for name in ("node-1", "node-2", "node-3"):
@@ -85,11 +85,11 @@ class SimWorld:
 
     Args:
         seed: decides everything: one integer, one run.
-        faults: of the network, from the start; ``world.network.faults`` may be replaced at any time.
-        make_node: what each process runs.
-        seeds: the names that nodes are told to join by; the same for all.
+        faults: the network's initial faults. ``world.network.faults`` may be replaced at any time.
+        make_node: creates the node that each process runs.
+        seeds: the names of the seed nodes, through which every node joins.
         config: fields of `ClusterConfig` for every node, such as ``gossip_interval=0.1``.
-        drift: machines' clocks run faster or slower by up to this share.
+        drift: machines' clocks run faster or slower by up to this fraction.
     """
 
     def __init__(
@@ -108,22 +108,29 @@ class SimWorld:
         self.queue = EventQueue()
         self.network = SimNetwork(Random(f"{seed}/network"), faults)
         self.random = Random(f"{seed}/faults")
+        """The generator for choosing faults. The network and each disk have their own."""
         self.machines: dict[str, Machine] = {}
         self.watchers: list[Watcher] = []
+        """The laws and other observers, which are told whenever a process starts or runs."""
         self.notes: list[Note] = []
+        """The trace."""
         self.errors: list[str] = []
+        """The uncaught exceptions, as text."""
         self.on_sent: Callable[[Sent], object] | None = None
-        """Called for each packet of the membership that leaves."""
+        """Called for each membership packet that is sent."""
         self.on_said: Callable[[Said], object] | None = None
-        """Called for all that machines say to each other."""
+        """Called for every datagram and frame that is sent."""
         self.datagrams = 0
         self.datagram_bytes_max = 0
+        """The size of the largest datagram so far."""
         self._make_node = make_node
         self._drift = drift
         self._seeds_of: dict[str, tuple[str, ...]] = {}
         self._by_address: dict[NodeAddress, Machine] = {}
         self._dark: dict[NodeAddress, None] = {}
+        """The machines that have lost power."""
         self._past: list[SimProcess] = []
+        """The dead processes, whose loops are cleaned up only by `close`."""
         self._hash = sha256()
 
     @property
@@ -134,7 +141,7 @@ class SimWorld:
     # Processes
 
     def start_converged(self, count: int) -> None:
-        """Start node-1 to node-``count``, and let them find each other and fall silent: the news of it has been told."""
+        """Start node-1 to node-``count``, and run until they have found each other and the gossip has died down."""
         names = [f"node-{number}" for number in range(1, count + 1)]
         for name in names:
             self.start(name)
@@ -147,7 +154,7 @@ class SimWorld:
         self.run(SETTLE_S)
 
     def machine(self, name: str) -> Machine:
-        """The machine of a name, made when it is first asked for."""
+        """The machine with this name, created on first use."""
         found = self.machines.get(name)
         if found is None:
             drift = self._drift * Random(f"{self.seed}/drift/{name}").uniform(-1, 1)
@@ -156,9 +163,9 @@ class SimWorld:
         return found
 
     def start(self, name: str, *, seeds: Sequence[str] | None = None) -> SimProcess:
-        """Start a process there; its node joins by ``seeds``, or those of the world. Raises `RuntimeError` if one runs.
+        """Start a process whose node joins through ``seeds``, or the world's. Raises `RuntimeError` if one is already running.
 
-        If its disk fails while it is opened, the process ends at once: it can be started again.
+        If the disk fails during startup, the process ends at once, and can be started again.
         """
         self._seeds_of[name] = self.seeds if seeds is None else tuple(seeds)
         process = self.enter(name)
@@ -179,10 +186,10 @@ class SimWorld:
         return process
 
     def enter(self, name: str) -> SimProcess:
-        """A process without a node: for a client, which has a transport of its own."""
+        """Start a process without a node, for a client that needs its own transport."""
         machine = self.machine(name)
         if machine.running:
-            raise RuntimeError(f"{name} runs already")
+            raise RuntimeError(f"{name} is already running")
         self._dark.pop(machine.address, None)
         process = machine.process = SimProcess(machine)
         return process
@@ -200,11 +207,11 @@ class SimWorld:
             self.unhandled(process, error)
         self.note(process.name, why)
         for link in list(process.transport.links):
-            link.killed()  # its kernel says goodbye
+            link.killed()  # its kernel closes the connection
         self._end(process)
 
     def crash(self, name: str, *, power: bool = False) -> None:
-        """The process is gone at once, paused or not. Nothing happens if none runs."""
+        """Kill the machine's process at once, even if it is paused. Does nothing if there is none."""
         process = self.machine(name).process
         if process is None or not process.running:
             return
@@ -224,7 +231,7 @@ class SimWorld:
         self._past.append(process)
 
     def restart(self, name: str, *, seeds: Sequence[str] | None = None) -> SimProcess:
-        """A new process, after a crash of the one that runs, if one does."""
+        """Kill the machine's process, if there is one, and start another."""
         self.crash(name)
         return self.start(name, seeds=seeds)
 
@@ -244,10 +251,10 @@ class SimWorld:
             process.run()
 
     def wipe(self, name: str) -> None:
-        """Lose the whole disk of a machine that does not run. Raises `RuntimeError` if it does."""
+        """Erase the disk of a stopped machine. Raises `RuntimeError` if it is running."""
         machine = self.machine(name)
         if machine.running:
-            raise RuntimeError(f"{name} runs: a disk is changed while the machine is off")
+            raise RuntimeError(f"{name} is running: stop it before wiping its disk")
         self.note(name, "has an empty disk")
         machine.disk.wipe()
 
@@ -265,8 +272,9 @@ class SimWorld:
         return process.spawn(work)
 
     def call(self, name: str, work: Coroutine[Any, Any, T], limit_s: float = 60.0) -> T:
-        """Run a coroutine in a process, let time pass until it is done, and return what it returns. Raises what it raises,
-        and `TimeoutError` past the limit.
+        """Run a coroutine in a process, letting time pass until it finishes. Returns its result or raises its exception.
+
+        Raises `TimeoutError` after ``limit_s``.
         """
         task = self.spawn(name, work)
         if not self.run_until(task.done, limit_s):
@@ -276,23 +284,23 @@ class SimWorld:
     # The network and the clocks
 
     def cut(self, source: str, target: str) -> None:
-        """Let nothing pass from one machine to another. The other way is another cut."""
+        """Block all traffic from one machine to another, in that direction only."""
         self.note(source, f"is cut off from {target}, on the way there")
         self.network.cut(self.machine(source).address, self.machine(target).address)
 
     def mend(self, source: str, target: str) -> None:
-        """Take back one cut."""
+        """Remove one cut."""
         self.note(source, f"reaches {target} again")
         self.network.mend(self.machine(source).address, self.machine(target).address)
 
     def partition(self, groups: Iterable[Iterable[str]]) -> None:
-        """Cut every pair that is not in one group, both ways."""
+        """Cut both directions between machines in different groups."""
         sides = [list(group) for group in groups]
         self.note("network", "is parted: " + " | ".join(" ".join(side) for side in sides))
         self.network.partition([[self.machine(name).address for name in side] for side in sides])
 
     def heal(self) -> None:
-        """Take back every cut."""
+        """Remove every cut."""
         self.note("network", "is whole")
         self.network.heal()
 
@@ -304,11 +312,11 @@ class SimWorld:
     # Time
 
     def run(self, seconds: float) -> None:
-        """Let so much time pass."""
+        """Let this much time pass."""
         self.queue.run_until(self.now + seconds)
 
     def run_until(self, holds: Callable[[], bool], limit_s: float, look_s: float = LOOK_S) -> bool:
-        """Let time pass until the condition holds, looked at every ``look_s``, at most ``limit_s``. Whether it does."""
+        """Let up to ``limit_s`` pass, checking the condition every ``look_s``. Returns whether it came true."""
         until = self.now + limit_s
         while not holds():
             if self.now >= until:
@@ -316,10 +324,10 @@ class SimWorld:
             self.queue.run_until(min(until, self.now + look_s))
         return True
 
-    # What is to be seen
+    # Inspection
 
     def config_of(self, name: str) -> ClusterConfig:
-        """What the node of that name is told."""
+        """The configuration of the named node."""
         seeds = [self.machine(seed).address for seed in self._seeds_of.get(name, self.seeds)]
         told = {"secret_key": SECRET, "seed_nodes": seeds, **self.config}
         return ClusterConfig(node_id=name, bind_address=self.machine(name).address, **told)
@@ -332,7 +340,7 @@ class SimWorld:
         return process.node
 
     def storage(self, name: str) -> NodeStorage:
-        """What is on that machine's disk now, durable or not. No process has to run there."""
+        """Read a machine's disk, including writes that are not durable. The machine need not be running."""
         return NodeStorage(self.machine(name).disk)
 
     def running(self) -> list[SimProcess]:
@@ -342,23 +350,23 @@ class SimWorld:
 
     @property
     def trace(self) -> list[str]:
-        """What has happened so far, a line each."""
+        """The events so far, one per line."""
         return [str(note) for note in self.notes]
 
     def digest(self) -> str:
-        """A hash of everything so far: equal for equal runs, to the byte."""
+        """A hash of everything so far. Identical runs have the same one."""
         return self._hash.hexdigest()
 
     def note(self, who: str, what: str) -> None:
-        """A line of the trace."""
+        """Add a line to the trace."""
         note = Note(self.now, who, what)
         self.notes.append(note)
         self._hash.update(str(note).encode())
 
-    # The end
+    # Closing
 
     def close(self) -> None:
-        """Take down what still runs. Nothing of it is seen any more."""
+        """Stop every process and clean up. None of this appears in the trace."""
         for process in self.running():
             self._end(process)
         for machine in self.machines.values():
@@ -374,17 +382,17 @@ class SimWorld:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    # What processes tell
+    # Called by processes
 
     def sent(self, process: SimProcess, to: NodeAddress, data: bytes, delays: tuple[float, ...]) -> None:
-        """A datagram has left."""
+        """Record that a datagram was sent."""
         self.datagrams += 1
         self.datagram_bytes_max = max(self.datagram_bytes_max, len(data))
         self._hash.update(f"{process.now!r} {process.name} {to} {delays!r} ".encode() + data)
         self._tell_sent(process, to, data, delays)
 
     def streamed(self, process: SimProcess, to: NodeAddress, way: bytes, data: bytes) -> None:
-        """A frame of a connection has left. ``way`` names its two ends."""
+        """Record that a frame was sent. ``way`` names the connection's two ends."""
         self._hash.update(_pack_moment(process.now) + way + data)
         self._tell_sent(process, to, data, (0.0,))
 
@@ -403,7 +411,7 @@ class SimWorld:
             watcher.stepped(process)
 
     def unhandled(self, process: SimProcess, error: BaseException) -> None:
-        """Something was raised in a process that nobody caught."""
+        """Record an uncaught exception."""
         self.errors.append(f"{process.name}: {type(error).__name__}: {error}")
         self.note(process.name, f"did not handle {type(error).__name__}: {error}")
 
@@ -414,5 +422,5 @@ class SimWorld:
         return process if process is not None and process.running and process.transport.receiver is not None else None
 
     def passes(self, source: NodeAddress, target: NodeAddress) -> bool:
-        """Whether what leaves now arrives: there is a way, and the target has power."""
+        """Whether a packet sent now can arrive: the path is not cut, and the target has power."""
         return (not self._dark or target not in self._dark) and self.network.passes(source, target)

@@ -1,7 +1,8 @@
-"""Trials of the simulated cluster: what a seed is played in, what it is asked for, and the laws that it is held to.
+"""Trials of the simulated cluster: its workloads, its clients, and the laws (invariants) that it must obey.
 
-Read in this order: `logs`, `journals` (what replicated journals promise), `workloads` (what runs), `story` (what clients may be
-told), `clients` (who asks, and holds the cluster to the answers), `runs` (one seed, from birth to judgement).
+Read in this order: `journals` and `logs` (the guarantees of replication), `workloads` (what runs), `linearizable` (the
+checker), `story` (the model of what clients may be told), `clients` (who asks, and checks the answers), `runs` (one seed,
+from start to verdict).
 
 `python -m durable.sim` plays many of them.
 """

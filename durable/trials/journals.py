@@ -1,23 +1,22 @@
-"""What replicated journals promise, held against what the disks of a world are told and what its nodes believe they own.
+"""The guarantees of replicated journals, checked against every disk write and every node's claim to ownership.
 
 **How it works.** Everything that a node replicates goes through its store, so the laws look at each batch before it is written:
 nothing that reaches a disk is missed, whatever the core believes.
 
-==========================  ==========================================================================================
-law                         says
-==========================  ==========================================================================================
-one owner an epoch          R6: an epoch is led in one life of one process
-committed stays             an index of a partition is applied with the same entry on every disk, for ever
-written once                a row of a journal has one value, on every disk, and is not written before the row in front of it
-a witness owns nothing      nor does it lead an epoch
-what is done stays so       an execution that has ended does so with one outcome, and on no disk does it run on
-sent after committed        a child begins, and a message lies in a mailbox, when the step that sends it is on stable storage
-                            on a majority
-of logs                     see `durable.trials.logs`
-the end                     one owner a partition, equal replicas
-==========================  ==========================================================================================
+======================  ==============================================================================================
+law                     says
+======================  ==============================================================================================
+one owner an epoch      R6: only one process ever leads an epoch, and it does not resume after a restart
+committed stays         every disk applies the same entry at a given index (Raft's State Machine Safety)
+written once            a journal row has the same value on every disk, and is never written before its predecessor
+a witness owns nothing  a witness never becomes the owner of a partition
+what is done stays so   a finished execution has one outcome, and never starts running again on any disk
+sent after committed    a child starts, or a message arrives, only once the step that sent it is durable on a majority
+the laws of logs        see `durable.trials.logs`
+the end                 eventually each partition has one owner, and its replicas are equal
+======================  ==============================================================================================
 
-**Limits.** A replica that is behind is right about the past; so what is compared is each entry, not the state.
+**Limits.** A replica that lags is not wrong, so during a run the laws compare individual entries rather than whole states.
 
 Read next: `durable.trials.logs`.
 """
@@ -45,16 +44,21 @@ ROW_NUMBER_BYTES = 4
 
 
 class Journals(Law):
-    """The laws of the table, for nodes with a storage."""
+    """Checks the laws in the table above, on nodes that have storage."""
 
     def __init__(self, world: SimWorld, partitions: int = PARTITIONS) -> None:
         super().__init__(world)
         self._partitions = partitions
         self._led: dict[tuple[int, int, str], int] = {}
+        """The life in which each (partition, epoch counter, node) was led."""
         self._owned: dict[str, dict[int, int]] = {}
+        """The partitions that each node owned at the last check, with their epoch counters."""
         self._entries: dict[tuple[int, int], bytes] = {}
+        """The first entry that any disk applied at each (partition, index)."""
         self._rows: dict[bytes, bytes] = {}
+        """The first value written for each journal key."""
         self._ends: dict[bytes, tuple[Status, bytes | None]] = {}
+        """The outcome of each finished execution, by the key of its status row."""
         self._mail: set[bytes] = set()
         self._broken: LawBroken | None = None
         self._logs = Logs(world)
@@ -79,10 +83,10 @@ class Journals(Law):
                 if life != process.life:
                     raise LawBroken("one owner an epoch", self.world, process, f"partition {partition}", f"epoch {counter}", life)
 
-    # What is written
+    # Checking writes
 
     def _looked_at(self, machine: Machine, batch: Batch) -> None:
-        """A law that is broken in the middle of a write is told when the step has ended: no node may catch it."""
+        """Check a batch. A violation is raised only after the step, so that the node cannot catch it."""
         try:
             self._look_at(machine, batch)
         except LawBroken as broken:
@@ -112,7 +116,7 @@ class Journals(Law):
             at = log_key(number, index)
             entry = fresh[at] if at in fresh else machine.disk.get(at)
             if entry is None:
-                continue  # it came by a snapshot
+                continue  # it arrived in a snapshot
             if self._entries.setdefault((number, index), entry) != entry:
                 raise LawBroken("committed stays", self.world, machine.name, f"partition {number}", f"index {index}", entry)
 
@@ -126,13 +130,13 @@ class Journals(Law):
             raise LawBroken("written once", self.world, machine.name, key, "the row in front of it was never written")
 
     def _begins_life(self, machine: Machine, key: bytes, value: bytes) -> None:
-        """Its first row is written somewhere for the first time. If a parent has asked for it, that is safe."""
+        """Check a start row on its first appearance. If it is a child's, the parent's command must be committed."""
         start = unpack_row(value)
         if type(start) is Start and start.parent is not None:
             self._was_sent(machine, key, start.parent.workflow_id, b'["%b",' % parse_id(key).encode())
 
     def _arrives(self, machine: Machine, key: bytes, value: bytes) -> None:
-        """A message is written somewhere for the first time. If a workflow has sent it, that is safe."""
+        """Check a message on its first appearance. If a workflow sent it, that command must be committed."""
         mail = MAIL_ROW.unpack(value)
         if mail.sender:
             self._was_sent(machine, key, mail.sender, b'["%b",%b]' % (parse_id(key).encode(), mail.value_json))
@@ -154,10 +158,10 @@ class Journals(Law):
         elif before is not None and (had := machine.disk.get(key)) and STATUS_ROW.unpack(had).status in FINISHED:
             raise LawBroken("what is done stays so", self.world, machine.name, key, before, row.status)
 
-    # What is asked by others
+    # Queries for other laws
 
     def majority(self, partition: int) -> int:
-        """Of the smallest replica set that it ever had: when all others have left the cluster, one voter is all there is."""
+        """A majority of the smallest replica set that the partition has had. That may be one voter, if all others left."""
         return self._logs.fewest[partition] // 2 + 1
 
     def row_of_call(self, machine: Machine, workflow_id: str, sequence_number: int) -> bytes | None:
@@ -167,8 +171,9 @@ class Journals(Law):
         return commands[sequence_number] if sequence_number < len(commands) else None
 
     def durable_on(self, partition: int, prefixes: tuple[bytes, ...], enough: int, needle: bytes = b"") -> int:
-        """On how many disks a row whose key begins with one of these, and that has ``needle`` in it, is on stable storage: applied,
-        or in an entry of the log; or was until the disk was lost. Counted up to ``enough``.
+        """Count, up to ``enough``, the disks that durably hold a row that contains ``needle``, under one of these prefixes.
+
+        The row may be applied or still in the log. A disk that held it until it was wiped counts too.
         """
         count = 0
         for machine in self.world.machines.values():

@@ -1,11 +1,12 @@
-"""Is there an order that explains what all clients were told? The check of a history of concurrent operations.
+"""A linearizability checker: is there one order of operations that explains what all clients were told?
 
-**Why it exists.** Each client on its own may be content while two of them together were told what cannot be: a word that one was
-promised is missing from what the other reads later. A history is *linearizable* if its operations can be put into one order
-in which each answer is right, and in which no operation stands before one that had ended when it began.
+**Why it exists.** Each client's answers may make sense on their own and still contradict another's: a word that was
+confirmed to one is missing when the other reads later. A history is *linearizable* if its operations can be put in an order
+in which every answer is correct, and no operation precedes one that had ended before it began.
 
-**How it works.** Depth first, after Wing and Gong, with Lowe's memory: operations that began before the first end of those that are
-left may be next; a set of operations done, with the state that they lead to, is looked at once. The model is a function:
+**How it works.** This is Wing and Gong's depth-first search, with Lowe's memoisation. An operation may come next if it
+began before any remaining operation ended. Each combination of completed operations and resulting state is explored only
+once. The model is a function:
 
 ==============================  ===================================================================================
 ``step(state, operation)``      the state after the operation, or None if its answer is not possible in this state
@@ -15,12 +16,12 @@ left may be next; a set of operations done, with the state that they lead to, is
 
 An operation without an end may have happened at any time after its beginning, or never.
 
-**Limits.** The time grows with the number of operations that overlap, at worst exponentially. Cut a history into parts that do not
-touch each other (`parts`) before it is checked: one key, one workflow.
+**Limits.** The running time grows with the number of overlapping operations, exponentially at worst. Use `parts` to split a
+history into independent pieces first, such as one per key or workflow.
 
 Sources: Wing and Gong, "Testing and verifying concurrent objects" (1993); Lowe, "Testing for linearizability" (2017).
 
-Read next: `durable.sim.checks`.
+Read next: `durable.trials.story`.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ Key = TypeVar("Key", bound=Hashable)
 
 
 class Timed(Protocol):
-    """What the checker must know of an operation; the model knows the rest."""
+    """An operation's start and end, which is all that the checker needs. The model knows the rest."""
 
     @property
     def began(self) -> float: ...
@@ -46,7 +47,7 @@ One = TypeVar("One", bound=Timed)
 
 
 def parts(operations: Iterable[One], key: Callable[[One], Key]) -> dict[Key, list[One]]:
-    """The operations by what they touch, in the order in which they began."""
+    """Group the operations by key, each group in order of starting time."""
     found: dict[Key, list[One]] = {}
     for operation in sorted(operations, key=lambda one: one.began):
         found.setdefault(key(operation), []).append(operation)
@@ -63,14 +64,14 @@ def check(operations: Sequence[One], state: State, step: Callable[[State, One], 
     >>> write, old, new = Op(0, 5, 1, None), Op(1, 2, None, 0), Op(3, 4, None, 1)
     >>> check([write, old, new], 0, register)
     True
-    >>> check([write, old._replace(began=6, ended=7), new], 0, register)      # what was read is unread again
+    >>> check([write, old._replace(began=6, ended=7), new], 0, register)      # a stale read
     False
     """
     return explain(operations, state, step) is not None
 
 
 def explain(operations: Sequence[One], state: State, step: Callable[[State, One], State | None]) -> list[One] | None:
-    """An order that explains all answers, without those operations that may never have happened; None if there is none."""
+    """Return an order that explains all answers, or None. It may omit operations that were never answered."""
     search = _Search(sorted(operations, key=lambda one: one.began), step)
     return search.order() if search.run(state) else None
 
@@ -82,7 +83,7 @@ class _Search(Generic[State, One]):
         self._operations = operations
         self._step = step
         self._stack: list[tuple[int, int]] = []
-        """Which operation was chosen, and from which on to choose when it was the wrong one."""
+        """For each step: the operation chosen, and where to continue after backtracking."""
 
     def order(self) -> list[One]:
         return [self._operations[index] for index, _ in self._stack]
@@ -95,7 +96,7 @@ class _Search(Generic[State, One]):
         seen: set[tuple[int, State]] = set()
         while done & must != must:
             index, after = self._next(done, place, states[-1], seen)
-            if index is None:  # nothing fits any more: take the last choice back
+            if index is None:  # a dead end: backtrack
                 if not self._stack:
                     return False
                 index, place = self._stack.pop()
@@ -109,7 +110,7 @@ class _Search(Generic[State, One]):
         return True
 
     def _next(self, done: int, place: int, state: State, seen: set[tuple[int, State]]) -> tuple[int | None, State]:
-        """The first operation from ``place`` on that may come now, is answered rightly, and leads to somewhere new."""
+        """The first operation from ``place`` on that may come next, has a valid answer, and leads to an unexplored state."""
         for index in self._open(done):
             if index < place:
                 continue
@@ -120,7 +121,7 @@ class _Search(Generic[State, One]):
         return None, state
 
     def _open(self, done: int) -> list[int]:
-        """The operations left that began before every end of those left. (Whoever began later cannot have ended before that.)"""
+        """The remaining operations that began before any of them ended. They are sorted by start, so the scan can stop early."""
         found, first_end = [], float("inf")
         for index in range((~done & (done + 1)).bit_length() - 1, len(self._operations)):
             operation = self._operations[index]

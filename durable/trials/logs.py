@@ -1,22 +1,24 @@
-"""What the logs of one partition have to do with each other, on all disks of a world: nobody has what its owner has not.
+"""Invariants that relate a partition's logs across all disks: no follower has an entry that its owner did not write.
 
-**How it works.** `Logs` is told of each batch before it is written (by `durable.trials.journals`), and holds, for each epoch, what
-the owner's own disk was ever told of its log. A row of a log is written by its owner first: what others copy leaves later.
+**How it works.** `durable.trials.journals` shows each batch to `Logs` before it is written. For each epoch, `Logs`
+remembers every entry written to the owner's own disk. The owner writes an entry before it sends it, so its version is
+always seen first.
 
-=============================  ========================================================================================
-law                            says
-=============================  ========================================================================================
-a promise never falls          R1: the promised epoch of a partition, on one disk
-a prefix of its owner's        R3: a disk whose log is of an epoch holds the entries of that epoch's owner, and none other
-nothing behind a seal          R8: an entry behind a seal belongs to the generation that the seal names, or a later one; so
-                               no disk applies, in an earlier one, more than that generation began with anywhere
-every later owner has it       R2: whoever begins to own holds everything that was ever applied in an earlier epoch; if its log
-                               ends with a seal, all but what later generations applied
-others have what goes          a copy is deleted only when a majority of a replica set, of its generation or a later one, has
-                               the partition; a disk lost in the meantime counts as if it had it, but one copy must be left
-=============================  ========================================================================================
+========================  ========================================================================================================
+law                       says
+========================  ========================================================================================================
+a promise never falls     R1: a partition's promised epoch never decreases on any disk
+a prefix of its owner's   R3 (Raft's Log Matching): a log that belongs to an epoch holds only that owner's entries
+nothing behind a seal     R8: an entry after a seal belongs to the generation that the seal names, or a later one; so no disk in
+                          an earlier generation applies more than that one began with
+every later owner has it  R2 (Leader Completeness): a new owner holds everything applied in earlier epochs; if its log ends with a
+                          seal, entries of later generations are exempt
+others have what goes     a copy is deleted only once a majority of the same or a later replica set has the partition; a disk lost
+                          in the meantime counts, but at least one copy must remain
+========================  ========================================================================================================
 
-**Limits.** What was never applied anywhere is not known to be committed. Entries below a log's base are judged by what they did.
+**Limits.** An entry is known to be committed only once some disk has applied it. Truncated entries are checked only through
+their effects.
 
 Read next: `durable.trials.workloads`.
 """
@@ -44,22 +46,23 @@ _state = lru_cache(maxsize=512)(msgspec.msgpack.Decoder(ReplicaState).decode)  #
 
 
 class Logs:
-    """The laws of the table."""
+    """Checks the laws in the table above."""
 
     def __init__(self, world: SimWorld) -> None:
         self._world = world
         self._owned: dict[tuple[int, Epoch], dict[int, bytes]] = {}
+        """The entries that the owner wrote, by (partition, epoch) and then by index."""
         self._bases: dict[tuple[int, Epoch], int] = {}
-        """Up to where the owner had truncated its log when its epoch began: copies may still have what is gone there."""
+        """How far the owner had truncated its log when its epoch began. Followers may still have those entries."""
         self._applied: dict[int, Counter[tuple[int, Epoch]]] = {}
-        """By partition: up to where it was applied anywhere, by generation and epoch."""
+        """The highest index applied on any disk, by partition and then by (generation, epoch)."""
         self._begun: dict[int, dict[int, int]] = {}
-        """By partition and generation: the least that was applied on a disk when it took part in it."""
+        """The lowest applied index with which any disk entered a generation, by partition and generation."""
         self.fewest: dict[int, int] = {}
         """By partition: how many members the smallest of its replica sets had."""
 
     def written(self, machine: Machine, fresh: dict[bytes, bytes | None]) -> None:
-        """A batch is about to be written: what each of its keys will hold."""
+        """Check a batch that is about to be written. ``fresh`` holds the new value of each key."""
         found: dict[int, list[tuple[int, bytes]]] = {}
         moved: dict[int, None] = {}
         for key, value in fresh.items():
@@ -115,8 +118,8 @@ class Logs:
     def _was_applied(self, machine: Machine, number: int, index: int, fresh: dict[bytes, bytes | None]) -> None:
         state = self._state(machine, number, fresh)
         applied = self._applied.setdefault(number, Counter())
-        # The first row of a generation names no epoch yet: what it applies was committed in the epoch of the log before it, or came
-        # as a snapshot from one who had applied it.
+        # A generation's first state row has no log epoch yet. The entries applied with it were committed in the previous
+        # log's epoch, or came in a snapshot from a node that had applied them.
         epoch = state.log_epoch if state.log_epoch != ZERO else self._state(machine, number).log_epoch
         if epoch != ZERO or index > max(applied.values(), default=0):
             at = state.generation, epoch
@@ -131,7 +134,7 @@ class Logs:
         return int.from_bytes(applied, "big")
 
     def _adopts(self, machine: Machine, number: int, state: ReplicaState, fresh: dict[bytes, bytes | None]) -> None:
-        """Its log is of another epoch from now on: look at all of it."""
+        """Check the whole log of a disk that is adopting a new epoch."""
         rows: dict[bytes, bytes | None] = {**machine.disk.rows(log_prefix(number))}
         rows |= {key: value for key, value in fresh.items() if key.startswith(log_prefix(number))}
         entries = sorted((int.from_bytes(key[6:], "big"), row) for key, row in rows.items() if row is not None)
@@ -141,7 +144,7 @@ class Logs:
         if machine.name != state.log_epoch[1]:
             return
         last = max([state.base, self._applied_to(machine, number, fresh), *(index for index, _ in entries)])
-        # One that wins late an epoch which a majority has left may lack what a later one applied: it commits nothing.
+        # A node that wins after a majority has moved on may lack entries from later epochs, but it cannot commit anything.
         until = state.generation if entries and is_seal(entries[-1][1]) else COUNTER_MAX
         applied_at = self._applied.get(number, Counter()).items()
         needed = [index for (of, epoch), index in applied_at if of <= until and epoch < state.log_epoch]

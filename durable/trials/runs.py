@@ -1,10 +1,10 @@
-"""One seed, from the first start to the last law: a cluster, a storm, peace, and whether everything holds.
+"""Plays one seed: start a cluster, put it through a storm, heal it, and check that every law holds.
 
-**How it works.** A `Scene` says which world a seed is played in: what each process runs, which laws it is held to, and what is
-asked of it meanwhile. `play` starts the nodes, lets the storm rage, heals, and waits for what must hold in the end. Everything
-follows from the seed, so the line that reports a failure is also the way back to it.
+**How it works.** A `Scene` defines the world for a seed: what each process runs, which laws apply, and what clients ask
+for. `play` starts the nodes, lets the storm rage, heals the world, and waits for the liveness conditions. Everything
+follows from the seed, so the line that reports a failure is enough to reproduce it.
 
-Read next: `durable.sim.__main__`.
+Read next: `durable.figures`.
 """
 
 from __future__ import annotations
@@ -32,11 +32,10 @@ LAN_EVERY = 32
 
 @dataclass(frozen=True)
 class Scene:
-    """What a seed is played in.
+    """The setting in which a seed is played.
 
-    ``make_world`` gives an empty world, ``laws`` what it is held to, made before the first process starts. Whoever asks
-    something of the nodes meanwhile is a law too: that all of it is answered. ``company`` is whom a partial cut keeps a node
-    from, ``kinds`` what may happen: see `Storm`.
+    ``make_world`` creates an empty world, and ``laws`` creates its laws before the first process starts. Clients are a law
+    too, which requires that their requests are answered. For ``company`` and ``kinds``, see `Storm`.
     """
 
     make_world: Callable[[int], SimWorld]
@@ -47,7 +46,7 @@ class Scene:
 
 @dataclass(frozen=True)
 class Played:
-    """What came of a seed. ``broken`` is the law that did not hold, None if all did; ``cpu_s`` is what it cost here."""
+    """The result of one seed. ``broken`` describes the violated law, if any, and ``cpu_s`` is the real CPU time used."""
 
     seed: int
     simulated_s: float
@@ -59,7 +58,7 @@ class Played:
 
 
 def begin_worker(parent: int) -> None:
-    """In a process that plays seeds: end with ``parent``, and say nothing of what simulated nodes log."""
+    """Set up a worker process: exit when ``parent`` does, and silence the simulated nodes' logging."""
     die_with_parent(parent)
     logging.getLogger("durable").addHandler(logging.NullHandler())
 
@@ -71,13 +70,13 @@ def members_only(world: SimWorld) -> Laws:
 
 
 def workflows_too(world: SimWorld) -> Laws:
-    """Those, and what replicated journals promise, with clients that ask for work all the while."""
+    """The laws of membership and of replicated journals, with clients that keep submitting work."""
     journals = Journals(world, partitions_in(world))
-    return [*members_only(world), Clients(world, journals), journals]  # what is looked at last costs most
+    return [*members_only(world), Clients(world, journals), journals]  # the most expensive check comes last
 
 
 def copies(world: SimWorld, name: str) -> Sequence[str]:
-    """Who keeps copies of something that a node owns: cut off from these, it is an owner that others still see."""
+    """The followers of one of a node's partitions. Cut off from them, it loses its majority but still looks alive to others."""
     host = world.node(name)._host
     if host is None or not host.owned_now:
         return [other for other in world.machines if other != name][:2]
@@ -86,7 +85,7 @@ def copies(world: SimWorld, name: str) -> Sequence[str]:
 
 
 def preset(seed: int) -> dict[str, float]:
-    """What the nodes of a seed are told: the defaults, or, in one of `LAN_EVERY`, the timeouts of the LAN preset."""
+    """The node settings for a seed: the defaults, except that one seed in `LAN_EVERY` uses the LAN preset."""
     return dict(PRESETS["lan"]) if seed % LAN_EVERY == 1 else {}
 
 
@@ -99,18 +98,18 @@ SCENES: dict[str, Scene] = {
 
 
 def play(seed: int, scene: Scene | str = "workflows", *, nodes: int = 5, seconds: float = 60.0, faults: int = 12) -> Played:
-    """Play one seed. A law that is broken ends it, and is told in `Played.broken`.
+    """Play one seed. A broken law ends the run, and is reported in `Played.broken`.
 
     >>> played = play(7, "members", seconds=10.0, faults=3)
     >>> played.broken, played.faults.total()
     (None, 3)
     """
     collects = gc.isenabled()
-    gc.disable()  # a world is thrown away as a whole: who looks for garbage again and again meanwhile finds next to none
+    gc.disable()  # a world becomes garbage all at once, so collecting during the run would find almost nothing
     try:
         return _play(SCENES[scene] if isinstance(scene, str) else scene, seed, nodes, seconds, faults)
     finally:
-        gc.collect(0)  # all of it is young
+        gc.collect(0)  # everything is still in the youngest generation
         if collects:
             gc.enable()
 

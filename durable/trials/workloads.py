@@ -1,7 +1,7 @@
-"""What runs in a simulated cluster while its clients watch: nodes as in production, and workflows of every shape.
+"""The workloads of a simulated cluster: production nodes, running workflows of every shape.
 
 ===========  ==================================================================================================
-workflow     what it tries
+workflow     what it exercises
 ===========  ==================================================================================================
 steps        calls, one after another
 sleeper      a durable timer between two calls
@@ -10,18 +10,18 @@ parent       a child in another partition, and its result
 postman      messages to a child in another partition, in order, each once
 ===========  ==================================================================================================
 
-Worlds differ, by their seeds:
+Worlds vary with their seeds:
 
-==================  ===========================================================================================
-one in              is a world
-==================  ===========================================================================================
-`ALL_EVERY`         of all partitions; the others have `FEW`
-`SHORT_EVERY`       whose nodes keep so little of a log that who lags gets a snapshot, in pieces
-`SHRINKING_EVERY`   that replaces a dead voter within the storm, and not long after it
-`WITNESSED_EVERY`   in which `WITNESS`, one of the founders, keeps logs and owns nothing
-==================  ===========================================================================================
+=================  ==================================================================================
+one in             is a world
+=================  ==================================================================================
+`ALL_EVERY`        with all partitions; the others have `FEW`
+`SHORT_EVERY`      whose logs are so short that a lagging replica needs a snapshot, in several pieces
+`SHRINKING_EVERY`  that replaces a dead voter during the storm, rather than long after it
+`WITNESSED_EVERY`  in which `WITNESS`, one of the founders, keeps logs and owns nothing
+=================  ==================================================================================
 
-Read next: `durable.trials.clients`.
+Read next: `durable.trials.linearizable`.
 """
 
 from __future__ import annotations
@@ -53,19 +53,17 @@ WITNESSED_EVERY = 11
 REPLACE_AFTER_S = 10.0
 WITNESS = "node-3"
 SHORT_TAIL = 4
-"""How many entries below the applied one are kept there."""
+"""How many applied entries a world with short logs keeps."""
 SHORT_PIECE_BYTES = 200
 
 
 def partitions_in(world: SimWorld) -> int:
-    """How many partitions a world has: all in one of `ALL_EVERY` seeds. Partitions share nothing but the roster, and most of
-    what 256 of them cost is idle talk.
-    """
+    """How many partitions a world has. Most have `FEW`: partitions share only the roster, so more mainly add idle traffic."""
     return FEW if world.seed % ALL_EVERY else PARTITIONS
 
 
 def placed(name: str, partitions: int) -> str:
-    """An id that begins so, and lies in one of the first partitions."""
+    """An id that starts with ``name`` and falls in one of the first ``partitions`` partitions."""
     number = 0
     while partition_of(f"{name}.{number}") >= partitions:
         number += 1
@@ -76,7 +74,7 @@ def placed(name: str, partitions: int) -> str:
 
 
 def tuning_of(world: SimWorld) -> dict[str, Any]:
-    """What the replication of a world has in place of its defaults."""
+    """The replication settings that this world overrides."""
     told: dict[str, Any] = {"partitions": partitions_in(world)}
     if world.seed % SHORT_EVERY == SHORT_EVERY - 1:
         told |= {"tail_entries": SHORT_TAIL, "piece_bytes": SHORT_PIECE_BYTES}
@@ -86,7 +84,7 @@ def tuning_of(world: SimWorld) -> dict[str, Any]:
 
 
 def tuned(told: ClusterConfig, tuning: dict[str, Any]) -> ClusterConfig:
-    """As it is told, but for some numbers of its replication."""
+    """A copy of the configuration with some replication settings overridden."""
 
     class Tuned(ClusterConfig):
         def replication(self) -> ReplicationTuning:
@@ -106,9 +104,7 @@ def make_runner(
     tuning: dict[str, Any] | None = None,
     syncer: Syncs | None = None,
 ) -> ClusterNode:
-    """A node that runs workflows, as in production. If not told otherwise, ``tuning`` is `tuning_of` its world, and ``syncer``
-    that of its process.
-    """
+    """Create a production node that runs workflows. ``tuning`` defaults to `tuning_of` the world, ``syncer`` to the process's."""
     process = world.machine(name).process
     assert process is not None
     ports: Any = {"transport": transport, "clock": clock, "entropy": entropy, "syncer": syncer or process.syncer}
@@ -120,7 +116,7 @@ def make_runner(
 
 
 def ran(process: SimProcess, workflow_id: str, sequence_number: int) -> None:
-    """Tell whoever watches bodies that one has run."""
+    """Tell the interested watchers that a function body is running."""
     for watcher in process.world.watchers:
         heard = getattr(watcher, "ran", None)
         if heard is not None:
@@ -183,4 +179,4 @@ KINDS: dict[str, tuple[Workflow[Any, Any], int]] = {
     "parent": (parent, 4),
     "postman": (postman, 4),
 }
-"""Each with what it adds to its input."""
+"""Each kind of workflow, with the amount that it adds to its input."""

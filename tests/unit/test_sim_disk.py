@@ -85,7 +85,7 @@ def test_after_a_failed_sync_the_store_takes_nothing_until_it_is_opened_anew() -
         store.sync()
     assert store.get(b"a") == b"1"
     for refused in (lambda: store.write([(b"b", b"1")]), store.sync):
-        with pytest.raises(StoreError, match="open it anew"):
+        with pytest.raises(StoreError, match="until it is opened again"):
             refused()
     disk.crash()
     anew = disk.open()
