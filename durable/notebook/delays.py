@@ -22,9 +22,9 @@ def retry_delays(
     recorded: Sequence[JournalEntry] = (),
     n: int | None = None,
 ) -> Figure:
-    """The first ``n`` delays of a policy: the band that it allows, those of some seeds, and those that a journal has.
+    """Plot a policy's first ``n`` delays: the band that it allows, the delays for some seeds, and those in a journal.
 
-    ``n`` is by default as many as there are before the policy gives up, at most 8.
+    By default, ``n`` is the number of retries that the policy allows, up to 8.
     """
     bound = 8 if policy.max_attempts is None else policy.max_attempts - 1
     kept = [[(a.next_at_ms - (a.failed_at_ms or a.started_at_ms)) / 1000 for a in entry.attempts] for entry in recorded]

@@ -1,9 +1,9 @@
-"""Where the boxes of a diagram stand: a directed graph in columns, small and good enough for a dozen states.
+"""A small layered layout for directed graphs, good enough for a dozen states.
 
-The method of layers, in four steps: edges that would close a circle are turned round; each node gets the column after its
-last predecessor; within the columns, nodes are put where few edges cross; then each is drawn towards its neighbours. Between
-two columns of nodes lies one of labels, and an edge that is longer than one column gets a place in every column that it
-passes; so no label lies on another, and no edge runs through a box.
+It has four steps: edges that would close a cycle are set aside; each node goes in the column after its last predecessor;
+each column is ordered to reduce crossings; and each node is pulled towards its neighbours. Labels get their own column
+between two columns of nodes, and a long edge gets a cell in every column that it crosses. So labels never overlap, and no
+edge runs through a box.
 
 The source: K. Sugiyama, S. Tagawa and M. Toda, "Methods for visual understanding of hierarchical system structures", 1981.
 Pure and deterministic; its limit is size: beyond about 30 edges nobody can read the result.
@@ -35,7 +35,7 @@ class Cell:
 
 @dataclass
 class Route:
-    """An edge: the places that it passes, from its source to its target, and the one that holds its label."""
+    """An edge: the cells that it passes through from source to target, and the one that holds its label."""
 
     source: Hashable
     target: Hashable
@@ -44,7 +44,7 @@ class Route:
 
 
 def columns_of(nodes: Sequence[Hashable], edges: Sequence[tuple[Hashable, Hashable]]) -> dict[Hashable, int]:
-    """The column of each node: one more than the largest among its predecessors, circles left aside."""
+    """The column of each node: one after that of its last predecessor, ignoring cycles."""
     following: dict[Hashable, list[Hashable]] = {node: [] for node in nodes}
     for source, target in edges:
         following[source].append(target)
@@ -77,7 +77,7 @@ def arrange(
     edges: Mapping[tuple[Hashable, Hashable], tuple[float, float]],
     columns: Mapping[Hashable, int] | None = None,
 ) -> tuple[dict[Hashable, Cell], list[Route], float, float]:
-    """Places of all boxes, routes of all edges, and the size of the whole.
+    """Return the cell of each box, the route of each edge, and the total width and height.
 
     ``boxes`` and ``edges`` give (width, height) of each box and of each edge's label; ``columns`` overrides the columns.
     """
@@ -119,7 +119,7 @@ def _route(
 
 
 def _order(ranks: list[list[Cell]]) -> None:
-    """Sort each column by the mean place of its neighbours, to and fro, and keep the best that was seen."""
+    """Sort each column by its neighbours' mean position (barycentre), sweeping back and forth, and keep the best order."""
     best, fewest = [list(rank) for rank in ranks], _crossings(ranks)
     for sweep in range(SWEEPS):
         forward = sweep % 2 == 0
@@ -147,7 +147,7 @@ def _crossings(ranks: Sequence[Sequence[Cell]]) -> int:
 
 
 def _settle(ranks: Sequence[Sequence[Cell]]) -> None:
-    """Draw each place towards the mean of its neighbours, without changing the order or coming too near to the next."""
+    """Pull each cell towards the mean of its neighbours, keeping the order and the minimum gaps."""
     for rank in ranks:
         y = 0.0
         for place in rank:
@@ -170,7 +170,7 @@ def _settle(ranks: Sequence[Sequence[Cell]]) -> None:
 
 
 def _pull(one: Cell, other: Cell) -> int:
-    """How strongly two places want to be level: the parts of one edge most, so that it runs straight."""
+    """How strongly two cells attract each other. Parts of the same edge attract most, so that it runs straight."""
     return 8 if one.key == other.key else 1
 
 
@@ -180,7 +180,7 @@ def _across(ranks: Sequence[Sequence[Cell]]) -> float:
         width = max((place.width for place in rank), default=0.0)
         for place in rank:
             place.x = x + (width - place.width) / 2
-            if not place.width:  # a bend passes the whole column
+            if not place.width:  # a bend spans the whole column
                 place.x, place.width = x, width
         x += width + BETWEEN_PX
     return x - BETWEEN_PX + 4

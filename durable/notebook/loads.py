@@ -1,7 +1,7 @@
-"""The load of the nodes: how many of some things each has, and what the ring would have given it.
+"""The load on each node, compared with its share of the ring.
 
-A bar is what a node has; the tick across it is its share of the ring, times all there is. Where bars end near their ticks, the
-ring is obeyed; where ticks differ from each other, the ring itself is uneven.
+A bar shows a node's actual count, and the tick across it shows the count expected from its share of the ring. Bars that end
+near their ticks mean that the load follows the ring. Ticks that differ from each other mean that the ring itself is uneven.
 
 Read next: `durable.notebook.matrix`.
 """
@@ -20,11 +20,11 @@ WIDTH, HEIGHT = 130, 16
 
 
 def node_load(where: Iterable[str], ring: HashRing | None = None, what: str = "workflows") -> Figure:
-    """A row a node: how often it is named in ``where``.
+    """Draw a bar for each node, showing how often it occurs in ``where``.
 
     Args:
         where: the node of each thing that is counted.
-        ring: the nodes that there are, also those without a load, and the share of each.
+        ring: supplies each node's expected share, and any nodes without a load.
         what: the heading of the counts.
     """
     counts = Counter(where)
@@ -48,7 +48,7 @@ def node_load(where: Iterable[str], ring: HashRing | None = None, what: str = "w
 
 
 def _bar(part: float, due: float | None, colour: str, tip: str) -> str:
-    """``part`` and ``due`` of the full width."""
+    """Draw a bar and its tick. ``part`` and ``due`` are fractions of the full width."""
     inner = tag("title", esc(tip)) + tag("rect", x=0, y=2, width=round(part * WIDTH, 1), height=HEIGHT - 4, rx=2, fill=colour)
     if due is not None:
         x = round(due * WIDTH, 1)

@@ -1,9 +1,9 @@
 """How nodes and statuses look in every figure of a cluster: a colour and a short name each, a shape for each status.
 
-**Why it exists.** A node that is blue on the ring is blue in the next figure, too, also when others are gone by then: a name
-that ends in a number has the colour of that number. The colours are seven of Okabe and Ito and a grey; a ninth node gets the
-first again. So no meaning rests on a colour alone: a node's short name stands beside it wherever it fits, and a status has a
-shape.
+**Why it exists.** A node that is blue on the ring should be blue in the next figure too, even if other nodes have gone by
+then. So a name that ends in a number always gets that number's colour. The palette has seven of Okabe and Ito's colours and
+a grey, and repeats from the ninth node on. No meaning rests on colour alone: a node's short name appears wherever it fits,
+and each status has a shape.
 
 ======== ==========================================
 status   shape
@@ -29,7 +29,7 @@ from durable.notebook.figure import esc, tag, text
 PALETTE = ("#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#f0e442", "#8c8c8c")
 NO_COLOUR = "#8886"
 WHITE_ON = ("#0072b2",)
-"""On the others black is easier to read."""
+"""The backgrounds that need white text. Black is easier to read on the others."""
 
 WORDS: Mapping[MemberStatus | None, str] = {**{status: status.name for status in MemberStatus}, None: "unknown"}
 
@@ -53,12 +53,12 @@ def in_order(names: Iterable[str]) -> list[str]:
 
 
 def ink(colour: str) -> str:
-    """The colour of a text that stands on another."""
+    """The text colour to use on this background."""
     return "#fff" if colour in WHITE_ON else "#000"
 
 
 def prefix_of(names: Sequence[str]) -> str:
-    """What all names begin with, up to a hyphen; empty if there is nothing, or too little would be left.
+    """The names' common prefix, up to a hyphen. Empty unless it leaves one to four characters of every name.
 
     >>> prefix_of(["node-1", "node-12"]), prefix_of(["ada", "ben"])
     ('node-', '')
@@ -69,7 +69,7 @@ def prefix_of(names: Sequence[str]) -> str:
 
 
 def short_names(names: Sequence[str]) -> dict[str, str]:
-    """As few characters as tell them apart: ``1`` for node-1, or the first six."""
+    """A short label for each name: ``1`` for node-1, or else its first six characters."""
     head = prefix_of(names)
     return {name: name.removeprefix(head) if head else name[:6] for name in names}
 
@@ -99,7 +99,7 @@ def status_mark(status: MemberStatus | None, x: float = 0, y: float = 0) -> str:
 
 
 def status_legend(statuses: Iterable[MemberStatus | None]) -> str:
-    """What the shapes mean, for those that are there."""
+    """A legend for the shapes of these statuses."""
     there = list(statuses)
     items = []
     for status, words in WORDS.items():

@@ -1,8 +1,7 @@
-"""Partitions and their owners: a square a partition, in the colour and with the short name of the node that owns it.
+"""Partitions and their owners: one square per partition, with its owner's colour and short name.
 
-It takes what anybody says about ownership: a `PartitionRing` (who would own), or a mapping from partition to node (who does), also
-with its epoch, as `LocalCluster.owners` gives it.
-Given several, one after another, a square whose owner is another than before has a dark rim.
+The source is either a `PartitionRing` (who should own) or a mapping from partition to node (who does). The mapping may
+include epochs, as `LocalCluster.owners` does. In a series of maps, a square has a dark rim if its owner has changed.
 
 Read next: `durable.notebook.loads`.
 """
@@ -36,7 +35,7 @@ def owners_of(source: Owners) -> dict[int, str | None]:
 
 
 def partition_map(source: Owners | Mapping[str, Owners]) -> Figure:
-    """Who owns which partition; of several, given by title, what changed from each to the next."""
+    """Draw who owns each partition. Given several sources by title, also mark the changes from each to the next."""
     stages: dict[str, Owners] = {"": source}  # type: ignore[dict-item]
     if not isinstance(source, PartitionRing) and all(isinstance(key, str) for key in source):
         stages = {str(title): owners for title, owners in source.items()}  # type: ignore[misc]

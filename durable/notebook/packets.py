@@ -4,10 +4,9 @@
 takes the packets that a `Swarm` reports through ``on_sent`` and the beliefs that it keeps, and leaves out nothing that it is
 given.
 
-What rode along stands in brackets.
+Claims that rode along on a packet are shown in brackets.
 
-**Limits.** Of several claims in a packet the first is shown, the others are counted; the words
-of the figure have all.
+**Limits.** The picture shows only a packet's first claim, and counts the rest. The text version lists them all.
 
 Read next: `durable.notebook.rumours`.
 """
@@ -28,7 +27,7 @@ CLAIMS_SHOWN = 1
 
 
 class SentPacket(Protocol):
-    """A packet that left, as `durable.sim.records.Sent` records it."""
+    """A packet that was sent, as `durable.sim.records.Sent` records it."""
 
     @property
     def at(self) -> float: ...
@@ -56,7 +55,7 @@ def said(packet: Packet) -> str:
 
 
 def claimed(claim: Claim) -> str:
-    """What a claim says, as ``node-5 SUSPECT by node-1``."""
+    """Describe a claim, as in ``node-5 SUSPECT by node-1``."""
     by = f" by {claim.origin}" if claim.status in (MemberStatus.SUSPECT, MemberStatus.DEAD) else ""
     incarnation = f" {claim.incarnation}" if claim.incarnation else ""
     return f"{claim.node_id} {claim.status.name}{incarnation}{by}"

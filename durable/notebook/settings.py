@@ -1,11 +1,11 @@
 """Tables of settings, made from the classes that hold them: for the book's appendix, and for `durable.notebook` at a prompt.
 
-**Why it exists.** A list of settings that somebody keeps beside the code is wrong after the next change. Here the names, types and
-defaults are those of the dataclass, and the words are the ones that stand below each field in its source.
+**Why it exists.** A hand-maintained list of settings is wrong after the next change. Here the names and defaults come from
+the dataclass, and the descriptions from the docstring below each field.
 
-**How it works.** Python drops a string below an assignment; its place in the source is kept. `words_of` reads it from there.
+**How it works.** Python discards a string below an assignment, so `words_of` reads it from the source.
 
-**Limits.** The source must be there: not from a zip, not from an interactive prompt.
+**Limits.** The source file must be available, which rules out zip files and classes defined at a prompt.
 
 Read next: `durable.cluster.config`.
 """
@@ -29,7 +29,7 @@ _CODE = re.compile(r"``(.+?)``|`(.+?)`")
 
 
 def cluster_settings() -> Figure:
-    """The fields of `ClusterConfig`, with what each preset says otherwise."""
+    """The fields of `ClusterConfig`, with each preset's overrides."""
     return settings_table(ClusterConfig, {name: changed for name, changed in PRESETS.items() if changed})
 
 
@@ -39,7 +39,7 @@ def node_settings() -> Figure:
 
 
 def membership_numbers() -> Figure:
-    """What the presets make of the numbers that membership runs by: fields and derived times of `Tuning`."""
+    """The fields and derived times of membership's `Tuning`, under each preset."""
     words = words_of(Tuning)
     tunings = {name: ClusterConfig(node_id="node-1", **changed).tuning() for name, changed in PRESETS.items()}  # type: ignore[arg-type]
     rows = []
@@ -61,7 +61,7 @@ def settings_table(kind: type[Any], presets: Mapping[str, Mapping[str, Any]] | N
 
 
 def words_of(kind: type[Any]) -> dict[str, str]:
-    """What the source of a class says of its fields and properties, by name, each in one line.
+    """The docstrings of a class's fields and properties, by name, each joined into one line.
 
     >>> words_of(NodeConfig)["max_threads"]
     'Threads for functions that are not async.'
@@ -88,7 +88,7 @@ def _default(field: Field[Any]) -> str:
 
 
 def _shown(value: Any) -> str:
-    """As one would say it: 16 MiB, 100,000, nobody, none.
+    """Format a value for people to read.
 
     >>> [_shown(value) for value in (16 * 2**20, 100_000, 0.1, 5.0, None, (), False, "durable")]
     ['16 MiB', '100,000', '0.1', '5', 'none', 'none', 'no', 'durable']
@@ -103,7 +103,7 @@ def _shown(value: Any) -> str:
 
 
 def _table(head: list[str], rows: list[tuple[str, ...]]) -> Figure:
-    """In HTML the values stand below the name, so that the words keep enough room on a phone."""
+    """Build the table. In HTML the values go below the name, which leaves room for the description on a phone."""
     marked = [[f"{code(row[0])}{tag('br')}{_values(head[1:-1], row[1:-1])}", _marked(row[-1])] for row in rows]
     return Figure(html_table([esc(head[0]), esc(head[-1])], marked), text_table(head, [list(row) for row in rows]))
 
@@ -114,7 +114,7 @@ def _values(names: list[str], values: tuple[str, ...]) -> str:
 
 
 def _marked(words: str) -> str:
-    """The words with what is between backquotes as code."""
+    """Convert a description to HTML, formatting text in backquotes as code."""
     parts, end = [], 0
     for found in _CODE.finditer(words):
         parts += [esc(words[end : found.start()]), code(found[1] or found[2])]

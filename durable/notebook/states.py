@@ -1,7 +1,7 @@
 """State diagrams, drawn from the very table that decides: ``{(state, event): next_state}``.
 
-A picture drawn by hand is right on the day it is drawn. This one cannot say anything else than the code does, because both
-read the same dictionary.
+A picture drawn by hand is right on the day it is drawn. This one cannot disagree with the code, because both read the same
+dictionary.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ def state_diagram(
 ) -> Figure:
     """The states of a table and the events that lead from one to another.
 
-    ``current`` marks a state; ``path`` the transitions that were taken, as the states that were passed. Final states, out of
-    which nothing leads, have a thick border. ``columns`` places states by hand where the layout's own choice is not the best.
+    ``current`` highlights a state, and ``path`` highlights the transitions along a sequence of states. Final states have a
+    thick border. ``columns`` overrides the automatic layout.
     """
     labels: dict[Edge, list[str]] = {}
     for (state, event), following in transitions.items():
@@ -68,7 +68,7 @@ def status_diagram(current: Any = None) -> Figure:
     from durable.journal.entries import Status
     from durable.runtime.transitions import TRANSITIONS
 
-    columns = dict.fromkeys(Status, 2)  # the ends stand together, and the whole is narrower
+    columns = dict.fromkeys(Status, 2)  # grouping the final states makes the diagram narrower
     columns |= {Status.PENDING: 0, Status.RUNNING: 1, Status.PAUSED: 3, Status.DIVERGED: 3}
     return state_diagram(TRANSITIONS, current, columns=columns)
 

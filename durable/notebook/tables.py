@@ -1,6 +1,6 @@
 """Tables: a journal, an execution, a node, a retry policy, the replay table.
 
-`show` is what the objects' own reprs call: it knows which table belongs to which class.
+The objects' own reprs call `show`, which picks the table for their class.
 
 Read next: `durable.notebook.timeline`.
 """
@@ -89,7 +89,7 @@ def _cell(row: Any, column: str, index: int) -> Any:
 
 
 def journal_table(entries: Sequence[JournalEntry]) -> Figure:
-    """Every operation of a run: what it was made with, what it gave, when, how long."""
+    """A row for each operation of a run: its arguments, result, start time and duration."""
     if not entries:
         return Figure('<span class="durable-muted">an empty journal</span>', "an empty journal")
     origin = origin_ms(entries)
@@ -174,7 +174,7 @@ def _execution_words(item: WorkflowMetadata) -> list[str]:
 
 
 def metadata_card(item: WorkflowMetadata) -> Figure:
-    """One execution: what was asked for, where it stands, what came of it."""
+    """A summary of one execution: its input, status and result."""
     words = _execution_words(item)
     head = (
         code(words[0]).replace("durable-code", "durable-code durable-title")
@@ -200,7 +200,7 @@ def handle_card(handle: Any) -> Figure:
 
 
 def runtime_card(runtime: Any) -> Figure:
-    """A node: whether it is open, how many executions stand where, and the first of them."""
+    """A summary of a node: whether it is open, its first executions, and their counts by status."""
     state, listed, more = runtime._overview(ROWS_MAX)
     by_status = Counter(item.status for item in listed)
     counted = [(status, by_status[status]) for status in Status if by_status[status]]

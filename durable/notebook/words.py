@@ -1,4 +1,4 @@
-"""Journal entries in words: durations, values, operations. What the tables and the timelines have in common.
+"""Formats durations, values and operations as text, for both the tables and the timelines.
 
 Everything is rounded as far as a reader cares, and relative to the start: neither the date nor the last millisecond of a
 run is worth a line, and two runs should read alike.
@@ -59,7 +59,7 @@ def shorten(value: object, characters: int = 60) -> str:
 
 
 def arguments(entry: JournalEntry) -> str:
-    """What the operation was made with, as an author would say it."""
+    """An operation's arguments, as its author would write them."""
     try:
         given = json.loads(entry.input_json) if entry.input_json else None
     except ValueError:
@@ -132,7 +132,7 @@ def failure(error: Failure) -> str:
 
 
 def outcome(entry: JournalEntry) -> tuple[str, str]:
-    """A mark and what the operation gave: ``("✓", "42")``, ``("✗", "ValueError: no")``, ``("…", "under way")``."""
+    """A mark and the operation's result: ``("✓", "42")``, ``("✗", "ValueError: no")``, ``("…", "under way")``."""
     if entry.error is not None:
         return "✗", failure(entry.error)
     if not entry.completed:
@@ -141,7 +141,7 @@ def outcome(entry: JournalEntry) -> tuple[str, str]:
 
 
 def value(recorded: str | None) -> str:
-    """A recorded value with spaces behind its commas, so that a narrow column can break it; nothing for null."""
+    """A recorded value with spaces after its commas, so that it can wrap in a narrow column. Empty for null."""
     return "" if recorded in (None, "null") else _json(json.loads(str(recorded)))
 
 

@@ -383,8 +383,8 @@ class Replica:
         self.home.persist([*deletes, self.state_row()])
 
     def forget(self) -> None:
-        """Delete this copy. Only a `Move` may call this, when a majority of the members hold the partition. What this node has
-        promised is kept, and so are the members to which the partition went, because others will ask for them.
+        """Delete this copy. Only a `Move` may call this, when a majority of the members hold the partition. This node
+        keeps its promised epoch, and the members to which the partition went, because others will ask for them.
         """
         self.step_down("this copy is not needed any more")
         move = self.move

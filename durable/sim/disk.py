@@ -211,7 +211,7 @@ class SimStore:
     def _end_sync(self, disk: SimDisk, written: int) -> None:
         if disk.failing_syncs:
             disk.failing_syncs -= 1
-            self._failure = "the fsync failed (input/output error). What it was to make durable was not acknowledged"
+            self._failure = "the fsync failed (input/output error). The writes that it covered were not acknowledged"
             raise StoreError(self._failure)
         disk.synced(written)
 
