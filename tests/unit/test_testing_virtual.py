@@ -223,3 +223,12 @@ def test_a_disk_that_is_slow_takes_no_virtual_time_and_ends_no_run(monkeypatch: 
             return await (await runtime.submit(slow_disk, "now")).result()
 
     assert run(main()) == "now"
+
+
+def test_a_traceback_holds_only_what_the_program_raised() -> None:
+    async def failing() -> None:
+        raise KeyError("mine")
+
+    with pytest.raises(KeyError) as raised:
+        run(failing())
+    assert raised.value.__context__ is None
