@@ -1,16 +1,17 @@
-"""The figures of chapter 6: each is a run under a seed that stands here, drawn as it was recorded."""
+"""The figures about replication: each is a simulated run with a fixed random seed, drawn as it was recorded."""
 
 import ast
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 from statistics import median
 from typing import Any
 
-from durable.copies.effects import Lost
-from durable.figures.replicas import Replicas, Said, Told
+from durable.copies.effects import Committed, Lost, Owned, ReadConfirmed
+from durable.copies.messages import Append, Confirm, Confirmed, Digest, Piece, Prepare, PreVote, Promise, Refused
+from durable.figures.replicas import P, Replicas, Said, Told
 from durable.figures.replicascript import effect_words, is_shown, message_words
 from durable.membership.member import NodeId
 from durable.notebook import Figure, table
@@ -65,8 +66,8 @@ def the_same_three() -> Figure:
     return drawn(1409, nodes=3, longest=True, majority=True)
 
 
-def recorded(happen: Callable[[Replicas], None]) -> Figure:
-    """Three nodes (seed 1) of which node-2 owns the partition; then what ``happen`` does, from the beginning of its clock."""
+def recorded(happen: Callable[[Replicas], Iterator[str]], shows: Callable[[Said | Told], bool] = is_shown) -> Figure:
+    """Draw what ``happen`` does to three nodes whose owner is node-2. Each text that it yields becomes a line across the figure."""
     replicas = Replicas(seed=1, count=3)
     replicas.run_until(lambda: replicas.owner() is not None)
     replicas.run(0.3)
@@ -74,9 +75,20 @@ def recorded(happen: Callable[[Replicas], None]) -> Figure:
     replicas.run(1.5)
     replicas.seen.clear()
     begin = replicas.queue.now
-    happen(replicas)
-    rows = [(f"{one.at - begin:.3f}", row_of(one)) for one in replicas.seen if is_shown(one)]
-    return sequence(rows, [NODE_1, NODE_2, NODE_3], f"{len(rows)} events between three nodes")
+    timed: list[tuple[float, Row]] = [(replicas.queue.now, Event(words)) for words in happen(replicas)]
+    timed += [(one.at, row_of(one)) for one in replicas.seen if shows(one)]
+    rows = [(f"{at - begin:.3f}", row) for at, row in sorted(timed, key=lambda pair: pair[0])]
+    return sequence(rows, list(replicas.stations), f"{len(rows)} events between {len(replicas.stations)} nodes")
+
+
+def only(*kinds: type) -> Callable[[Said | Told], bool]:
+    """Select these kinds of message and effect, unless they concern the roster's own log."""
+
+    def shows(seen: Said | Told) -> bool:
+        what = seen.message if isinstance(seen, Said) else seen.effect
+        return isinstance(what, kinds) and getattr(what, "partition", P) == P
+
+    return shows
 
 
 def row_of(seen: Said | Told) -> Row:
@@ -86,7 +98,8 @@ def row_of(seen: Said | Told) -> Row:
 
 
 def a_commit() -> Figure:
-    def happen(replicas: Replicas) -> None:
+    def happen(replicas: Replicas) -> Iterator[str]:
+        yield "node-2 appends [b]"
         replicas.append(NODE_2, "b")
         replicas.run(0.02)
 
@@ -94,10 +107,11 @@ def a_commit() -> Figure:
 
 
 def an_election() -> Figure:
-    def happen(replicas: Replicas) -> None:
+    def happen(replicas: Replicas) -> Iterator[str]:
         replicas.cut(NODE_2, NODE_3)
         replicas.append(NODE_2, "b")  # reaches node-1 only, and is committed with it
         replicas.run(0.02)
+        yield "node-2 dies"
         replicas.crash(NODE_2)
         replicas.believe(NODE_2, False)
         replicas.run(1.0)
@@ -106,15 +120,72 @@ def an_election() -> Figure:
 
 
 def a_zombie() -> Figure:
-    def happen(replicas: Replicas) -> None:
+    def happen(replicas: Replicas) -> Iterator[str]:
+        yield "node-2 is frozen"
         replicas.pause(NODE_2)
         replicas.believe(NODE_2, False)
         replicas.run(1.0)
+        yield "node-2 wakes up"
         replicas.append(NODE_2, "x")
         replicas.resume(NODE_2)
         replicas.run(0.02)
 
     return recorded(happen)
+
+
+def cut_off(replicas: Replicas) -> None:
+    for other in (NODE_1, NODE_3):
+        replicas.cut(NODE_2, other)
+        replicas.cut(other, NODE_2)
+
+
+def shut_out() -> Figure:
+    def happen(replicas: Replicas) -> Iterator[str]:
+        yield "node-2 is cut off"
+        cut_off(replicas)
+        replicas.run(4.0)
+        yield "the network is whole again"
+        replicas.heal()
+        replicas.append(NODE_2, "x")
+        replicas.run(0.02)
+
+    return recorded(happen, only(Prepare, Promise, Append, Refused, Owned, Lost, Committed))
+
+
+def a_silence() -> Figure:
+    def happen(replicas: Replicas) -> Iterator[str]:
+        replicas.run(1.0)
+        yield "node-2 is killed"
+        replicas.crash(NODE_2)
+        replicas.run(5.0)
+
+    digest, election = only(Digest), only(PreVote, Prepare, Promise, Owned)
+    return recorded(happen, lambda seen: election(seen) or (isinstance(seen, Said) and seen.source == NODE_2 and digest(seen)))
+
+
+def a_move() -> Figure:
+    def happen(replicas: Replicas) -> Iterator[str]:
+        yield "node-7 asks to become a voter"
+        replicas.start(newcomer := NodeId("node-7"))
+        replicas.tell(newcomer, lambda core: core.ask_in(replicas.queue.now))
+        replicas.run(8.0)
+
+    return recorded(happen, only(Piece, Append, Lost, Owned))
+
+
+def two_reads() -> Figure:
+    def happen(replicas: Replicas) -> Iterator[str]:
+        yield "a read arrives at node-2"
+        replicas.confirm(NODE_2)
+        replicas.run(0.02)
+        yield "node-2 is cut off"
+        cut_off(replicas)
+        replicas.run(4.0)
+        yield "another read arrives at node-2"
+        replicas.confirm(NODE_2)
+        replicas.run(0.02)
+
+    return recorded(happen, only(Confirm, Confirmed, ReadConfirmed, Owned))
 
 
 def how_long() -> Figure:
@@ -125,7 +196,7 @@ def how_long() -> Figure:
     for preset, workload in (("defaults", "W9D"), ("LAN preset", "W9")):
         kills = [run["metrics"] for run in runs if run["workload"] == workload and run["metrics"]]
         rows.append((preset, *(f"{median(kill[moment] for kill in kills):.2f}\N{NO-BREAK SPACE}s" for moment in moments)))
-    return table(rows, "", "held dead by both others", "owned again", "half have run a step", "all have")
+    return table(rows, "", "declared dead by both others", "owned again", "half have run a step", "all have")
 
 
 def parsed(name: str) -> ast.Module:
@@ -148,5 +219,6 @@ def the_mutations() -> Figure:
 
 
 if __name__ == "__main__":
-    for figure in (two_live_sides, the_same_three, a_commit, an_election, a_zombie, how_long, the_mutations):
+    runs = (two_live_sides, the_same_three, shut_out, an_election, a_commit, a_zombie, a_move, a_silence, two_reads)
+    for figure in (*runs, how_long, the_mutations):
         print(figure(), end="\n\n")

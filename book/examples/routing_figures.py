@@ -1,9 +1,12 @@
-"""The figures of chapter 5, computed by what routes."""
+"""The figures of chapter 5: two that the routing code computes, and three sketches."""
+
+from swim_figures import ring_of
 
 from durable.copies.tuning import ReplicationTuning
 from durable.journal.keys import PARTITIONS, partition_of
 from durable.membership.member import NodeId
-from durable.notebook import Figure, table
+from durable.notebook import Figure, ring_changes, table
+from durable.notebook.sequence import BAD, Arrow, Event, Note, Row, sequence
 from durable.replication import Roster
 from durable.replication.roster import replica_sets
 from durable.routing.ring import hash_of
@@ -20,5 +23,63 @@ def the_way() -> Figure:
     return table(rows, "id", "hash", f"partition (of {PARTITIONS})", "replica set")
 
 
+def the_heir() -> Figure:
+    dead, *survivors = VOTERS
+    return ring_changes({"five nodes": ring_of(*VOTERS), f"{dead} is dead": ring_of(*survivors)})
+
+
+def sketch(label: str, names: list[str], *rows: Row) -> Figure:
+    return sequence([("", row) for row in rows], names, label, unit="")
+
+
+def a_wrong_guess() -> Figure:
+    return sketch(
+        "A client asks node-1, is sent to node-5, and goes straight there the next time",
+        ["client", "node-1", "node-5"],
+        Arrow("client", "node-1", "approve order-7"),
+        Arrow("node-1", "client", "NotOwner: node-5, epoch 2"),
+        Arrow("client", "node-5", "approve order-7"),
+        Arrow("node-5", "client", "done"),
+        Event("the next request"),
+        Arrow("client", "node-5", "the result of order-7?"),
+        Arrow("node-5", "client", "approved"),
+    )
+
+
+def three_silences() -> Figure:
+    submit = Arrow("client", "owner", "submit order-7")
+    return sketch(
+        "Three ways to get no answer: the request is lost, the answer is lost, or the owner dies",
+        ["client", "owner"],
+        Event("not done"),
+        Arrow("client", "owner", submit.words, lost=True),
+        Event("done"),
+        submit,
+        Note("owner", "commits it"),
+        Arrow("owner", "client", "accepted", lost=True),
+        Event("up to the next owner"),
+        submit,
+        Note("owner", "writes it, and dies", BAD),
+    )
+
+
+def an_envelope() -> Figure:
+    return sketch(
+        "Two owners deliver the same envelope, and the receiver accepts it once",
+        ["node-1", "node-2", "node-3"],
+        Note("node-1", "commits the step and envelope 1"),
+        Arrow("node-1", "node-3", "envelope 1"),
+        Note("node-1", "dies", BAD),
+        Note("node-3", "commits the message and its number"),
+        Arrow("node-3", "node-1", "got it", lost=True),
+        Note("node-2", "takes over, finds envelope 1"),
+        Arrow("node-2", "node-3", "envelope 1"),
+        Note("node-3", "knows the number already"),
+        Arrow("node-3", "node-2", "got it"),
+        Note("node-2", "deletes the envelope"),
+    )
+
+
 if __name__ == "__main__":
-    print(the_way())
+    for figure in (the_way, the_heir, a_wrong_guess, three_silences, an_envelope):
+        print(figure(), end="\n\n")

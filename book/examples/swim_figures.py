@@ -1,9 +1,9 @@
-"""The figures of chapter 4: each is a run of the simulator under a seed that stands here, drawn as it was recorded."""
+"""The figures of chapter 4: each is a run of the simulator with a fixed random seed, drawn as it was recorded."""
 
 from durable.figures.swarm import Swarm
 from durable.membership.gossip import rides_max
 from durable.membership.health import CHANGES
-from durable.membership.member import MemberStatus, NodeId
+from durable.membership.member import SUPERSEDES, MemberStatus, NodeId
 from durable.membership.suspicion import timeout_s
 from durable.notebook import Figure, hash_ring, membership_timeline, packet_exchange, ring_changes, rumour, rumour_graph, table
 from durable.routing.ring import HashRing
@@ -33,7 +33,11 @@ def a_rumour() -> Figure:
 
 
 def the_budget() -> Figure:
-    return table([(n, rides_max(n)) for n in (3, 5, 10, 50, 100, 1000)], "members", "rides of one claim from one member")
+    return table([(n, rides_max(n)) for n in (3, 5, 10, 50, 100, 1000)], "members", "times that each passes a claim on")
+
+
+def the_order() -> Figure:
+    return table(SUPERSEDES, "field", "why")
 
 
 def the_timeouts() -> Figure:
@@ -55,8 +59,21 @@ def two_suspicions() -> Figure:
     swarm.run(4.0)
     swarm.resume("node-3")
     swarm.run(2.0)
-    marks = {"node-5 is killed": 0.0, "node-3 stands still": 9.0, "node-3 goes on": 13.0}
+    marks = {"node-5 is killed": 0.0, "node-3 is frozen": 9.0, "node-3 wakes up": 13.0}
     beliefs = [belief for belief in swarm.beliefs if belief.observer != "node-5"]
+    return membership_timeline(beliefs, marks, begin=everybody, until_s=swarm.queue.now)
+
+
+def a_restart() -> Figure:
+    swarm = Swarm(seed=8)
+    swarm.start_converged(4)
+    everybody = {name: [other for other in swarm.processes if other != name] for name in swarm.processes if name != "node-2"}
+    swarm.crash("node-2")
+    swarm.run(4.0)
+    swarm.start("node-2", seeds=["node-1"])
+    swarm.run(4.0)
+    marks = {"node-2 crashes": 0.0, "node-2 restarts": 4.0}
+    beliefs = [belief for belief in swarm.beliefs if belief.observer != "node-2"]
     return membership_timeline(beliefs, marks, begin=everybody, until_s=swarm.queue.now)
 
 
@@ -73,7 +90,7 @@ def one_ring() -> Figure:
 
 def many_positions() -> Figure:
     names = [f"node-{number}" for number in range(1, 6)]
-    return ring_changes({f"{count} positions a node": ring_of(*names, positions=count) for count in (3, 150)}, compare=False)
+    return ring_changes({f"{count} positions per node": ring_of(*names, positions=count) for count in (3, 150)}, compare=False)
 
 
 def a_join() -> Figure:
@@ -82,5 +99,5 @@ def a_join() -> Figure:
 
 
 if __name__ == "__main__":
-    for figure in (a_helper_rescues, a_rumour, the_budget, the_timeouts, the_evidence, two_suspicions, one_ring, a_join):
+    for figure in (a_helper_rescues, a_rumour, the_budget, the_timeouts, the_evidence, two_suspicions, a_restart, one_ring, a_join):
         print(figure(), end="\n\n")

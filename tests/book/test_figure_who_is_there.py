@@ -57,12 +57,12 @@ def test_the_words_of_the_chapter_are_true() -> None:
     for words, moment in links:
         given = parse_qs(moment)
         shown[" ".join(words.split())] = Stage(WHO, 1, given["do"][0], int(given["at"][0]))
-    helped = shown.pop("one way is cut, and a helper finds node-3")
+    helped = shown.pop("one path is cut, and a helper finds node-3")
     assert helped.figure.said() == "node-4 tells node-1: node-3 has answered me."
-    in_time = shown.pop("node-3 goes on in time, and contradicts")
+    in_time = shown.pop("node-3 wakes up in time to deny the rumour")
     assert "contradicts" in in_time.figure.said()
     assert of_node_3(in_time)["node-3"] == ("ALIVE", 1)
-    unheard = of_node_3(shown.pop("node-3 contradicts, and nobody hears it"))
+    unheard = of_node_3(shown.pop("node-3 denies it, but nobody hears"))
     dead = dict.fromkeys(("node-1", "node-2", "node-4"), ("DEAD", 0))
     assert unheard == {**dead, "node-3": ("ALIVE", 1)}
     assert not shown

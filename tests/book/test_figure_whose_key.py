@@ -1,4 +1,4 @@
-"""The figure of chapter 5: who owns an order, on the ring and by ``hash % n``."""
+"""The figure of the ring: who owns an order, on the ring and by ``hash % n``."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_a_goal_is_reached_by_the_last_step_of_its_trail_and_stays_reached(name:
 
 
 def test_the_words_of_the_chapter_are_true() -> None:
-    chapter = (REPOSITORY / "book/chapters/05-workflow-routing.md").read_text("utf8")
+    chapter = (REPOSITORY / "book/chapters/04-ring.md").read_text("utf8")
     links = dict(re.findall(r"\{play\}`([^<]*) <whose-key\?([^>]*)>`", chapter))
     said = {words: Stage(KEY, 1, parse_qs(moment)["do"][0]).shown()["said"] for words, moment in links.items()}
     assert said["the owner of order-7 leaves"].startswith("node-1 has gone.")
