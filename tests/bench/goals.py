@@ -5,7 +5,7 @@ The medians are compared, as everywhere: a bound that is a multiple of something
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from bench.figures import LABELS
@@ -58,37 +58,20 @@ def judged(workload: Workload, summary: Summary) -> list[Verdict | None]:
     return [judge(goal, workload.name, summary) for goal in workload.goals]
 
 
-def said(workload: Workload, summary: Summary) -> str:
-    """One line: each goal, and what came of it. Empty where there is none."""
-    found = zip(workload.goals, judged(workload, summary), strict=True)
-    told = [f"{_wanted(goal)} ({_came_of_it(goal, verdict) if verdict else 'not measured'})" for goal, verdict in found]
-    return f"Goal: {'; '.join(told)}." if told else ""
+def rows(workload: Workload, summary: Summary) -> list[str]:
+    """Return a row for each goal of the workload."""
+    return [row(_wanted(goal), judge(goal, workload.name, summary), named(goal.metric)[1]) for goal in workload.goals]
 
 
-def _came_of_it(goal: Goal, verdict: Verdict) -> str:
-    """With its unit where the goal's own is that of something else."""
-    return f"{outcome(verdict)} {named(goal.metric)[1] if goal.times else ''}".rstrip()
-
-
-def outcome(verdict: Verdict) -> str:
-    """In a few words: "reached: 3 of 2", "missed: 3 of 4"."""
-    word = "reached" if verdict.reached else "**missed**"
-    if not verdict.bound:
-        return word if verdict.reached else f"{word}: {human(verdict.value)}"
+def row(wanted: str, verdict: Verdict | None, unit: str = "") -> str:
+    """Return four cells of a Markdown table: the goal, its bound, the measured value, and the outcome."""
+    if verdict is None:
+        return f"{wanted} | | | not measured"
     value, bound = human(verdict.value), human(verdict.bound)
     if value == bound and not verdict.reached:
         value = f"{verdict.value:,.6g}"
-    return f"{word}: {value} of {bound}"
-
-
-def mark(verdicts: Sequence[Verdict | None]) -> str:
-    """For a cell of a table; empty where nothing was judged."""
-    known = [verdict for verdict in verdicts if verdict]
-    missed = sum(not verdict.reached for verdict in known)
-    goals = "goal" if len(known) == 1 else "goals"
-    if 0 < missed < len(known):
-        return f"*{missed} of {len(known)} {goals} missed*"
-    return f"*{goals} {'missed' if missed else 'reached'}*" if known else ""
+    numbers = [f"{number} {unit}".strip() for number in (bound, value)]
+    return " | ".join([wanted, *numbers, "reached" if verdict.reached else "**missed**"])
 
 
 def _wanted(goal: Goal) -> str:

@@ -57,7 +57,7 @@ def test_a_cluster_of_one_is_on_the_page_only_where_it_was_measured() -> None:
     assert "cluster of 1" not in without and "cluster of one" not in without and "durable, 3 nodes" in without
     found = page.page(w8("durable", "durable_cluster_one", "durable_cluster"), {})
     assert "| | durable | durable, cluster of 1 | durable, 3 nodes |" in found
-    assert "2 ms a commit beside 1 ms, and 800 steps/s beside 900" in found and "The copies, against that: 3 ms" in found
+    assert "from 1 ms to 2 ms, and throughput from 900 to 800 steps/s" in found and "the numbers are 3 ms" in found
 
 
 def test_a_cluster_of_one_is_one_node() -> None:
@@ -94,4 +94,4 @@ def test_the_page_says_where_the_time_of_a_commit_goes_if_it_misses_the_goal_and
     for ratio, also, said in ((4.0, {"commit": traced}, True), (4.0, {}, False), (2.9, {"commit": traced}, False)):
         document["runs"][1]["metrics"] |= {"commit_over_floor": ratio, "fsync_ms": 0.3, "round_trip_ms": 0.1}
         text = page.page({**document, **also}, {})
-        assert ("Where the time goes, 1.75 ms in all" in text) is said
+        assert ("The parts add up to 1.75 ms" in text) is said

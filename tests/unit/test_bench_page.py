@@ -81,30 +81,28 @@ def test_every_workload_of_the_designs_table_has_its_goal_and_the_result_file_ha
 
 def test_a_goal_is_told_with_what_came_of_it() -> None:
     seen = [*runs("W2", steps_per_s=22_222.0), *runs("W2", "restate", steps_per_s=2_000.0)]
-    assert goals.said(WORKLOADS["W2"], summarise(seen)) == (
-        "Goal: at least 160 times DBOS (SQLite)'s steps/s (not measured); at least 20 times Restate's steps/s (**missed**: "
-        "22,200 of 40,000 steps/s); "
-        "on PostgreSQL, at least 10 times DBOS (PostgreSQL)'s steps/s (not measured)."
-    )
-    seen = runs("W1", steps_per_s=2_000.0, p99_ms=2.0)
-    assert goals.said(WORKLOADS["W1"], summarise(seen)) == (
-        "Goal: at least 0.5 times the probe's fdatasync/s (reached: 2,000 of 1,250 steps/s); at least 4 times Restate's "
-        "steps/s (not measured); p99 at most 3 times the probe's p99 (reached: 2 of 3 ms); "
-        "on PostgreSQL, at least DBOS (PostgreSQL)'s steps/s (not measured)."
-    )
-    assert goals.said(WORKLOADS["W6"], summarise(runs("W6", recovery_s=0.6, recorded_ran_again=0.0))) == (
-        "Goal: recovery at most 0.03 times Restate's recovery (not measured); recorded ran again: never (reached); "
-        "on PostgreSQL, recovery at most 0.167 times DBOS (PostgreSQL)'s recovery (not measured)."
-    )
-    assert goals.said(WORKLOADS["W6"], summarise(runs("W6", recovery_s=0.5, recorded_ran_again=2.0))) == (
-        "Goal: recovery at most 0.03 times Restate's recovery (not measured); recorded ran again: never (**missed**: 2); "
-        "on PostgreSQL, recovery at most 0.167 times DBOS (PostgreSQL)'s recovery (not measured)."
-    )
-    assert goals.said(WORKLOADS["BUSY"], {}) == ""
+    assert goals.rows(WORKLOADS["W2"], summarise(seen)) == [
+        "at least 160 times DBOS (SQLite)'s steps/s | | | not measured",
+        "at least 20 times Restate's steps/s | 40,000 steps/s | 22,200 steps/s | **missed**",
+        "on PostgreSQL, at least 10 times DBOS (PostgreSQL)'s steps/s | | | not measured",
+    ]
+    assert goals.rows(WORKLOADS["W1"], summarise(runs("W1", steps_per_s=2_000.0, p99_ms=2.0))) == [
+        "at least 0.5 times the probe's fdatasync/s | 1,250 steps/s | 2,000 steps/s | reached",
+        "at least 4 times Restate's steps/s | | | not measured",
+        "p99 at most 3 times the probe's p99 | 3 ms | 2 ms | reached",
+        "on PostgreSQL, at least DBOS (PostgreSQL)'s steps/s | | | not measured",
+    ]
+    for again, outcome in ((0.0, "0 | reached"), (2.0, "2 | **missed**")):
+        assert goals.rows(WORKLOADS["W6"], summarise(runs("W6", recovery_s=0.6, recorded_ran_again=again))) == [
+            "recovery at most 0.03 times Restate's recovery | | | not measured",
+            f"recorded ran again: never | 0 | {outcome}",
+            "on PostgreSQL, recovery at most 0.167 times DBOS (PostgreSQL)'s recovery | | | not measured",
+        ]
+    assert goals.rows(WORKLOADS["BUSY"], {}) == []
 
 
 def test_what_misses_by_little_does_not_look_like_the_bound() -> None:
-    assert "(**missed**: 500.04 of 500)" in goals.said(WORKLOADS["W5L"], summarise(runs("W5L", memory_mb=500.04)))
+    assert goals.rows(WORKLOADS["W5L"], summarise(runs("W5L", memory_mb=500.04)))[1].endswith("500 MB | 500.04 MB | **missed**")
 
 
 @pytest.mark.parametrize(
@@ -118,23 +116,22 @@ def test_a_metric_is_shown_with_its_unit_behind_its_value(metric: str, value: fl
     assert goals.quantity(metric, value) == text
 
 
-def test_the_table_marks_who_has_a_goal_and_the_page_counts_them() -> None:
+def test_the_page_opens_with_its_headlines_and_ends_with_every_goal() -> None:
     peer = runs("W3", "restate", p50_ms=5.0, p99_ms=10.0)
-    text = page.page(result(runs("W3", p50_ms=0.5, p99_ms=6.0), peer, runs("W7", rows_per_s=200_000.0)), {})
-    assert "**0.5** ms (one run), *1 of 2 goals missed* |" in text
-    assert "**200,000** rows/s (one run), *goal reached* |" in text
-    counted = "Goals reached: W7. Missed, at least one: W3. Not measured, at least one: W1, W2, W2L, W4, W5, W5L, W6, W8, W9, W9D."
-    assert counted in text
-    text = page.page(result(runs("W8", steps_per_s=9.0), runs("W8", "durable_cluster", steps_per_s=3.0, commit_over_floor=4.0)), {})
-    [row] = [line for line in text.splitlines() if line.startswith("| [W8]")]
-    assert row.endswith("**9** steps/s (one run) | **3** steps/s (one run), *goals missed* |")
+    opening, *middle, last = page.page(result(runs("W3", p50_ms=0.5, p99_ms=6.0), peer), {}).split("\n## ")
+    [headline] = [line for line in opening.splitlines() if line.startswith("- ")]
+    assert headline.startswith("- [**0.5 ms**](#measured-w3) ")
+    assert "**missed**" not in "".join(middle)
+    assert "| [W3](#measured-w3) | p99 at most 0.45 times Restate's p99 | 4.5 ms | 6 ms | **missed** |" in last
+    assert last.count("\n| [W") == sum(len(workload.goals) for workload in WORKLOADS.values() if workload.in_table)
 
 
 def test_a_workload_that_was_not_measured_stands_there_with_its_goal() -> None:
     text = page.page(result(runs("W7", rows_per_s=1.0)), {})
     assert "| [W5L](#measured-w5l): 1,000,000 workflows that wait for a message | not measured |" in text
     section = text.partition("(measured-w5l)=\n### 1,000,000 workflows")[2].partition("\n### ")[0]
-    assert "Goal: at least 20,000 started/s (not measured); memory at most 500 MB (not measured)." in section
+    assert "has not been measured" in section
+    assert "| [W5L](#measured-w5l) | at least 20,000 started/s | | | not measured |" in text
     assert "w5l.svg" not in section, "there is none"
     assert "(measured-open)=" not in text, "a curve's alone"
 
@@ -148,13 +145,12 @@ def test_a_cell_says_whether_a_workload_is_for_that_engine_and_what_became_of_it
 
 
 def test_where_a_goal_of_profiled_work_is_missed_the_page_leads_to_the_profile() -> None:
-    told = "[where the time of a step goes](#step-time)"
+    told = "For the misses in W2, see [where the time of a step goes](#step-time)"  # W4 misses too, but is not profiled
     profile = {"profile": [["asyncio", 0.5]]}
     others = [*runs("W2", "restate", steps_per_s=1_500.0), *runs("W4", total_s=9.0), *runs("W4", "restate", total_s=2.0)]
     for steps_per_s, also, there in ((29_000.0, profile, True), (29_000.0, {}, False), (31_000.0, profile, False)):
         text = page.page(result(runs("W2", steps_per_s=steps_per_s), others, **also), {})
         assert (told in text) is there
-        assert told not in text.partition("(measured-w4)=")[2].partition("\n### ")[0], "it is no profile of sleeps"
         assert ("(step-time)=\n## Where the time of a step goes" in text) is ("profile" in also)
 
 
@@ -162,8 +158,8 @@ def test_the_disk_is_told_workload_by_workload_and_peer_by_peer() -> None:
     restate = [{**run, "probe": {**PROBE, "rate_per_s": 4_800.0}} for run in runs("W1", "restate", steps_per_s=9.0)]
     text = page.page(result(restate, runs("W1", steps_per_s=9.0), runs("W4", total_s=9.0)), {})
     first, second = (text.partition(f"(measured-{name})=")[2].partition("\n(measured")[0] for name in ("w1", "w4"))
-    assert "The probe beside these runs (medians): durable: 2,500 fdatasync/s; Restate: 4,800 fdatasync/s." in first
-    assert "The probe beside these runs (medians): durable: 2,500 fdatasync/s." in second
+    assert "| durable |  | 2,500 fdatasync/s |\n| Restate |  | 4,800 fdatasync/s |\n:::" in first
+    assert "| durable |  | 2,500 fdatasync/s |\n:::" in second
     assert "can be faster" not in text and "the probe then" not in text, "no engine is held to the disk of another moment"
 
 
@@ -219,14 +215,14 @@ def test_the_ring_is_told_with_its_goals_and_where_the_yardstick_is_from() -> No
     rings["uhashring"] |= {"lookup": [800.0], "change": [0.003]}
     rings["uhashring, ketama"] |= {"lookup": [600.0], "change": [0.4]}
     study["values"]["spread"]["partitions"]["node_1_to_10"] = 1.51
-    text = cluster_page.cluster_part({"W10": study})
-    goal = "Goal: lookups/s at least uhashring's (**missed**: 700 of 800); a change in at most its time (reached: 2 of 3 ms);"
-    assert goal in text
-    assert "single keys on node-1 to node-10 at most 1.25 times the mean (reached: 1.12 of 1.25);" in text
-    assert "256 partitions on node-1 to node-10 at most 1.5 times the mean (**missed**: 1.51 of 1.5)." in text
+    text = page.page(result(), {"W10": study})
+    assert "| at least uhashring's lookups/s | 800 | 700 | **missed** |" in text
+    assert "| a change no slower than uhashring's | 3 ms | 2 ms | reached |" in text
+    assert "| single keys on node-1 to node-10 at most 1.25 times the mean | 1.25 | 1.12 | reached |" in text
+    assert "| 256 partitions on node-1 to node-10 at most 1.5 times the mean | 1.5 | 1.51 | **missed** |" in text
     assert "[uhashring](#ref-uhashring)" in text
     study["values"]["rings"] = {"durable": rings["durable"]}
-    assert "uhashring's (not measured); a change in at most its time (not measured);" in cluster_page.cluster_part({"W10": study})
+    assert [row.endswith("not measured") for row in cluster_page.ring_goals(study["values"])] == [True, True, False, False, False]
 
 
 def test_the_profile_is_put_into_words_by_its_numbers() -> None:
