@@ -51,13 +51,13 @@ def three_silences() -> Figure:
     return sketch(
         "Three ways to get no answer: the request is lost, the answer is lost, or the owner dies",
         ["client", "owner"],
-        Event("not done"),
+        Event("1. The request is lost"),
         Arrow("client", "owner", submit.words, lost=True),
-        Event("done"),
+        Event("2. The answer is lost"),
         submit,
         Note("owner", "commits it"),
         Arrow("owner", "client", "accepted", lost=True),
-        Event("up to the next owner"),
+        Event("3. The owner dies"),
         submit,
         Note("owner", "writes it, and dies", BAD),
     )
