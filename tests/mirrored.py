@@ -43,7 +43,8 @@ class Mirror:
         self.write(batch)
 
     def check(self) -> None:
-        assert self.schema.rows() == {key: value for key, value in self.expected.items() if value is not None}
+        kept = {key: value for key, value in self.expected.items() if value is not None and key[2:3] not in keys.BY_TIME}
+        assert self.schema.rows() == kept
 
 
 class Mirrors:

@@ -40,6 +40,7 @@ from durable.runtime.answer import Answer
 from durable.runtime.batches import PartitionBatch
 from durable.runtime.desk import LocalDesk
 from durable.runtime.execution import Execution
+from durable.runtime.state import NodeState
 
 
 def bodies_again(patch: pytest.MonkeyPatch) -> None:
@@ -64,12 +65,12 @@ def answers_mixed(patch: pytest.MonkeyPatch) -> None:
 
 
 def messages_again(patch: pytest.MonkeyPatch) -> None:
-    is_known = LocalDesk._is_known
+    is_known = NodeState.has_accepted
 
-    def known(self: LocalDesk, workflow_id: str, request: bytes) -> bool:
-        return self._engine.find(workflow_id) is None and is_known(self, workflow_id, request)
+    def known(self: NodeState, workflow_id: str, request: bytes) -> bool:
+        return self.find(workflow_id) is None and is_known(self, workflow_id, request)
 
-    patch.setattr(LocalDesk, "_is_known", known)
+    patch.setattr(NodeState, "has_accepted", known)
 
 
 def pauses_unheard(patch: pytest.MonkeyPatch) -> None:

@@ -12,12 +12,17 @@ Read next: `durable.desk.face`.
 
 from __future__ import annotations
 
-from datetime import timedelta
+import math
+from datetime import datetime, timedelta
+from typing import TypeAlias
 
 from durable.errors import WorkflowError
 from durable.journal import keys
+from durable.journal.entries import FAILURES, OPEN, Status
 from durable.workflows.work import plain, seconds
 
+Since: TypeAlias = float | timedelta | datetime | None
+"""A moment, or how long ago it was."""
 NUMBER_MAX = 2**63 - 1
 """The greatest that every process can read."""
 
@@ -50,3 +55,29 @@ def checked_seconds(duration: float | timedelta) -> float:
         return float(value)
     except OverflowError:
         raise WorkflowError("the duration is longer than a float can say: give seconds or a timedelta") from None
+
+
+def checked_statuses(status: Status | str | None) -> list[Status] | None:
+    """Return the statuses that a filter stands for: one by its name, or the group "open" or "failed". Raises `ValueError`."""
+    if status in ("open", "failed"):
+        return [each for each in Status if each in (OPEN if status == "open" else FAILURES)]
+    try:
+        return None if status is None else [Status(status)]
+    except ValueError:
+        raise ValueError(f"status is {status!r}; it must be open, failed, or one of {', '.join(Status.__members__)}") from None
+
+
+def checked_moment(name: str, moment: datetime) -> int:
+    """Return milliseconds since 1970. Raises `ValueError` unless it is a datetime with a time zone."""
+    if not isinstance(moment, datetime) or moment.utcoffset() is None:
+        raise ValueError(f"{name} is {moment!r}; it must be a datetime with a time zone")
+    return max(0, round(moment.timestamp() * 1000))
+
+
+def checked_since(since: Since) -> int:
+    """Return `durable.desk.requests.Search.since_ms`."""
+    if since is None or isinstance(since, datetime):
+        return 0 if since is None else checked_moment("since", since)
+    if (ago_s := checked_seconds(since)) <= 0:
+        raise ValueError(f"since is {since!r}; it must be a positive duration, or a datetime")
+    return -math.ceil(min(ago_s * 1000, NUMBER_MAX))

@@ -9,16 +9,17 @@ Read next: `durable.runtime.opening`.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine
-from datetime import timedelta
+from collections.abc import Callable, Coroutine, Iterator
+from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar, overload
 
-from durable.desk.arguments import check_id
+from durable.desk.arguments import Since, check_id
 from durable.desk.face import Face
+from durable.desk.following import Entries, Heartbeat, Position, Recorded, States
 from durable.desk.handle import WorkflowHandle
-from durable.desk.listing import Executions, Purged
+from durable.desk.listing import Executions, Latest, Purged, Retried, Totals
 from durable.journal.codec import ANY, MISSING, ValueType
-from durable.journal.entries import Status, WorkflowMetadata
+from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
 from durable.journal.journal import Journal
 from durable.workflows.definition import Workflow
 from durable.workflows.work import seconds
@@ -62,6 +63,41 @@ class BlockingFace(ABC):
         """Executions by partition and id, at most ``limit``; ``after`` is the last id of the previous page."""
         return self._wait(lambda face: face.list(status=status, workflow=workflow, limit=limit, after=after))
 
+    def latest(
+        self,
+        limit: int = 20,
+        *,
+        status: Status | str | None = None,
+        workflow: str | None = None,
+        text: str | None = None,
+        since: Since = None,
+        until: datetime | None = None,
+        before: str | None = None,
+    ) -> Latest:
+        """Return the newest executions that match. See `Face.latest`."""
+        return self._wait(
+            lambda face: face.latest(limit, status=status, workflow=workflow, text=text, since=since, until=until, before=before)
+        )
+
+    def totals(self) -> Totals:
+        """Count all executions, the open ones, and the failed ones."""
+        return self._wait(lambda face: face.totals())
+
+    def retry(
+        self,
+        *,
+        status: Status | str = "FAILED",
+        workflow: str | None = None,
+        text: str | None = None,
+        since: Since = None,
+        until: datetime | None = None,
+        from_start: bool = False,
+    ) -> Retried:
+        """Retry every execution that matches. See `Face.retry`."""
+        return self._wait(
+            lambda face: face.retry(status=status, workflow=workflow, text=text, since=since, until=until, from_start=from_start)
+        )
+
     def purge(self, older_than: float | timedelta = 0.0, *, request_id: str | None = None) -> Purged:
         """Delete finished executions that ended more than ``older_than`` seconds ago, and return their ids. See `Face.purge`."""
         return self._wait(lambda face: face.purge(older_than, request_id=request_id))
@@ -101,6 +137,33 @@ class BlockingHandle(Generic[R]):
         """The operations of the current run, in the order in which the code made them."""
         return self._ask(lambda handle: handle.journal())
 
+    def state(self) -> dict[str, Any]:
+        """Return ``ctx.state`` as it was last recorded."""
+        return next(self.states())
+
+    def states(self) -> Iterator[dict[str, Any]]:
+        """Yield the `state` now and whenever it changes. See `WorkflowHandle.states`."""
+        return self._follow(States().feed)
+
+    def follow(self) -> Iterator[JournalEntry | Heartbeat]:
+        """Yield operations and heartbeats as they are recorded. See `WorkflowHandle.follow`."""
+        return self._follow(Entries().feed)
+
+    def _follow(self, feed: Callable[[Recorded], Iterator[T]]) -> Iterator[T]:
+        yield from feed(recorded := self.rows_after())
+        while not recorded.is_last:
+            yield from feed(recorded := self.rows_after(recorded.position, None))
+
+    def rows_after(self, position: Position | None = None, timeout: float | timedelta | None = 20.0) -> Recorded:
+        """Wait for what the execution records next. See `WorkflowHandle.rows_after`."""
+        return self._ask(lambda handle: handle.rows_after(position, timeout))
+
+    def ask(
+        self, channel: str, value: Any = None, *, type: Any = Any, timeout: float | timedelta | None = None, key: str | None = None
+    ) -> Any:
+        """Send a question, and return the reply. See `WorkflowHandle.ask`."""
+        return self._ask(lambda handle: handle.ask(channel, value, type=type, timeout=timeout, key=key))
+
     def send(self, channel: str, value: Any = None, key: str | None = None) -> None:
         """Send a message; returns when it is durable in the mailbox. With a ``key``, a repetition does nothing. Raises
         `MailRefused`."""
@@ -117,6 +180,18 @@ class BlockingHandle(Generic[R]):
     def resume(self) -> None:
         """Go on after `pause`."""
         self._ask(lambda handle: handle.resume())
+
+    def terminate(self, reason: str = "") -> None:
+        """End the execution at once, without running its code. See `WorkflowHandle.terminate`."""
+        self._ask(lambda handle: handle.terminate(reason))
+
+    def retry(self, *, from_start: bool = False, request_id: str | None = None) -> None:
+        """Let a failed or cancelled execution continue. See `WorkflowHandle.retry`."""
+        self._ask(lambda handle: handle.retry(from_start=from_start, request_id=request_id))
+
+    def forget(self) -> None:
+        """Purge this execution. Raises `WorkflowError` unless it has finished."""
+        self._ask(lambda handle: handle.forget())
 
     def fork(self, at: int, workflow_id: str | None = None) -> BlockingHandle[R]:
         """A new execution with the journal before operation ``at``; from there it runs afresh. See `WorkflowHandle.fork`."""

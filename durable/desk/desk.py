@@ -11,7 +11,9 @@ asked again         is recognised by
 submit              the workflow id, which the caller chooses before the first try; same workflow and input
 send                its key; without one, a second send is a second message
 fork                the new id, chosen as for submit, and the request id recorded beside it
+retry               its request id, recorded together with the retry
 cancel pause resume nothing: doing it twice is the same as doing it once
+terminate           the same
 post                the sender's number for it (see `durable.runtime.post`)
 the others          nothing: they only read, or they delete what is already gone
 =================== ======================================================================================

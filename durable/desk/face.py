@@ -10,17 +10,29 @@ Read next: `durable.desk.handle`.
 
 from __future__ import annotations
 
-from datetime import timedelta
+import asyncio
+from datetime import datetime, timedelta
+from functools import partial
 from typing import Any, TypeVar, overload
 
 from msgspec.structs import replace
 
-from durable.desk.arguments import check_id, check_number, check_text, checked_seconds
+from durable.desk.arguments import (
+    Since,
+    check_id,
+    check_number,
+    check_text,
+    checked_moment,
+    checked_seconds,
+    checked_since,
+    checked_statuses,
+)
 from durable.desk.desk import Desk
 from durable.desk.handle import WorkflowHandle
-from durable.desk.listing import Executions, Purged
-from durable.desk.requests import Export, Listing, Purge, Submit
+from durable.desk.listing import Executions, Latest, Purged, Retried, Totals, mark_of
+from durable.desk.requests import Count, Export, Listing, Purge, Search, Submit
 from durable.errors import (
+    DurableError,
     NotRegistered,
 )
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
@@ -31,6 +43,7 @@ from durable.workflows.observer import Observers
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
+RETRIED_AT_ONCE = 200
 
 
 class Face:
@@ -91,6 +104,75 @@ class Face:
         check_text("after", after, or_none=True)
         found = await self._desk.ask(Listing(None, wanted, workflow, limit, after))
         return found if isinstance(found, Executions) else Executions(found)
+
+    async def latest(
+        self,
+        limit: int = 20,
+        *,
+        status: Status | str | None = None,
+        workflow: str | None = None,
+        text: str | None = None,
+        since: Since = None,
+        until: datetime | None = None,
+        before: str | None = None,
+    ) -> Latest:
+        """Return the newest executions that match: failures by when they failed, and all others by when they were created.
+
+        ``status`` is a status, "open" (pending, running, waiting or paused), or "failed" (failed or diverged). ``text`` is looked
+        for in the id, the input and the error, ignoring case. ``since`` is a moment, or how long ago.
+
+        One call does a bounded amount of work, so it may return fewer than ``limit`` although older ones match. As long as the
+        answer's ``more`` is not None, pass it as ``before`` to continue.
+        """
+        check_number("limit", limit, least=1)
+        for name, value in (("workflow", workflow), ("text", text), ("before", before)):
+            check_text(name, value, or_none=True)
+        ends = [] if before is None else [mark_of(before)]
+        if until is not None:
+            ends.append((checked_moment("until", until), ""))
+        request = Search(None, checked_statuses(status), workflow, text, checked_since(since), min(ends, default=None), limit)
+        return Latest(await self._desk.ask(request))
+
+    async def totals(self) -> Totals:
+        """Count all executions, the open ones, and the failed ones."""
+        return await self._desk.ask(Count(None))
+
+    async def retry(
+        self,
+        *,
+        status: Status | str = "FAILED",
+        workflow: str | None = None,
+        text: str | None = None,
+        since: Since = None,
+        until: datetime | None = None,
+        from_start: bool = False,
+    ) -> Retried:
+        """Retry every execution that matches, once, oldest first. See `latest` for the filters, and `WorkflowHandle.retry`.
+
+        A child whose parent matches too is left to that parent. One refusal does not stop the others: see `Retried.refused`.
+        """
+        if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
+            raise ValueError(f"status is {status!r}; only FAILED and CANCELLED executions can be retried")
+        retried, parents, before = Retried(), dict[str, str | None](), None
+        search = partial(self.latest, RETRIED_AT_ONCE, status=status, workflow=workflow, text=text, since=since, until=until)
+        while True:
+            page = await search(before=before)
+            parents |= {one.workflow_id: one.parent for one in page}
+            retried.missing |= page.missing
+            if (before := page.more) is None:
+                break
+
+        async def retry_one(workflow_id: str) -> None:
+            try:
+                await self.handle(workflow_id).retry(from_start=from_start)
+            except DurableError as error:
+                retried.refused[workflow_id] = error
+
+        ids = [workflow_id for workflow_id, parent in reversed(parents.items()) if parent not in parents]
+        for first in range(0, len(ids), RETRIED_AT_ONCE):
+            await asyncio.gather(*map(retry_one, ids[first : first + RETRIED_AT_ONCE]))
+        retried.extend(workflow_id for workflow_id in ids if workflow_id not in retried.refused)
+        return retried
 
     async def purge(self, older_than: float | timedelta = 0.0, *, request_id: str | None = None) -> Purged:
         """Delete finished executions that ended more than ``older_than`` seconds ago. Returns (and logs) their ids.

@@ -7,23 +7,53 @@ durable.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Generator
+from collections.abc import AsyncGenerator, Callable, Generator, Iterator
+from contextlib import aclosing
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from durable.desk.arguments import check_id, check_number, check_text
-from durable.desk.requests import Cancel, Fork, JournalOf, Metadata, Outcome, Pause, Resume, RowsBefore, SendMessage
-from durable.errors import DurableError, JournalCorrupted, OutcomeUnknown, WorkflowCancelled, WorkflowError, WorkflowFailed
+import msgspec
+
+from durable.desk.arguments import check_id, check_number, check_text, checked_seconds
+from durable.desk.following import Entries, Heartbeat, Position, Recorded, States
+from durable.desk.requests import (
+    Cancel,
+    Fork,
+    JournalOf,
+    Metadata,
+    Outcome,
+    Pause,
+    PurgeOne,
+    ReplyTo,
+    Resume,
+    Retry,
+    RowsAfter,
+    RowsBefore,
+    SendMessage,
+    Terminate,
+    random_key,
+)
+from durable.errors import (
+    DurableError,
+    EncodingError,
+    JournalCorrupted,
+    OutcomeUnknown,
+    WorkflowCancelled,
+    WorkflowError,
+    WorkflowFailed,
+)
 from durable.journal import failures
-from durable.journal.codec import ValueType, encode_value
-from durable.journal.entries import Row, Status, StatusRow, WorkflowMetadata
+from durable.journal.codec import ValueType, encode_value, undeclared_type
+from durable.journal.entries import JournalEntry, Row, Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import Journal, entries
+from durable.workflows.questions import Asked, Reply
 from durable.workflows.work import seconds
 
 if TYPE_CHECKING:
     from durable.desk.face import Face
 
 R = TypeVar("R")
+T = TypeVar("T")
 
 
 class WorkflowHandle(Generic[R]):
@@ -60,6 +90,70 @@ class WorkflowHandle(Generic[R]):
         """The operations of the current run, in the order in which the code made them."""
         return entries(*await self._face._desk.ask(JournalOf(self.workflow_id)))
 
+    async def state(self) -> dict[str, Any]:
+        """Return ``ctx.state`` as it was last recorded, in plain JSON values. None of the workflow's code runs for this."""
+        async with aclosing(self.states()) as states:
+            return await anext(states)
+
+    def states(self) -> AsyncGenerator[dict[str, Any], None]:
+        """Yield the `state` now and whenever it changes, until the execution finishes or diverges.
+
+        A slow reader skips states that are out of date, but always gets the last one.
+        """
+        return self._follow(States().feed)
+
+    def follow(self) -> AsyncGenerator[JournalEntry | Heartbeat, None]:
+        """Yield each operation when it is made and again when it completes, and the heartbeats of running functions.
+
+        It begins with the current run's first entry, begins again after a retry or ``continue_as_new``, and ends like `states`.
+        ``continue_as_new`` deletes a run's entries, so a reader can miss the last ones.
+        """
+        return self._follow(Entries().feed)
+
+    async def _follow(self, feed: Callable[[Recorded], Iterator[T]]) -> AsyncGenerator[T, None]:
+        recorded = None
+        while recorded is None or not recorded.is_last:
+            recorded = await self.rows_after(recorded and recorded.position, None)
+            for each in feed(recorded):
+                yield each
+
+    async def rows_after(self, position: Position | None = None, timeout: float | timedelta | None = 20.0) -> Recorded:
+        """Wait until the rows, the heartbeats or the recorded status have moved past the ``position`` of an earlier answer.
+
+        Without a position, it answers at once. After ``timeout``, the answer is empty and has the same position.
+        """
+        if not isinstance(position, Position | None):
+            raise TypeError(f"position is {position!r}; it must be the position of an earlier answer, or None")
+        timeout_s = None if timeout is None or position is None else checked_seconds(timeout)
+        recorded = await self._face._desk.ask(RowsAfter(self.workflow_id, timeout_s, position))
+        if recorded is not None:
+            return recorded
+        assert position is not None
+        return Recorded(position, [], {})
+
+    async def ask(
+        self, channel: str, value: Any = None, *, type: Any = Any, timeout: float | timedelta | None = None, key: str | None = None
+    ) -> Any:
+        """Send a question to ``ctx.receive_question``, and return the reply as a value of ``type``.
+
+        Raises `TimeoutError` after ``timeout`` seconds. The question then stays in the mailbox, and asking again with the same
+        ``key`` waits for the same reply. Also raises `MailRefused`, `EncodingError` if the workflow expects another type, and
+        `WorkflowError` if the execution stops without replying.
+        """
+        check_text("channel", channel)
+        check_text("key", key, or_none=True)
+        face, reply_type, timeout_s = self._face, undeclared_type(type), None if timeout is None else checked_seconds(timeout)
+        key = key or random_key(face._entropy)
+        asked = Asked(key, msgspec.Raw(encode_value(value, f"question to {self.workflow_id}/{channel}", face._value_bytes_max)))
+        await face._desk.ask(SendMessage(self.workflow_id, channel, msgspec.json.encode(asked), key))
+        reply_json = await face._desk.ask(ReplyTo(self.workflow_id, timeout_s, key))
+        if reply_json is None:
+            raise TimeoutError(f"{self.workflow_id!r} has not replied within {timeout_s:g} s. To wait on, ask with key={key!r}")
+        reply = Reply.of(reply_json)
+        if reply.refusal:
+            raise EncodingError(reply.refusal)
+        return reply_type.decode(bytes(reply.value), f"the reply of {self.workflow_id}")
+
     async def send(self, channel: str, value: Any = None, key: str | None = None) -> None:
         """Send a message from outside; returns when it is durable in the mailbox. Raises `MailRefused`.
 
@@ -81,6 +175,30 @@ class WorkflowHandle(Generic[R]):
     async def resume(self) -> None:
         """Go on after `pause`."""
         await self._face._desk.ask(Resume(self.workflow_id))
+
+    async def terminate(self, reason: str = "") -> None:
+        """End the execution at once, as CANCELLED, with the reason as its error. Does nothing if it has finished.
+
+        None of its code runs, so nothing is cleaned up or rolled back. Its functions and attached children are cancelled.
+        """
+        check_text("reason", reason)
+        await self._face._desk.ask(Terminate(self.workflow_id, reason))
+
+    async def retry(self, *, from_start: bool = False, request_id: str | None = None) -> None:
+        """Let a failed or cancelled execution continue under its own id. Returns when that is recorded.
+
+        Earlier results stay. The call that failed gets another attempt with the same idempotency key, and a child that failed is
+        retried in turn. Raises `WorkflowError` if the workflow has acted on the failure, for example with a refund.
+
+        ``from_start`` begins a new run instead, which does everything again with new keys. A second retry with the same
+        ``request_id`` does nothing.
+        """
+        check_text("request_id", request_id, or_none=True)
+        await self._face._desk.ask(Retry(self.workflow_id, bool(from_start), request_id or random_key(self._face._entropy)))
+
+    async def forget(self) -> None:
+        """Purge this execution, but not its children. Raises `WorkflowError` unless it has finished."""
+        await self._face._desk.ask(PurgeOne(self.workflow_id, random_key(self._face._entropy)))
 
     async def fork(self, at: int, workflow_id: str | None = None) -> WorkflowHandle[R]:
         """A new execution with the journal before operation ``at``; from there it runs afresh.
@@ -129,7 +247,7 @@ def result_of(workflow_id: str, row: StatusRow, result_type: ValueType[Any]) -> 
     if row.status is Status.COMPLETED:
         return result_type.decode(row.output_json or b"null", f"the result of {workflow_id}")
     if row.status is Status.CANCELLED:
-        raise WorkflowCancelled(f"{workflow_id!r} was cancelled")
+        raise WorkflowCancelled(f"{workflow_id!r} was cancelled" + (f": {row.error.message}" if row.error else ""))
     assert row.error is not None
     cause = failures.told(row.error)
     if row.status is Status.DIVERGED:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, TypeAlias
+
+import msgspec
 
 from durable.errors import DurableError
 from durable.journal import keys
-from durable.journal.entries import WorkflowMetadata
+from durable.journal.entries import Command, WorkflowMetadata
 
 
 class Executions(list[WorkflowMetadata]):
@@ -33,6 +36,61 @@ class Executions(list[WorkflowMetadata]):
 
     def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
         printer.text(str(self))  # IPython would print every list alike
+
+
+Mark: TypeAlias = tuple[int, str]
+"""An execution's place in a listing by time: its time in milliseconds since 1970, and its id."""
+
+
+class Found(msgspec.Struct):
+    """The answer to a search, as it travels. `Latest` explains the fields."""
+
+    rows: list[WorkflowMetadata] = []
+    doing: dict[str, Command] = {}
+    stopped_at: Mark | None = None
+    """The last execution that was looked at, if there are older ones."""
+    missing: dict[int, Any] = {}
+    """Set only by the caller's own desk, so its errors never travel."""
+
+
+class Latest(Executions):
+    """What ``runtime.latest`` returns: executions, newest first."""
+
+    def __init__(self, found: Found) -> None:
+        super().__init__(found.rows, found.missing)
+        self.doing = found.doing
+        """By id, the operation that an open execution is waiting for, if the end of its journal shows that."""
+        self.more = None if found.stopped_at is None else "{}:{}".format(*found.stopped_at)
+        """Pass it as ``before=`` to look further back. None if there is nothing older to look at."""
+        self.looked_until_ms = None if found.stopped_at is None else found.stopped_at[0]
+
+
+def mark_of(more: str) -> Mark:
+    """Parse `Latest.more`. Raises `ValueError`."""
+    parts = re.fullmatch(r"([0-9]{1,18}):([^\0]+)", more)
+    if parts is None:
+        raise ValueError(f"before is {more[:40]!r}; it must be the `more` of an earlier answer")
+    return int(parts[1]), parts[2]
+
+
+class Totals(msgspec.Struct, frozen=True):
+    """How many executions there are. ``failed`` includes the diverged ones, and ``missing`` is as in `Executions`."""
+
+    all: int
+    open: int
+    failed: int
+    missing: dict[int, Any] = {}
+
+
+class Retried(list[str]):
+    """What ``runtime.retry`` returns: the ids that run again."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.refused: dict[str, DurableError] = {}
+        """The error for each id that matched and could not be retried."""
+        self.missing: dict[int, DurableError] = {}
+        """As in `Executions`."""
 
 
 class Purged(list[str]):

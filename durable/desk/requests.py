@@ -24,9 +24,10 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, get_args
 import msgspec
 from msgspec.structs import astuple, replace
 
-from durable.desk.listing import Executions, Purged, merge
+from durable.desk.following import Position, Recorded
+from durable.desk.listing import Executions, Found, Mark, Purged, Totals, merge
 from durable.errors import DurableError
-from durable.journal.entries import Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
+from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
 
 if TYPE_CHECKING:
     from durable.ports import Entropy
@@ -155,6 +156,18 @@ class Export(OfOne[str], frozen=True, tag="export"):
     workflow_id: str
 
 
+class RowsAfter(Wait[Recorded | None], frozen=True, tag="rows_after"):
+    """What the execution has recorded after a position, as soon as there is anything. Without a position, the whole run."""
+
+    position: Position | None
+
+
+class ReplyTo(Wait[bytes | None], frozen=True, tag="reply_to"):
+    """The reply to the question with this key. Raises `WorkflowError` if the execution stops without one."""
+
+    key: str
+
+
 # --- steering one
 
 
@@ -192,6 +205,32 @@ class Resume(Change[None], frozen=True, tag="resume"):
     workflow_id: str
 
 
+class Terminate(Change[None], frozen=True, tag="terminate"):
+    """End the execution as CANCELLED without running its code. Does nothing if it has finished."""
+
+    workflow_id: str
+    reason: str
+
+
+class Retry(Change[None], frozen=True, tag="retry"):
+    """Let a failed or cancelled execution run on. Raises `WorkflowError` to refuse."""
+
+    workflow_id: str
+    from_start: bool
+    request_id: str
+
+    @property
+    def repeat_id(self) -> str:
+        return self.request_id
+
+
+class PurgeOne(Change[None], frozen=True, tag="purge_one"):
+    """Delete the execution. Raises `WorkflowError` unless it has finished."""
+
+    workflow_id: str
+    request_id: str
+
+
 class Post(OfOne[Failure | None], frozen=True, tag="post"):
     """Accept an envelope from another node's outbox. The answer is None once it is durable, or the reason for refusing it.
 
@@ -220,11 +259,64 @@ class Listing(OfMany[list[WorkflowMetadata]], frozen=True, tag="listing"):
         return Executions(merge(answers, self.limit), missing)
 
 
+class Search(OfMany[Found], frozen=True, tag="search"):
+    """The newest ``limit`` executions that come ``before`` a mark and match. A filter that is None matches all."""
+
+    statuses: list[Status] | None
+    workflow: str | None
+    text: str | None
+    since_ms: int
+    """The earliest time. If it is negative, it counts back from the present, by the clock of whoever answers."""
+    before: Mark | None
+    limit: int
+
+    @property
+    def of_failures(self) -> bool:
+        """Whether executions are ordered by when they failed, rather than by when they were created."""
+        return self.statuses is not None and FAILURES.issuperset(self.statuses)
+
+    def earliest_ms(self, now_ms: int) -> int:
+        return self.since_ms if self.since_ms >= 0 else now_ms + self.since_ms
+
+    def matches(self, one: WorkflowMetadata) -> bool:
+        if (self.statuses is not None and one.status not in self.statuses) or self.workflow not in (None, one.workflow):
+            return False
+        error = "" if one.error is None else f"{one.error.error_type}: {one.error.message}"
+        return not self.text or self.text.casefold() in f"{one.workflow_id}\n{error}\n{one.input_json}".casefold()
+
+    def merged(self, answers: list[Found], missing: Mapping[int, DurableError]) -> Found:
+        """The result is complete only as far back as every owner has looked, so older rows are left for the next page."""
+        stopped_at = max((found.stopped_at for found in answers if found.stopped_at is not None), default=None)
+        everything = (one for found in answers for one in found.rows)
+        by_mark = {(one.updated_at if self.of_failures else one.created_at, one.workflow_id): one for one in everything}
+        marks = sorted((mark for mark in by_mark if stopped_at is None or mark >= stopped_at), reverse=True)
+        if len(marks) > self.limit:
+            marks, stopped_at = marks[: self.limit], marks[self.limit - 1]
+        ids = {workflow_id for _, workflow_id in marks}
+        doing = {each: command for found in answers for each, command in found.doing.items() if each in ids}
+        return Found([by_mark[mark] for mark in marks], doing, stopped_at, dict(missing))
+
+
+class Count(OfMany[Totals], frozen=True, tag="count"):
+    """How many executions there are, how many are open, and how many have failed."""
+
+    def merged(self, answers: list[Totals], missing: Mapping[int, DurableError]) -> Totals:
+        born, open_now, failed = (sum(getattr(each, name) for each in answers) for name in ("all", "open", "failed"))
+        return Totals(born, open_now, failed, dict(missing))
+
+
 class Purge(OfMany[list[str]], frozen=True, tag="purge"):
     """Delete executions that finished more than ``older_than_s`` ago. The answer includes what this request deleted before."""
 
     older_than_s: float
     request_id: str = ""
+    failed_older_than_s: float | None = None
+    """Takes the place of ``older_than_s`` for FAILED executions. Either may be infinite."""
+
+    def until_ms(self, now_ms: int) -> tuple[int, int]:
+        """The latest end that is old enough: in general, and for a failure."""
+        failed_s = self.older_than_s if self.failed_older_than_s is None else self.failed_older_than_s
+        return round(max(-1, now_ms - self.older_than_s * 1000)), round(max(-1, now_ms - failed_s * 1000))
 
     @property
     def repeat_id(self) -> str:

@@ -3,7 +3,7 @@
 Every journal has these invariants:
 
 1. Row 0 is the `Start`, and there is no other.
-2. Rows are appended, never changed, never removed while the run lasts.
+2. Rows are appended, and never changed or removed while the run lasts. A retry may rewrite a run that has ended.
 3. Commands are numbered 0, 1, 2, … in the order of their rows.
 4. A completion comes after the command that it answers, and a command has at most one.
 5. An instant operation (state, patch, checkpoint, first) has no completion: its row says everything.
@@ -90,7 +90,7 @@ def entries(rows: Sequence[Row], attempts: Sequence[Attempt] = ()) -> Journal:
             commands.append(row)
         elif type(row) is Completion:
             if row.sequence_number == CANCEL:
-                cancels.append((len(commands), _cancel_entry(row, len(commands), order)))
+                cancels.append((len(commands), cancel_entry(row, len(commands), order)))
             else:
                 answers[row.sequence_number] = (order, row)
             order += 1
@@ -98,13 +98,13 @@ def entries(rows: Sequence[Row], attempts: Sequence[Attempt] = ()) -> Journal:
     for attempt in attempts:
         tried.setdefault(attempt.sequence_number, []).append(attempt)
     for index, command in enumerate(commands):
-        built.append(_entry(index, command, answers.get(index), tuple(tried.get(index, ()))))
+        built.append(entry_of(index, command, answers.get(index), tuple(tried.get(index, ()))))
     for place, entry in reversed(cancels):
         built.insert(place, entry)
     return built
 
 
-def _entry(
+def entry_of(
     index: int, row: Command, answer: tuple[int, Completion] | None, attempts: tuple[Attempt, ...]
 ) -> JournalEntry:
     instant = row.entry_type in INSTANT
@@ -125,7 +125,7 @@ def _entry(
     )
 
 
-def _cancel_entry(row: Completion, place: int, order: int) -> JournalEntry:
+def cancel_entry(row: Completion, place: int, order: int) -> JournalEntry:
     """A cancellation request is not one of the code's operations, so it borrows the number of the next one."""
     return JournalEntry(
         sequence_number=place,

@@ -18,6 +18,7 @@ KIND = {
     EntryType.SLEEP: "durable-wait",
     EntryType.RECEIVE: "durable-wait",
     EntryType.SEND: "durable-talk",
+    EntryType.REPLY: "durable-talk",
     EntryType.CHILD: "durable-talk",
     EntryType.CANCEL: "durable-bad",
 }
@@ -99,6 +100,7 @@ _ARGUMENTS: dict[EntryType, Callable[[JournalEntry, Any], str]] = {
     EntryType.RECEIVE: lambda entry, given: "",
     EntryType.SIDE_EFFECT: lambda entry, given: "",
     EntryType.FIRST: lambda entry, given: f"of {', '.join(given)}",
+    EntryType.REPLY: lambda entry, given: given.get("refusal") or _json(given["value"]),
     EntryType.PATCH: lambda entry, given: "",
     EntryType.CANCEL: lambda entry, given: "",
 }

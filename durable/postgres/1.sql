@@ -34,7 +34,9 @@ create table durable.executions (
     workflow text, status text, created_at bigint, updated_at bigint, owner text, output json, error text,
     incarnation bytea, run bigint, paused boolean, rest bytea
 );
-create index on durable.executions (status, created_at);
+create index on durable.executions (created_at, workflow_id);
+create index on durable.executions (updated_at, workflow_id) where status in ('FAILED', 'DIVERGED');
+create index on durable.executions (created_at, workflow_id) where status in ('PENDING', 'RUNNING', 'WAITING', 'PAUSED');
 create index on durable.executions (partition, workflow_id);
 
 -- kind: s for the start of a run, c for a command, d for a completion, ? for a row that is damaged.
@@ -87,7 +89,7 @@ left join durable.journal j on (j.workflow_id, j.incarnation, j.run, j.n) = (e.w
 create view durable.steps as
 select c.workflow_id, c.run, c.step, c.operation, c.name, c.value as input, d.value as output, d.error,
        to_timestamp(c.at / 1000.0) as started_at,
-       to_timestamp(case when c.operation in ('STATE', 'FIRST', 'PATCH', 'CHECKPOINT') then c.at else d.at end / 1000.0)
+       to_timestamp(case when c.operation in ('STATE', 'FIRST', 'PATCH', 'CHECKPOINT', 'REPLY') then c.at else d.at end / 1000.0)
            as completed_at,
        c.place
 from (select *, row_number() over (partition by workflow_id, incarnation, run order by n) - 1 as step
@@ -124,7 +126,7 @@ end $$;
 
 create function durable.base64(bytea) returns text language sql immutable as $$ select replace(encode($1, 'base64'), E'\n', '') $$;
 
--- A function keeps its plans while the tables grow from nothing, so the next three are told always to use their indexes.
+-- A function keeps its plans while the tables grow from nothing, so the next four are told always to use their indexes.
 
 create function durable.append(
     s bigint, g bigint, p smallint[],
@@ -138,6 +140,11 @@ begin
     if not durable.fence(s, g, p) then
         return;
     end if;
+    -- These go first, because a retry replaces rows.
+    for gone in select * from json_to_recordset(old_journal) as (workflow_id text, incarnation text, run bigint, n bigint) loop
+        delete from durable.journal
+        where (workflow_id, incarnation, run, n) = (gone.workflow_id, decode(gone.incarnation, 'base64'), gone.run, gone.n);
+    end loop;
     if new_journal is not null then
         with added as (
             insert into durable.journal
@@ -171,10 +178,6 @@ begin
     for gone in select * from json_to_recordset(old_executions) as (workflow_id text) loop
         delete from durable.executions where workflow_id = gone.workflow_id;
     end loop;
-    for gone in select * from json_to_recordset(old_journal) as (workflow_id text, incarnation text, run bigint, n bigint) loop
-        delete from durable.journal
-        where (workflow_id, incarnation, run, n) = (gone.workflow_id, decode(gone.incarnation, 'base64'), gone.run, gone.n);
-    end loop;
     for gone in select * from json_to_recordset(old_rows) as (workflow_id text, key text) loop
         delete from durable.rows where workflow_id = gone.workflow_id and digest = sha256(decode(gone.key, 'base64'));
     end loop;
@@ -202,6 +205,26 @@ as $$
         select id, workflow_id, durable.base64(body) as body, durable.base64(answer) as answer,
                (extract(epoch from at) * 1000)::bigint as at
         from durable.requests where workflow_id = any(ids) and workflow is not null) q
+$$;
+
+-- What load gives unless whole, plus heartbeats and at most so many rows of the current run: from row first, or else the last ones.
+create function durable.excerpt(ids text[], first bigint, most int) returns table (source text, columns text) language sql stable
+set enable_seqscan = off set jit = off
+as $$
+    select * from durable.load(ids, false)
+    union all
+    select 'journal', to_json(j)::text from durable.executions e, lateral (
+        select workflow_id, durable.base64(incarnation) as incarnation, run, n, kind, sequence, operation, name, value::text, at,
+               place, durable.base64(rest) as rest
+        from durable.journal where (workflow_id, incarnation, run) = (e.workflow_id, e.incarnation, e.run) and n >= coalesce(first, (
+            select max(n) + 1 - most from durable.journal
+            where (workflow_id, incarnation, run) = (e.workflow_id, e.incarnation, e.run)))
+        order by n limit most) j
+    where e.workflow_id = any(ids)
+    union all
+    select 'rows', to_json(r)::text from (
+        select workflow_id, durable.base64(key) as key, durable.base64(value) as value
+        from durable.rows where workflow_id = any(ids) and get_byte(key, 2) = ascii('h')) r
 $$;
 
 -- The rows in some ranges of keys, of the tables that the engine reads by partition.

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from hashlib import blake2b
@@ -17,7 +18,9 @@ from typing import Any
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from durable.desk.listing import Purged
+from durable.desk.arguments import NUMBER_MAX
+from durable.desk.following import Position, Recorded
+from durable.desk.listing import Found, Purged, Totals
 from durable.desk.requests import (
     A,
     Change,
@@ -26,25 +29,26 @@ from durable.desk.requests import (
     Post,
     Purge,
     Request,
+    Search,
     Submit,
 )
 from durable.errors import ClusterError, JournalCorrupted, OutcomeUnknown, Unreachable
 from durable.journal import forks, keys
-from durable.journal.entries import Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
+from durable.journal.entries import FAILURES, OPEN, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
 from durable.ports import Entropy
-from durable.postgres.chores import AT_ONCE_MAX, Chores, Gathering, Watch, closed
+from durable.postgres.chores import AT_ONCE_MAX, PAUSE_MAX_S, PAUSE_MIN_S, Chores, Gathering, Watch, closed
 from durable.postgres.database import Line
 from durable.postgres.log import PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.reading import Reading
 from durable.postgres.requests import Asking, Slip, value_of
-from durable.postgres.rows import LOAD, text, whole_tables
-from durable.runtime import admin, births
+from durable.postgres.rows import EXCERPT, LOAD, text, whole_tables
+from durable.runtime import admin, by_time, following, purging
 from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
 from durable.runtime.slices import Slices
 from durable.workflows.definition import REGISTRY
-from durable.world import check_loop
+from durable.world import SystemClock, check_loop
 
 log = logging.getLogger("durable")
 FIRST_LOOK_S = 1.0
@@ -58,15 +62,27 @@ _ENDED = """
         (select true from durable.requests where workflow_id = asked and workflow is not null and answer is null limit 1),
         false)"""
 _QUEUED = "select workflow_id from durable.requests where workflow_id = any(%s::text[]) and answer is null"
-_PAGE = """
+_AMONG = "(%(partitions)s::smallint[] is null or partition = any(%(partitions)s::smallint[]))"
+_PAGE = f"""
     (partition, workflow_id) > (%(partition)s, %(after)s) and (%(workflow)s::text is null or workflow = %(workflow)s)
-    and (%(partitions)s::smallint[] is null or partition = any(%(partitions)s::smallint[])) order by 1, 2 limit %(limit)s"""
+    and {_AMONG} order by 1, 2 limit %(limit)s"""
 _LIST = f"""
     (select partition, workflow_id from durable.executions where (%(status)s::text is null or status = %(status)s) and {_PAGE})
     union
     (select distinct partition, workflow_id from durable.requests
      where workflow is not null and answer is null and coalesce(%(status)s, 'PENDING') = 'PENDING' and {_PAGE})
     order by 1, 2 limit %(limit)s"""
+_UNBORN = """(
+    select (extract(epoch from min(at)) * 1000)::bigint as created_at, 0 as updated_at, workflow_id, partition,
+           min(workflow) as workflow, 'PENDING' as status
+    from durable.requests r
+    where workflow is not null and answer is null and not exists (select from durable.executions where workflow_id = r.workflow_id)
+    group by workflow_id, partition) unborn"""
+"""The submits that no worker has taken yet, with the columns of an execution."""
+_COUNT = f"""
+    select status, count(*) from durable.executions where {_AMONG} group by 1
+    union all select 'PENDING', count(*) from {_UNBORN} where {_AMONG}"""
+_REPLY = "select value from durable.rows where workflow_id = %s and digest = sha256(%s)"
 _OWNERS = """
     select partition, name, epoch from durable.partitions join durable.workers using (session)
     where partition = any(%s::smallint[])"""
@@ -78,9 +94,22 @@ _WORTH_PURGING = """
     order by 1"""
 _TO_PURGE = """
     select workflow_id from durable.executions
-    where partition = %s and status in ('COMPLETED', 'FAILED', 'CANCELLED') and updated_at <= %s
+    where partition = %s and status in ('COMPLETED', 'FAILED', 'CANCELLED')
+      and updated_at <= case when status <> 'FAILED' then %s else %s end
     union
     select workflow_id from durable.ranges(%s::bytea[], %s::bytea[]) where substr(key, 3, 1) = 'p' or value <= %s"""
+
+
+def _newest(request: Search) -> str:
+    """The query for the candidates of a search. Its statuses are literals, so that the planner can use the partial indexes."""
+    time = "updated_at" if request.of_failures else "created_at"
+    statuses = ", ".join(f"'{status.value}'" for status in request.statuses or Status)
+    order = "order by 1 desc, 2 desc limit %(limit)s"
+    where = f"""
+        status in ({statuses}) and {time} >= %(since)s and ({time}, workflow_id) < (%(until)s, %(before)s)
+        and (%(workflow)s::text is null or workflow = %(workflow)s) and {_AMONG}"""
+    parts = [f"(select {time}, workflow_id from {table} where {where} {order})" for table in ("durable.executions", _UNBORN)]
+    return f"{' union all '.join(parts)} {order}"
 
 
 class PostgresDesk:
@@ -161,6 +190,73 @@ class PostgresDesk:
             last = page[-1]
         return found
 
+    async def search(self, *fields: Any) -> Found:
+        request, found = Search(*fields), Found()
+        most = AT_ONCE_MAX if request.text else min(request.limit, AT_ONCE_MAX)
+        until_ms, before = request.before or (NUMBER_MAX, "")
+        wanted = {"partitions": request.partitions, "workflow": request.workflow and text(request.workflow), "limit": most + 1}
+        span = {"since": request.earliest_ms(self._now_ms()), "until": until_ms, "before": before}
+        async with self._patiently():
+            await self._own_writes()
+            marks = await self._line.run(_newest(request), {**wanted, **span})
+            if len(marks) > most:
+                found.stopped_at = (marks := marks[:most])[-1]
+            heads = await self._load([workflow_id for _, workflow_id in marks], whole=False)
+
+            def look(workflow_id: str) -> WorkflowMetadata | None:
+                return None if (row := heads.status(workflow_id)) is None else heads.metadata(workflow_id, row)
+
+            await Slices().run(by_time.sift(request, marks, look, found))
+            found.rows = await asyncio.gather(*map(self._with_owner, found.rows))
+            if open_ids := [one.workflow_id for one in found.rows if one.status in OPEN]:
+                tails = Reading(await self._line.run(EXCERPT, [open_ids, None, by_time.TAIL_ROWS]))
+                await Slices().run(by_time.add_doing(tails, found))
+        return found
+
+    async def count(self, partitions: Sequence[int] | None) -> Totals:
+        async with self._patiently():
+            await self._own_writes()
+            counts = await self._line.run(_COUNT, {"partitions": partitions})
+
+        def total(statuses: Iterable[Status]) -> int:
+            return sum(count for status in statuses for name, count in counts if name == status.value)
+
+        return Totals(total(Status), total(OPEN), total(FAILURES))
+
+    async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
+        async def look(after: Position | None = position) -> Recorded | None:
+            await self._own_writes([keys.partition_of(workflow_id)])
+            reading = Reading(await self._line.run(EXCERPT, [[workflow_id], after.rows if after else 0, following.ROWS_MAX + 1]))
+            row = reading.existing(workflow_id)
+            if after is not None and after.edition != following.edition_of(reading, workflow_id, row):
+                return await look(None)
+            return following.recorded(reading, workflow_id, row, after)
+
+        return await self._poll(look, timeout_s)
+
+    async def reply_to(self, workflow_id: str, timeout_s: float | None, key: str) -> bytes | None:
+        async def look() -> bytes | None:
+            row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may reply and then finish
+            found = await self._line.run(_REPLY, [workflow_id, keys.reply(workflow_id, row.incarnation, key)])
+            return following.replied(workflow_id, row, found[0][0] if found else None)
+
+        return await self._poll(look, timeout_s)
+
+    async def _poll(self, look: Callable[[], Awaitable[A | None]], timeout_s: float | None) -> A | None:
+        """Look at growing pauses, until there is something or the time is up."""
+        now, pause_s = self._chores.loop.time, PAUSE_MIN_S
+        deadline = math.inf if timeout_s is None else now() + timeout_s
+        while True:
+            async with self._patiently():
+                found = await look()
+            if found is not None or now() >= deadline:
+                return found
+            await asyncio.sleep(min(pause_s, deadline - now()))
+            pause_s = min(1.5 * pause_s, PAUSE_MAX_S)
+
+    def _now_ms(self) -> int:
+        return SystemClock().now_ms()
+
     async def _current_run(self, workflow_id: str) -> tuple[Reading, tuple[str, bytes, int]]:
         async with self._patiently():
             reading = await self._journals.add(workflow_id)
@@ -193,7 +289,9 @@ class PostgresDesk:
             why: Failure | None = await self._ask(Post(envelope), keys.partition_of(envelope.receiver), envelope.receiver, token)
         return why
 
-    async def purge(self, partitions: Sequence[int] | None, older_than_s: float, request_id: str) -> Purged:
+    async def purge(self, *fields: Any) -> Purged:
+        request = Purge(*fields)
+        partitions, request_id = request.partitions, request.request_id
         wanted, purged = list(range(keys.PARTITIONS) if partitions is None else partitions), list[str]()
         async with self._patiently():
             await self._own_writes()
@@ -203,7 +301,7 @@ class PostgresDesk:
             some = wanted[begin : begin + PURGED_AT_ONCE]
             try:
                 async with self._patiently(request_id):
-                    for ids in await asyncio.gather(*(self._ask(Purge([each], older_than_s, request_id), each) for each in some)):
+                    for ids in await asyncio.gather(*(self._ask(replace(request, partitions=[each]), each) for each in some)):
                         purged += ids
             except OutcomeUnknown as error:
                 if not begin:
@@ -277,15 +375,15 @@ class WorkerDesk(PostgresDesk):
     async def _purge_here(self, partition: int, request: Purge) -> list[str]:
         """The engine purges only what is at hand, so bring the candidates, and what earlier purges have left, page by page."""
         now_ms, purged = self._engine.now_ms(partition), dict[str, None]()
-        remains = *whole_tables([partition], keys.PURGE, keys.TOMBSTONE), keys.number(max(0, now_ms - births.FORGOTTEN_MS), 8)
-        found = await self._line.run(_TO_PURGE, [partition, now_ms - round(request.older_than_s * 1000), *remains])
+        remains = *whole_tables([partition], keys.PURGE, keys.TOMBSTONE), keys.number(max(0, now_ms - purging.FORGOTTEN_MS), 8)
+        found = await self._line.run(_TO_PURGE, [partition, *request.until_ms(now_ms), *remains])
         for begin in range(0, len(found), AT_ONCE_MAX):
             ids = [workflow_id for (workflow_id,) in found[begin : begin + AT_ONCE_MAX]]
             with self._near.holding(ids + self._near.ids(partition)):
                 await self._near.bring_all(ids)
                 if not all(map(self._near.at_hand, ids)):
                     raise ClusterError(f"partition {partition} has moved during a purge")
-                purged |= dict.fromkeys(await self._local.purge([partition], request.older_than_s, request.request_id))
+                purged |= dict.fromkeys(await self._local.ask(replace(request, partitions=[partition])))
         return list(purged)
 
     async def outcome(self, workflow_id: str, timeout_s: float | None) -> StatusRow | None:
@@ -319,6 +417,13 @@ class WorkerDesk(PostgresDesk):
                     if workflow_id not in (self._near.queued if is_new else await self._queues.add(workflow_id)):
                         return await request.of(self._local)
         return await super()._change(request)
+
+    async def _poll(self, look: Callable[[], Awaitable[A | None]], timeout_s: float | None) -> A | None:
+        with self._engine.scheduler.lend(self._engine.calls.caller()):
+            return await super()._poll(look, timeout_s)
+
+    def _now_ms(self) -> int:
+        return self._engine.clock.now_ms()
 
     async def _with_requests(self, ids: list[str]) -> set[str]:
         return {workflow_id for (workflow_id,) in await self._line.run(_QUEUED, [ids])}

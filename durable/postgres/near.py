@@ -77,7 +77,7 @@ class NearRows:
         for write in committed:
             key = write[0]
             ids = self._partitions.get(key[1])
-            known = None if ids is None else ids.get(rows.id_of(key))
+            known = None if ids is None or key[2:3] in keys.BY_TIME else ids.get(rows.id_of(key))
             if known is not None:
                 kept.append(write)
                 if write[1] is None:
@@ -176,6 +176,9 @@ class NearStorage(NodeStorage):
     def __init__(self, near: NearRows) -> None:
         super().__init__(near)
         self._near = near
+
+    def is_indexed(self, partition: int) -> bool:
+        return False  # the database has indexes of its own, and drops the rows by time
 
     def at_hand(self, workflow_id: str) -> bool:
         return self._near.at_hand(workflow_id) and workflow_id not in self._near.queued

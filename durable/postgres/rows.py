@@ -18,10 +18,11 @@ from msgspec.structs import replace
 
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, pack, unpack_row
-from durable.journal.entries import Command, Completion, EntryType, Failure, Status, StatusRow
+from durable.journal.entries import Command, Completion, EntryType, Failure, Row, Start, Status, StatusRow
 from durable.storage.node import STATUS_ROW
 
 LOAD = "select * from durable.load(%s::text[], %s)"
+EXCERPT = "select * from durable.excerpt(%s::text[], %s::bigint, %s::int)"
 RANGES = "select * from durable.ranges(%s::bytea[], %s::bytea[])"
 
 _POSITION = struct.Struct(">8sII")
@@ -91,7 +92,7 @@ class _Execution(msgspec.Struct, gc=False):
     paused: bool = False
     rest: bytes | None = None
 
-    def fill(self, data: bytes) -> None:
+    def fill(self, data: bytes) -> StatusRow:
         row = STATUS_ROW.unpack(data)
         self.workflow, self.status, self.owner, self.paused = text(row.workflow), row.status, text(row.owner), row.paused
         self.created_at, self.updated_at = _bigint(row.created_at), _bigint(row.updated_at)
@@ -99,6 +100,7 @@ class _Execution(msgspec.Struct, gc=False):
         self.output, self.error = _json(row.output_json), _headline(row.error)
         if self.packed() != data:
             self.rest = data
+        return row
 
     def packed(self) -> bytes:
         if self.rest is not None or self.status is None:
@@ -127,7 +129,7 @@ class _Entry(msgspec.Struct, gc=False, omit_defaults=True):
     place: str | None = None
     rest: bytes | None = None
 
-    def fill(self, data: bytes) -> None:
+    def fill(self, data: bytes) -> Row:
         row = unpack_row(data)
         self.at = _bigint(row.timestamp)
         if isinstance(row, Command):
@@ -143,6 +145,7 @@ class _Entry(msgspec.Struct, gc=False, omit_defaults=True):
             self.rest = data
             if self.kind == "s":
                 self.value = None
+        return row
 
     def packed(self) -> bytes:
         value = _bytes(self.value)
@@ -193,9 +196,10 @@ _DECODERS: dict[str, msgspec.json.Decoder[Any]] = {
 
 def encode(writes: Mapping[bytes, bytes | None]) -> list[str | None]:
     """Return the last six arguments of ``durable.append``: the new rows of each table, then its deleted rows."""
-    new: tuple[list[object], ...] = ([], [], [])
-    old: tuple[list[object], ...] = ([], [], [])
+    new: tuple[list[Any], ...] = ([], [], [])
+    old: tuple[list[Any], ...] = ([], [], [])
     row: _Execution | _Entry
+    retried: set[str] = set()
     for key, data in writes.items():
         executions, journal, others = old if data is None else new
         table = key[2:3]
@@ -205,13 +209,17 @@ def encode(writes: Mapping[bytes, bytes | None]) -> list[str | None]:
         elif table == keys.STATUS:
             executions.append(row := _Execution(keys.parse_id(key), key[1]))
         else:
-            others.append(_Other(id_of(key), key, data or b""))
+            if table not in keys.BY_TIME:  # the indexes of durable.executions take their place
+                others.append(_Other(id_of(key), key, data or b""))
             continue
         if data is not None:
             try:
-                row.fill(data)
+                if type(filled := row.fill(data)) is Start and filled.retries:
+                    retried.add(row.workflow_id)
             except _UNREADABLE:
                 row.rest = data
+    if retried:  # only a retry overwrites journal rows, so all other inserts are spared the check for a conflict
+        old[1].extend(entry for entry in new[1] if entry.workflow_id in retried)
     return [msgspec.json.encode(rows).decode() if rows else None for rows in (*new, *old)]
 
 

@@ -1,4 +1,4 @@
-"""Around the engine: what executions there are, and deleting and exporting them."""
+"""Describes, lists and exports executions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ import msgspec
 from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal import keys
 from durable.journal.entries import Status, StatusRow, WorkflowMetadata
-from durable.runtime import births
 from durable.runtime.engine import Engine
 from durable.storage.node import NodeStorage
 
@@ -67,26 +66,6 @@ def listing(
         if len(found) >= limit:
             return
         yield
-
-
-def purge(engine: Engine, partition: int, older_than_s: float, request_id: str, purged: list[str]) -> Iterator[None]:
-    """Delete the finished executions of a partition that are old enough. Add their ids to ``purged``, and the ids that the same
-    request deleted before.
-
-    Other code may run between two steps. It finds each execution either whole or gone.
-    """
-    yield from births.forget_the_long_purged(engine, partition)
-    purged += engine.storage.purged_by(partition, request_id)
-    before_ms, known = engine.now_ms(partition) - round(older_than_s * 1000), len(purged)
-    for workflow_id, row in engine.storage.executions(partition):
-        if row.status.finished and row.updated_at <= before_ms and workflow_id not in engine.live:
-            if engine.storage.has_any(keys.of(partition, keys.OUTBOX, workflow_id)):
-                continue  # its result, or a message of its, has not arrived yet
-            purged.append(workflow_id)
-            yield from births.bury(engine, workflow_id, row, request_id)
-        yield
-    if len(purged) > known:
-        log.info("purged %d executions: %s", len(purged) - known, ", ".join(map(repr, purged[known:])))
 
 
 def export(storage: NodeStorage, workflow_id: str) -> str:

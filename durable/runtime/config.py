@@ -10,6 +10,8 @@ from durable.workflows.observer import Observer, Observers
 
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring
+import math
+from datetime import timedelta
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,12 +42,19 @@ class NodeConfig:
     """Hears of submits, attempts and ends: ``durable.otel.Tracing()``, ``durable.prometheus.Metrics()``, or a list of several."""
     keyring: Keyring | None = None
     """The keys that encrypt inputs, results, messages and errors on the disk. Ids stay readable. Not for PostgreSQL."""
+    keep: float | timedelta | None = None
+    """How long a finished execution is kept before it is purged. With None, it stays until you purge it."""
+    keep_failed: float | timedelta | None = None
+    """The same for a FAILED execution. None means as long as ``keep``, and ``math.inf`` means until you purge it."""
 
     drain: float = 5.0
     """How many seconds `NodeRuntime.close` waits for running functions. Those that take longer are cancelled, and run again when
     the store is opened; a call with ``once=True`` raises `OutcomeUnknown` instead. With 0, it does not wait."""
 
     def __post_init__(self) -> None:
+        for name, kept_s in zip(("keep", "keep_failed"), self.keep_s, strict=True):
+            if isinstance(kept_s, bool) or not isinstance(kept_s, int | float) or not kept_s > 0:
+                raise ValueError(f"NodeConfig: {name} must be a positive duration or None, and is {getattr(self, name)!r}")
         for name in ("max_concurrent_workflows", "max_pending", "max_threads", "value_bytes_max", "mailbox_max"):
             if getattr(self, name) < 1:
                 raise ValueError(f"NodeConfig: {name} must be at least 1, and is {getattr(self, name)}")
@@ -55,3 +64,10 @@ class NodeConfig:
         if self.keyring is not None and not hasattr(self.keyring, "seal"):
             raise TypeError(f"NodeConfig: keyring must be a durable.Keyring, not {type(self.keyring).__name__}")
         Observers.of(self.observer)
+
+    @property
+    def keep_s(self) -> tuple[float, float]:
+        """``keep`` and ``keep_failed`` in seconds."""
+        keep, failed = (each.total_seconds() if isinstance(each, timedelta) else each for each in (self.keep, self.keep_failed))
+        keep = math.inf if keep is None else keep
+        return keep, keep if failed is None else failed

@@ -130,6 +130,7 @@ class Running:
             await engine.close()
             raise
         engine.scheduler.begin()
+        engine.retention.start(self.desk.ask)
         return self
 
     async def come_to_rest(self, is_wanted: Callable[[], bool]) -> bool:

@@ -7,6 +7,7 @@ then lets the loop turn. So the work itself has no ``await``, and nothing else r
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 
 SLICE_S = 0.01
 
@@ -28,3 +29,9 @@ class Slices:
         """Let the event loop run everything that is ready, then begin a new slice."""
         await asyncio.sleep(0)
         self._ends = self._loop.time() + SLICE_S
+
+    async def run(self, steps: Iterable[None]) -> None:
+        """Take all steps, and let the event loop turn whenever a slice is used up."""
+        for _ in steps:
+            if self.used_up:
+                await self.turn()

@@ -9,13 +9,13 @@ Read next: `durable.cli`.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from durable.desk.face import Face
-from durable.errors import NotRegistered, StoreError
+from durable.errors import JournalCorrupted, NotRegistered, StoreError
 from durable.journal import keys
 from durable.journal.entries import Envelope, EnvelopeKind
 from durable.runtime import operations
@@ -45,7 +45,8 @@ async def unattended(folder: Path, keyring: Keyring | None = None) -> AsyncItera
         running = Running.make(NodeStorage.make(store, keyring if is_sealed(store) else None), NodeConfig())
         engine = running.engine
         engine.scheduler.close()
-        engine.here.update({partition: Tenure(partition, 0, 0) for partition in range(keys.PARTITIONS)})
+        for partition in range(keys.PARTITIONS):
+            engine.begin_tenure(partition, 0)
         try:
             yield Face(_Desk(engine), engine.entropy, engine.config.value_bytes_max, runs_code=False)
         finally:
@@ -70,3 +71,11 @@ class _Desk(LocalDesk):
             envelope = Envelope(EnvelopeKind.CANCEL, execution.address(FROM_OUTSIDE), workflow_id, 0)
             operations.post(execution, envelope, self._engine.batch(execution))
         await self._recorded(partition, workflow_id)
+
+    async def _indexed(self, partitions: Sequence[int] | None) -> dict[int, Tenure]:
+        """Executions with work to do are found in memory, and nothing has brought them there."""
+        tenures = await super()._indexed(partitions)
+        for workflow_id in [each for partition in tenures for each in self._engine.storage.active(partition)]:
+            with suppress(JournalCorrupted):
+                self._engine.find(workflow_id)
+        return tenures

@@ -13,8 +13,8 @@ from durable.errors import MailRefused, NotOwner, Overloaded, Unanswered, Workfl
 from durable.journal import failures, keys
 from durable.journal.entries import Address, Envelope, EnvelopeKind
 from durable.runtime import carrier
-from durable.runtime.births import FORGOTTEN_MS, TOMBSTONE_MS
-from durable.storage.node import journal_prefix
+from durable.runtime.purging import FORGOTTEN_MS
+from durable.storage.node import TOMBSTONE_MS, journal_prefix
 from durable.testing import run
 
 SENDER = "letters-sender"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from typing import Any
 
 import msgspec
@@ -54,7 +55,8 @@ def test_every_question_of_a_desk_can_be_asked_and_nothing_else() -> None:
         name = str(kind.__struct_config__.tag)
         if name != "owners":
             code = getattr(LocalDesk, name).__code__
-            assert kind.__struct_fields__ == code.co_varnames[1 : code.co_argcount], f"{name}: the arguments, in order"
+            takes_all = code.co_flags & inspect.CO_VARARGS
+            assert takes_all or kind.__struct_fields__ == code.co_varnames[1 : code.co_argcount], f"{name}: the arguments, in order"
 
 
 @asynchronous

@@ -1,0 +1,85 @@
+"""Brings an execution that has failed or was cancelled back to life, under its own id.
+
+A retry is one atomic write: the rewritten journal (`durable.journal.reopening`), the status, and the id of the request. From there,
+the execution is recovered as after a crash. Its replay then sends a RETRY envelope to each child whose answer it lacks.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from durable.errors import ValueTooLarge, WorkflowError
+from durable.journal import keys
+from durable.journal.codec import pack
+from durable.journal.entries import Attempt, Start, Status, StatusRow
+from durable.journal.reopening import reopen
+from durable.ports import Write
+from durable.runtime.batches import size_of
+from durable.runtime.execution import child_base
+from durable.runtime.state import NodeState
+from durable.runtime.transitions import Event
+from durable.storage.node import attempt_write, journal_prefix
+
+
+def retry(engine: NodeState, workflow_id: str, row: StatusRow, request_key: bytes, *, from_start: bool = False) -> None:
+    """Retry an execution, which must be `NodeState.at_rest` if it has finished. Raises `WorkflowError`, and then writes nothing."""
+    if row.status is Status.DIVERGED:
+        raise WorkflowError(f"{workflow_id!r} has diverged and needs no retry: it continues once its code matches its journal")
+    if row.status not in (Status.FAILED, Status.CANCELLED):
+        raise WorkflowError(f"{workflow_id!r} is {row.status.value}: only a failed or cancelled execution can be retried")
+    now_ms = engine.now_ms(keys.partition_of(workflow_id))
+    start, writes = (_new_run if from_start else _same_run)(engine, workflow_id, row, now_ms)
+    writes.append((journal_prefix(workflow_id, row.incarnation, start.run) + keys.number(0), pack(start)))
+    if (size := size_of(writes)) > engine.log.batch_bytes_max:
+        raise ValueTooLarge(
+            f"retrying {workflow_id!r} rewrites {size:,} bytes at once, and the limit is {engine.log.batch_bytes_max:,}. Nothing "
+            "was changed. Retry it from the start."
+        )
+    execution = engine.bring_in(workflow_id, replace(row, run=start.run, error=None))
+    execution.start = start
+    execution.move(Event.RETRY)
+    batch = engine.put_down(execution)  # it is replayed from its rows, so they must be durable first
+    batch.cut()
+    batch.writes += writes
+    engine.accept(execution, request_key)
+    execution.status_write(batch, now_ms)
+    execution.set_active(batch, True)
+    batch.effects.append((engine.scheduler.wake, execution))
+
+
+def _same_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int) -> tuple[Start, list[Write]]:
+    address = workflow_id, row.incarnation, row.run
+    rows, prefix = engine.storage.rows(*address), journal_prefix(*address)
+    plan = reopen(workflow_id, rows, row.error if row.status is Status.FAILED else None)
+    writes: list[Write] = [(prefix + keys.number(index), pack(kept)) for index, kept in enumerate(plan.kept, plan.cut)]
+    writes += [(prefix + keys.number(index), None) for index in range(plan.cut + len(plan.kept), len(rows))]
+    attempts = {attempt.sequence_number: attempt for attempt in engine.storage.attempts(*address)}
+    for command, failed in plan.calls:
+        assert failed.error is not None
+        number, last = failed.sequence_number, attempts.get(failed.sequence_number)
+        count, began_ms = (1, command.timestamp) if last is None else (last.attempt + 1, last.next_at_ms)
+        writes.append(attempt_write(*address, Attempt(number, count, began_ms, now_ms, failed.error, failed.timestamp)))
+        # The timer shows that the next attempt has not begun. Without it, a call with once=True would get OutcomeUnknown.
+        writes.append((keys.timer(keys.partition_of(workflow_id), now_ms, workflow_id, row.run, number), b""))
+    start = rows[0]
+    assert isinstance(start, Start)
+    return replace(start, retries=start.retries + 1, reopened=plan.children), writes
+
+
+def _new_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int) -> tuple[Start, list[Write]]:
+    """A new run has new idempotency keys and new ids for its children. The old run's rows stay until the execution is purged."""
+    run = row.run + 1
+    start = replace(
+        engine.storage.start(workflow_id, row),
+        run=run,
+        timestamp=now_ms,
+        python=engine.python,
+        seed=f"{workflow_id}/{row.incarnation.hex()}/{run}",
+        child_base=child_base(workflow_id, row.incarnation, run),
+        forked_at=0,
+        origin_child_bases=(),
+        restarted=(),
+        retries=0,
+        reopened={},
+    )
+    return start, []
