@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 from argparse import ArgumentTypeError
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -49,6 +50,21 @@ def limit_of(text: str) -> int:
         if 0 <= (limit := int(text)) <= NUMBER_MAX:
             return limit
     raise ArgumentTypeError(f"{text[:40]!r} is not a limit; give a number from 0 to {NUMBER_MAX:,}")
+
+
+def since_of(text: str) -> float | datetime:
+    """Seconds ago, or a moment. A moment without a zone is in UTC, like the times that the commands print.
+
+    >>> since_of("2h")
+    7200.0
+    """
+    with contextlib.suppress(ValueError):
+        if (unit_s := {"s": 1, "m": 60, "h": 3_600, "d": 86_400}.get(text[-1:])) is None:
+            moment = datetime.fromisoformat(text)
+            return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+        if 0 < (ago_s := float(text[:-1]) * unit_s) < NUMBER_MAX:
+            return ago_s
+    raise ArgumentTypeError(f"{text[:40]!r} is not a time; give one like 90s, 15m, 2h, 7d or 2026-01-31T12:00")
 
 
 def json_of(text: str) -> Any:

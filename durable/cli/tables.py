@@ -15,6 +15,7 @@ import msgspec
 
 from durable.journal.entries import JournalEntry, Status
 
+OK, NOT_OK, USAGE, INCOMPLETE = 0, 1, 2, 3
 CELL_CHARS_MAX = 60
 _COLOURS = {
     Status.COMPLETED: "green",

@@ -111,9 +111,10 @@ class WorkflowHandle(Generic[R]):
         return self._follow(Entries().feed)
 
     async def _follow(self, feed: Callable[[Recorded], Iterator[T]]) -> AsyncGenerator[T, None]:
-        recorded = None
-        while recorded is None or not recorded.is_last:
-            recorded = await self.rows_after(recorded and recorded.position, None)
+        position, is_last = None, False
+        while not is_last:
+            recorded = await self.rows_after(position, None)
+            position, is_last = recorded.position, recorded.is_last
             for each in feed(recorded):
                 yield each
 

@@ -383,7 +383,7 @@ class WorkerDesk(PostgresDesk):
                 await self._near.bring_all(ids)
                 if not all(map(self._near.at_hand, ids)):
                     raise ClusterError(f"partition {partition} has moved during a purge")
-                purged |= dict.fromkeys(await self._local.ask(replace(request, partitions=[partition])))
+                purged |= dict.fromkeys(await replace(request, partitions=[partition]).of(self._local))
         return list(purged)
 
     async def outcome(self, workflow_id: str, timeout_s: float | None) -> StatusRow | None:

@@ -13,7 +13,7 @@ a witness owns nothing  a witness never becomes the owner of a partition
 what is done stays so   a finished execution has one outcome, and never starts running again on any disk
 sent after committed    a child starts, or a message arrives, only once the step that sent it is durable on a majority
 the laws of logs        see `durable.trials.logs`
-the end                 eventually each partition has one owner, and its replicas are equal
+the end                 eventually each partition has one owner and equal replicas, whose rows by time are right
 ======================  ==============================================================================================
 
 **Limits.** A replica that lags is not wrong, so during a run the laws compare individual entries rather than whole states.
@@ -23,14 +23,16 @@ Read next: `durable.trials.logs`.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
 from durable.copies.rows import PREFIX, applied_index, log_key, log_prefix, state_key
 from durable.journal.codec import unpack_row
 from durable.journal.entries import FINISHED, Command, Start, Status
-from durable.journal.keys import JOURNAL, MAIL, NODE, PARTITIONS, STATUS, of, parse_id, partition_of
+from durable.journal.keys import BY_TIME, JOURNAL, MAIL, NODE, PARTITIONS, STATUS, of, parse_id, partition_of
 from durable.ports import Batch
+from durable.runtime.by_time import keys_of
 from durable.sim.checks import Law, LawBroken
 from durable.storage.node import MAIL_ROW, STATUS_ROW
 from durable.trials.logs import Logs
@@ -222,4 +224,17 @@ class Journals(Law):
             copies = [world.machines[name].disk.rows(partition.to_bytes(2, "big")) for name in held]
             if any(copy != copies[0] for copy in copies):
                 raise LawBroken("equal replicas", world, f"partition {partition}", *held)
+            if wrong := misindexed(copies[0].items()):
+                raise LawBroken("rows by time", world, *sorted(wrong))
         return None
+
+
+def misindexed(rows: Iterable[tuple[bytes, bytes]]) -> set[bytes]:
+    """Return the keys by time that these rows lack, or have without reason, judging by their statuses."""
+    found, due = set(), set()
+    for key, value in rows:
+        if key < NODE and key[2:3] in BY_TIME:
+            found.add(key)
+        elif key < NODE and key[2:3] == STATUS:
+            due.update(keys_of(parse_id(key), STATUS_ROW.unpack(value)))
+    return found ^ due

@@ -1,0 +1,138 @@
+"""The verbs of every day through each kind of client, at the command line, and on a store of version 0.1.0."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+import tarfile
+from contextlib import nullcontext
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+from databases import Schema
+from nodes import asynchronous, open_node
+from steered import OUTSIDE, failed, family, fresh_outside, pages, saga, steps, stock, totals
+from unit.test_host import with_nodes
+
+import durable
+from durable import (
+    NodeConfig,
+    Status,
+    WorkflowError,
+)
+from durable.cli import main
+from durable.journal.entries import FAILURES, OPEN
+from durable.runtime.unattended import unattended
+
+pytestmark = pytest.mark.usefixtures(fresh_outside.__name__)
+
+
+async def tour(face: Any) -> None:
+    order = await failed(face, family, [["charge", "ship"]], "order")
+    violins = await face.submit(stock, 5, "violins")
+    assert await violins.ask("take", 2) == 3 and await violins.state() == {"left": 3}
+    assert sorted(await pages(face, 1, status="failed", since=3_600)) == ["order", "order/0"]
+    assert (await face.latest(status="open")).doing["violins"].name == "take"
+    assert await totals(face) == (3, 1, 2)
+    OUTSIDE.broken.clear()
+    assert await face.retry(text="is down") == ["order"] and await order == [["charge", "ship"]]
+    with pytest.raises(WorkflowError, match="is COMPLETED"):
+        await order.retry()
+    await violins.terminate("sold out")
+    assert [entry.name async for entry in violins.follow()] == ["left", "take"]
+    await violins.forget()
+    assert await totals(face) == (2, 0, 0)
+
+
+def test_through_a_cluster() -> None:
+    with_nodes(3, lambda nodes: tour(nodes[0]))
+
+
+@asynchronous
+async def test_as_a_guest(tmp_path: Path) -> None:
+    async with durable.open(tmp_path), durable.connect(tmp_path) as guest:
+        assert guest._backing.running is None
+        await tour(guest)
+
+
+def test_as_a_client_of_a_database() -> None:
+    async def story(url: str) -> None:
+        async with durable.connect(url) as client:
+            violins = await client.submit(stock, 5, "violins")  # no worker has taken it yet
+            assert (await pages(client, 5, status="open"), await totals(client)) == (["violins"], (1, 1, 0))
+            assert await violins.state() == {}
+            async with durable.open(url):
+                await tour(client)
+
+    asyncio.run(asyncio.wait_for(story(Schema().url), 180))
+
+
+def test_without_await(tmp_path: Path) -> None:
+    with durable.open(tmp_path) as shop:
+        order, violins = shop.submit(steps, ["ship"], "order"), shop.submit(stock, 5)
+        assert [entry.error is None for entry in order.follow()] == [True, False]
+        assert [one.workflow_id for one in shop.latest(status="FAILED")] == ["order"] and shop.totals().failed == 1
+        OUTSIDE.broken.clear()
+        assert shop.retry() == ["order"] and order.result() == ["ship"]
+        order.forget()
+        violins.terminate()
+        violins.retry()
+        assert violins.ask("take", 5) == 0 and list(violins.states()) == [violins.state()] == [{"left": 0}]
+        assert shop.totals().all == 1
+
+
+@pytest.mark.parametrize("hosted", [False, True])
+def test_the_commands(hosted: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    def command(*words: str, code: int = 0) -> str:
+        assert main([*words, "--store", str(tmp_path)]) == code
+        return "".join(capsys.readouterr())
+
+    with durable.open(tmp_path, NodeConfig(park_after=600)) as shop:
+        assert shop.submit(stock, 5, "violins").ask("take", 1) == 4
+        for handle in (shop.submit(steps, ["ship"], "order"), shop.submit(saga, None, "saga")):
+            list(handle.states())
+    OUTSIDE.broken.clear()
+    with durable.open(tmp_path) if hosted else nullcontext():
+        assert command("latest", "--status", "failed", "--since", "1h").count("ConnectionError: ship is down") == 2
+        assert "RECEIVE take" in command("latest", "--status", "open")
+        assert len(json.loads(command("latest", "--json", "--limit", "2", "--since", "2020-01-01"))) == 2
+        said = command("retry", "--status", "failed", code=1)
+        assert said.startswith("order\n") and "'saga' did more after the failure" in said
+        assert "not with an id" in command("retry", "saga", "--text", "x", code=2)
+        command("retry", "saga", "--from-start")
+        assert "terminate it" in command("forget", "violins", code=1)
+        command("terminate", "violins", "--reason", "sold out")
+        assert "sold out" in command("latest", "--status", "cancelled")
+        command("forget", "violins")
+    with durable.open(tmp_path) as shop:
+        assert (shop.handle("order").result(), shop.handle("saga").result(), shop.totals().all) == (["ship"], "ship", 2)
+
+
+@asynchronous
+async def test_a_store_of_the_first_release_gets_its_rows_by_time(tmp_path: Path) -> None:
+    with tarfile.open(Path(__file__).parents[1] / "released/v1/stores/closed.tar.gz") as archive:
+        archive.extractall(tmp_path, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))
+    async with unattended(next(tmp_path.rglob("CURRENT")).parent) as face:
+        listed = sorted(await face.list(limit=1_000), key=lambda one: (one.created_at, one.workflow_id), reverse=True)
+        assert await pages(face, 25) == [one.workflow_id for one in listed]
+        counted = tuple(sum(one.status in group for one in listed) for group in (Status, OPEN, FAILURES))
+        assert await totals(face) == counted and all(counted)
+
+
+@pytest.mark.parametrize(
+    "wrong", [{"limit": 0}, {"status": "broken"}, {"text": 7}, {"since": -1}, {"until": datetime.min}, {"before": "yesterday"}]
+)
+@asynchronous
+async def test_a_wrong_filter_is_refused_by_its_name(wrong: dict[str, Any]) -> None:
+    async with await open_node() as node:
+        with pytest.raises((TypeError, ValueError), match=f"^{next(iter(wrong))} is "):
+            await node.latest(**wrong)
+
+
+@pytest.mark.parametrize("wrong", [0, -1, True, "30d", math.nan])
+def test_a_wrong_time_to_keep_is_refused(wrong: Any) -> None:
+    with pytest.raises(ValueError, match="keep_failed must be a positive duration"):
+        NodeConfig(keep_failed=wrong)
