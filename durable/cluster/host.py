@@ -119,7 +119,6 @@ class Host:
         self.router = Router(ring, self._me)
         self.calls = RpcClient(self.peers)
         local = LocalDesk(self.engine)
-        self.engine.retention.start(local.ask)
         self.desk = RemoteDesk(
             self.router,
             self.calls,
