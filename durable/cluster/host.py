@@ -119,6 +119,7 @@ class Host:
         self.router = Router(ring, self._me)
         self.calls = RpcClient(self.peers)
         local = LocalDesk(self.engine)
+        self.engine.retention.start(local.ask)
         self.desk = RemoteDesk(
             self.router,
             self.calls,
@@ -131,8 +132,7 @@ class Host:
             owners=self.owners,
         )
         if store := on_disk(storage.store):
-            folder = store.folder
-            store.on_sync_failed = lambda error: self._distrust(folder, entropy, error)
+            store.on_sync_failed = lambda error: self._distrust(store.folder, entropy, error)
         self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final)
         self.on_roster: Callable[[], None] = lambda: None
         self.on_failed: Callable[[BaseException], None] = lambda error: None
