@@ -295,7 +295,7 @@ async def test_silence_after_a_request_is_unknown() -> None:
 async def test_it_is_tried_until_it_is_answered() -> None:
     desk = raising(StoreClosed("it closes"), NotOwner(3), UNKNOWN, NO_QUORUM, None)
     assert await end_of(desk, submits) is None
-    assert desk.asked == [("submit", "w", None, b"1", "id-1", "")] * 5
+    assert [asked[:5] for asked in desk.asked] == [("submit", "w", None, b"1", "id-1")] * 5
 
 
 @asynchronous

@@ -10,6 +10,7 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import astuple
 from nodes import asynchronous, turns, until
 from stations import LOOPBACK, ScriptedDesk, stations
 
@@ -71,7 +72,8 @@ async def test_an_answer_has_its_declared_type() -> None:
         answers["fork"] = None
         await a.client.call(b.address, Fork("y", 1, rows, "r"), SOON)  # type: ignore[arg-type]
         assert desk.asked == [
-            ("outcome", "x", 1.5), ("export", "x"), ("submit", "hello", None, b"1", "x", ""), ("fork", "y", 1, rows, "r"),
+            ("outcome", "x", 1.5), ("export", "x"), ("submit", *astuple(Submit("hello", None, b"1", "x"))),
+            ("fork", "y", 1, rows, "r"),
         ]  # fmt: skip
         assert len(b.links) == 1, "one link, for all of them"
         assert await a.client.call(b.address, Owners(), SOON) == []
