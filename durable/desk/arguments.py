@@ -1,7 +1,6 @@
-"""What a face is given, looked at before anything is asked: a mistyped argument is an error that names it.
+"""Checks the arguments of a face before anything is asked, so that a wrong one raises an error that names it.
 
-It is here, and not in the desk that would stumble over it, so that it is the same error on one node and from a client: a
-request that another process cannot read must not leave this one.
+The checks are on the caller's side, so the error is the same on every store, and no unreadable request leaves this process.
 
 >>> check_text("key", 7, or_none=True)
 Traceback (most recent call last):
@@ -24,24 +23,24 @@ from durable.workflows.work import plain, seconds
 Since: TypeAlias = float | timedelta | datetime | None
 """A moment, or how long ago it was."""
 NUMBER_MAX = 2**63 - 1
-"""The greatest that every process can read."""
+"""The largest number that every process can read."""
 
 
 def check_text(name: str, value: object, *, or_none: bool = False) -> None:
-    """Raises `TypeError` for what is no text, `EncodingError` for text that no UTF-8 is (half of a surrogate pair)."""
+    """Raises `TypeError` if it is not a `str`, and `EncodingError` if it cannot be encoded as UTF-8."""
     if value is not None or not or_none:
         plain(name, value, "a str, or None" if or_none else "a str")
 
 
 def check_id(value: object) -> None:
-    """Raises `TypeError` for what is no text, `WorkflowError` for text that cannot be a workflow id."""
+    """Raises `TypeError` if it is not a `str`, and `WorkflowError` if it is not a valid workflow id."""
     if not isinstance(value, str):
         raise TypeError(f"workflow_id is {value!r}; it must be a str")
     keys.id_bytes(value)
 
 
 def check_number(name: str, value: object, least: int = -NUMBER_MAX) -> None:
-    """Raises `TypeError` for what is no int, `ValueError` below ``least`` and above `NUMBER_MAX`."""
+    """Raises `TypeError` if it is not an `int`, and `ValueError` below ``least`` or above `NUMBER_MAX`."""
     if not isinstance(value, int) or isinstance(value, bool):
         raise TypeError(f"{name} is {value!r}; it must be an int")
     if not least <= value <= NUMBER_MAX:
@@ -49,7 +48,7 @@ def check_number(name: str, value: object, least: int = -NUMBER_MAX) -> None:
 
 
 def checked_seconds(duration: float | timedelta) -> float:
-    """A duration in seconds, as a float. Raises `WorkflowError` for what is none."""
+    """Return a duration in seconds, as a float. Raises `WorkflowError` if it is not a duration."""
     value = seconds(duration)
     try:
         return float(value)

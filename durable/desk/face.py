@@ -1,9 +1,8 @@
 """The typed face over a desk: Python values in, handles and Python values out.
 
-A node, a member of a cluster and a client have the same face; what differs is the `Desk` behind it. Here is what happens on the
-caller's side, once, whatever lies between: values are encoded, so that one which cannot be recorded fails here; the ids and
-keys by which a repeated request is recognised are chosen before the first try; results and errors are brought back to
-their types.
+A node, a member of a cluster and a client all have this face; only the `Desk` behind it differs. The face does the caller's
+share of the work. It encodes values, so one that cannot be recorded fails here. It chooses the ids that make a request safe
+to repeat. And it turns results and errors back into their types.
 
 Read next: `durable.desk.handle`.
 """
@@ -31,10 +30,7 @@ from durable.desk.desk import Desk
 from durable.desk.handle import WorkflowHandle
 from durable.desk.listing import Executions, Latest, Purged, Retried, Totals, mark_of
 from durable.desk.requests import Count, Export, Listing, Purge, Search, Submit
-from durable.errors import (
-    DurableError,
-    NotRegistered,
-)
+from durable.errors import DurableError, NotRegistered
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.ports import Entropy
@@ -95,8 +91,8 @@ class Face:
     ) -> Executions:
         """Executions by partition and id, at most ``limit``; ``after`` is the last id of the previous page.
 
-        In a cluster of which a part is down it gives what there is, and names the partitions of which nothing is known in
-        ``missing``. Raises `NoQuorum` if that is all of them.
+        If part of a cluster is down, it returns what it can reach, and names the other partitions in ``missing``. Raises
+        `NoQuorum` if no partition answers.
         """
         wanted = Status(status) if status else None
         check_text("workflow", workflow, or_none=True)
@@ -177,9 +173,9 @@ class Face:
     async def purge(self, older_than: float | timedelta = 0.0, *, request_id: str | None = None) -> Purged:
         """Delete finished executions that ended more than ``older_than`` seconds ago. Returns (and logs) their ids.
 
-        A purged id stays taken for an hour, so that a repeated submit does not run again what was done. In a cluster of which a
-        part is down it deletes what it can, and names the other partitions in ``missing``. Repeated with the same
-        ``request_id`` it also gives the ids that were deleted the first time, also if the answer was lost.
+        A purged id stays taken for an hour, so that a repeated submit does not run it again. If part of a cluster is down,
+        this deletes what it can reach, and names the other partitions in ``missing``. A repetition with the same
+        ``request_id`` also returns the ids that were deleted the first time.
         """
         check_text("request_id", request_id, or_none=True)
         request_id = self._entropy.random_bytes(8).hex() if request_id is None else request_id
@@ -196,7 +192,7 @@ class Face:
         return self._runs_code
 
     def _glance(self, workflow_id: str) -> WorkflowMetadata | str:
-        """What a repr shows of an execution, without waiting; or in words why there is nothing to show."""
+        """Return the metadata for a repr without waiting, or the reason why there is none."""
         return "ask it: await handle.metadata()"
 
 

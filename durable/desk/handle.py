@@ -204,8 +204,8 @@ class WorkflowHandle(Generic[R]):
     async def fork(self, at: int, workflow_id: str | None = None) -> WorkflowHandle[R]:
         """A new execution with the journal before operation ``at``; from there it runs afresh.
 
-        With a ``workflow_id`` it can be repeated: the same fork gives the execution that is there, and whatever else has that id
-        raises `WorkflowAlreadyExists`. Without one, each is another one.
+        With a ``workflow_id``, it is safe to repeat: the same fork returns the existing execution. If anything else has
+        that id, it raises `WorkflowAlreadyExists`. Without one, every call makes a new fork.
 
         Work in flight at that place is done again under new idempotency keys; unread messages stay behind.
         """
@@ -239,12 +239,12 @@ class WorkflowHandle(Generic[R]):
 
 
 def _fork_request(workflow_id: str, at: int, new_id: str) -> str:
-    """The same for the same fork, whoever asks for it, and however often."""
+    """Return a request id that depends only on the fork, not on who asks for it."""
     return hashlib.blake2b(f"fork {at} {workflow_id}\0{new_id}".encode(), digest_size=12).hexdigest()
 
 
 def result_of(workflow_id: str, row: StatusRow, result_type: ValueType[Any]) -> Any:
-    """The result, or the exception, that a finished (or stopped) execution has for whoever asks."""
+    """Return the result of an execution that has finished or diverged, or raise its exception."""
     if row.status is Status.COMPLETED:
         return result_type.decode(row.output_json or b"null", f"the result of {workflow_id}")
     if row.status is Status.CANCELLED:

@@ -16,8 +16,8 @@ from durable.journal.entries import Command, WorkflowMetadata
 class Executions(list[WorkflowMetadata]):
     """What ``runtime.list`` gives: a list, which a notebook shows as a table.
 
-    ``missing``: the partitions of which nothing is known, because nobody answered for them in time, and why; what of them there is
-    is not in the list. Always empty on a single node.
+    ``missing`` has an error for each partition that did not answer in time, and whose executions are therefore not in the
+    list. It is always empty on a single node.
     """
 
     def __init__(self, found: Iterable[WorkflowMetadata] = (), missing: Mapping[int, DurableError] | None = None) -> None:
@@ -96,8 +96,8 @@ class Retried(list[str]):
 class Purged(list[str]):
     """What ``runtime.purge`` gives: the ids.
 
-    ``missing``: the partitions in which something may have been deleted or not, because nobody answered for them in time, and why.
-    A purge with the same ``request_id`` also gives the ids of what this one deleted.
+    ``missing`` has an error for each partition that did not answer in time; something may have been deleted there too.
+    Another purge with the same ``request_id`` also returns the ids that this one deleted.
     """
 
     def __init__(self, ids: Iterable[str], request_id: str = "", missing: Mapping[int, DurableError] | None = None) -> None:
@@ -107,9 +107,9 @@ class Purged(list[str]):
 
 
 def merge(listings: Iterable[Iterable[WorkflowMetadata]], limit: int) -> list[WorkflowMetadata]:
-    """The first of several owners' listings, by partition and id: as one node that had all partitions would list them.
+    """Merge the listings of several owners by partition and id, as a single node would list them.
 
-    An execution whose partition moved meanwhile may be in two of them; the greater epoch is the truth.
+    An execution whose partition has just moved may be in two of them. The higher epoch wins.
     """
     found: dict[str, WorkflowMetadata] = {}
     for listing in listings:
@@ -121,7 +121,7 @@ def merge(listings: Iterable[Iterable[WorkflowMetadata]], limit: int) -> list[Wo
 
 
 def ranges(numbers: Iterable[int]) -> str:
-    """Numbers, shortly.
+    """Format numbers as ranges.
 
     >>> ranges([9, 3, 7, 8])
     '3, 7-9'

@@ -17,7 +17,7 @@ log = logging.getLogger("durable")
 
 
 def metadata(engine: Engine, workflow_id: str, row: StatusRow) -> WorkflowMetadata:
-    """What the store says, with the status that an execution in memory has now, and the owner: who answers."""
+    """Return the stored metadata, with the current status of an execution in memory, and this node as its owner."""
     found = engine.storage.metadata(workflow_id, row)
     execution = engine.live.get(workflow_id)
     status = found.status
