@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from durable import NodeConfig, NodeRuntime, NodeStorage, WorkflowHandle
+from durable import NodeConfig, NodeRuntime, NodeStorage, WorkflowHandle, testing
 from durable.journal.entries import Status
 from durable.ports import Batch, Log, Store
 from durable.storage import InMemoryStore
@@ -26,6 +26,16 @@ def asynchronous(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
     @functools.wraps(test)
     def run(*args: Any, **kwargs: Any) -> None:
         asyncio.run(asyncio.wait_for(test(*args, **kwargs), PATIENCE_S))
+
+    return run
+
+
+def in_virtual_time(test: Callable[..., Any]) -> Callable[..., None]:
+    """An async test that pytest can call, on the clock of `durable.testing.run`."""
+
+    @functools.wraps(test)
+    def run(*args: Any, **kwargs: Any) -> None:
+        testing.run(test(*args, **kwargs))
 
     return run
 

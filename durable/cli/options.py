@@ -20,6 +20,7 @@ import msgspec
 
 from durable.desk.arguments import NUMBER_MAX
 from durable.journal.entries import Status
+from durable.journal.retry import LONGEST_DELAY_S
 
 if TYPE_CHECKING:
     from durable.membership.member import NodeAddress
@@ -42,6 +43,20 @@ def seeds_of(text: str) -> list[NodeAddress]:
         return parse_seeds(text)
     except ValueError as error:
         raise ArgumentTypeError(str(error)) from None
+
+
+def delay_of(text: str) -> float:
+    with contextlib.suppress(ValueError):
+        if 0 <= (delay_s := float(text)) <= LONGEST_DELAY_S:
+            return delay_s
+    raise ArgumentTypeError(f"{text!r} is not a number of seconds between 0 and 100 years")
+
+
+def moment_of(text: str) -> datetime:
+    with contextlib.suppress(ValueError):
+        if (moment := datetime.fromisoformat(text)).tzinfo is not None:
+            return moment
+    raise ArgumentTypeError(f"{text!r} is not a time with an offset, such as 2030-01-31T06:00+01:00 or 2030-01-31T05:00Z")
 
 
 def limit_of(text: str) -> int:

@@ -66,7 +66,8 @@ def coloured(status: Status) -> Any:
 def outcome(entry: JournalEntry) -> str:
     if entry.error is not None:
         return f"{entry.error.error_type}: {entry.error.message}"
-    tried = f" (after {len(entry.attempts)} failed)" if entry.attempts else ""
+    failed = sum(1 for each in entry.attempts if each.attempt)
+    tried = f" (after {failed} failed)" if failed else ""
     return (entry.output_json or "null" if entry.completed else "…") + tried
 
 

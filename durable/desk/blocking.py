@@ -11,7 +11,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterator
 from datetime import datetime, timedelta
-from typing import Any, Generic, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from durable.desk.arguments import Since, check_id
 from durable.desk.face import Face
@@ -23,6 +23,9 @@ from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
 from durable.journal.journal import Journal
 from durable.workflows.definition import Workflow
 from durable.workflows.work import seconds
+
+if TYPE_CHECKING:
+    from durable.workflows.schedules import Schedule
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
@@ -37,20 +40,46 @@ class BlockingFace(ABC):
         """Ask on the event loop of the face, and wait for the answer. ``timeout_s`` is how long the answer itself may take."""
 
     @overload
-    def submit(self, workflow: Workflow[I, R], input: I = ..., workflow_id: str | None = None) -> BlockingHandle[R]: ...
-    @overload
-    def submit(self, workflow: str, input: Any = ..., workflow_id: str | None = None) -> BlockingHandle[Any]: ...
     def submit(
-        self, workflow: Workflow[Any, Any] | str, input: Any = MISSING, workflow_id: str | None = None
+        self,
+        workflow: Workflow[I, R],
+        input: I = ...,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
+    ) -> BlockingHandle[R]: ...
+    @overload
+    def submit(
+        self,
+        workflow: str,
+        input: Any = ...,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
+    ) -> BlockingHandle[Any]: ...
+    def submit(
+        self,
+        workflow: Workflow[Any, Any] | str,
+        input: Any = MISSING,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
     ) -> BlockingHandle[Any]:
         """Start an execution; returns when it is durable. See `Face.submit`."""
-        handle: WorkflowHandle[Any] = self._wait(lambda face: face.submit(workflow, input, workflow_id))
+        handle: WorkflowHandle[Any] = self._wait(lambda face: face.submit(workflow, input, workflow_id, delay=delay, at=at))
         return BlockingHandle(self, handle.workflow_id, handle._result_type)
 
     def handle(self, workflow_id: str) -> BlockingHandle[Any]:
         """A handle of an execution that may or may not exist; asking it raises `WorkflowNotFound` if it does not."""
         check_id(workflow_id)
         return BlockingHandle(self, workflow_id, ANY)
+
+    def schedules(self) -> list[Schedule]:
+        """Return the schedules in the store, by name. See `Face.schedules`."""
+        return self._wait(lambda face: face.schedules())
 
     def list(
         self,

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from msgspec.structs import replace
 
@@ -33,9 +33,13 @@ from durable.desk.requests import Count, Export, Listing, Purge, Search, Submit
 from durable.errors import DurableError, NotRegistered
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
+from durable.journal.retry import LONGEST_DELAY_S
 from durable.ports import Entropy
 from durable.workflows.definition import REGISTRY, Workflow
 from durable.workflows.observer import Observers
+
+if TYPE_CHECKING:
+    from durable.workflows.schedules import Schedule
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
@@ -57,20 +61,44 @@ class Face:
 
     @overload
     async def submit(
-        self, workflow: Workflow[I, R], input: I = ..., workflow_id: str | None = None
+        self,
+        workflow: Workflow[I, R],
+        input: I = ...,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
     ) -> WorkflowHandle[R]: ...
     @overload
-    async def submit(self, workflow: str, input: Any = ..., workflow_id: str | None = None) -> WorkflowHandle[Any]: ...
     async def submit(
-        self, workflow: Workflow[Any, Any] | str, input: Any = MISSING, workflow_id: str | None = None
+        self,
+        workflow: str,
+        input: Any = ...,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
+    ) -> WorkflowHandle[Any]: ...
+    async def submit(
+        self,
+        workflow: Workflow[Any, Any] | str,
+        input: Any = MISSING,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
     ) -> WorkflowHandle[Any]:
         """Start an execution; returns when it is durable.
 
         With an id that exists, the same workflow and input give the existing execution, so a submit can be repeated;
         another workflow or input raises `WorkflowAlreadyExists`. Raises `Overloaded` past ``max_pending``, `NotRegistered`,
         and `EncodingError` for an input that cannot be recorded; then nothing was accepted.
+
+        With ``delay`` (seconds) or ``at``, the execution sleeps before its code begins. A repeated submit does not move that time.
         """
         request, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._needs_code())
+        if delay is not None or at is not None:
+            request = delayed(request, delay, at)
         if self._observers is not None:
             request = replace(request, trace=self._observers.tell("submitted", request.workflow, request.workflow_id, ""))
         await self._desk.ask(request)
@@ -80,6 +108,15 @@ class Face:
         """A handle of an execution that may or may not exist; asking it raises `WorkflowNotFound` if it does not."""
         check_id(workflow_id)
         return WorkflowHandle(self, workflow_id, ANY)
+
+    async def schedules(self) -> list[Schedule]:
+        """Return the schedules in the store, by name. Raises a `ClusterError` if a part of a cluster does not answer."""
+        from durable.workflows.schedules import Schedule, keep_time
+
+        found = await self.list(workflow=keep_time.name, limit=100_000)
+        for error in found.missing.values():
+            raise error
+        return sorted(map(Schedule.of, found), key=lambda each: each.name)
 
     async def list(
         self,
@@ -194,6 +231,19 @@ class Face:
     def _glance(self, workflow_id: str) -> WorkflowMetadata | str:
         """Return the metadata for a repr without waiting, or the reason why there is none."""
         return "ask it: await handle.metadata()"
+
+
+def delayed(request: Submit, delay: float | timedelta | None, at: datetime | None) -> Submit:
+    """Check the time at which an execution is to begin, and put it into its request. A time in the past means at once."""
+    if delay is not None:
+        if at is not None:
+            raise ValueError("give either delay or at, not both")
+        if (delay_s := checked_seconds(delay)) > LONGEST_DELAY_S:
+            raise ValueError(f"delay is {delay!r}; it must be at most 100 years")
+        return replace(request, delay_ms=round(max(0, delay_s) * 1000))
+    if at is not None and (not isinstance(at, datetime) or at.utcoffset() is None):
+        raise ValueError(f"at is {at!r}; it must be a datetime with a time zone")
+    return request if at is None else replace(request, at_ms=max(0, round(at.timestamp() * 1000)))
 
 
 def submission(

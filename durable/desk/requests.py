@@ -106,6 +106,10 @@ class Submit(Change[None], frozen=True, tag="submit"):
     workflow_id: str
     module: str = ""
     trace: str = ""
+    delay_ms: int = 0
+    """The code begins this long after the owner has accepted the request."""
+    at_ms: int = 0
+    """Without a delay: when the code begins, in milliseconds since 1970; 0 for at once."""
 
 
 class RowsBefore(OfOne[list[Row]], frozen=True, tag="rows_before"):

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from durable.errors import FunctionFailed
+from durable.errors import FunctionFailed, TryAgain
 
 LONGEST_DELAY_S = 100 * 365 * 86_400.0
 """Caps delays that are otherwise unlimited, because a timer stores milliseconds in 64 bits."""
@@ -93,6 +93,8 @@ class RetryPolicy:
         self, failed_attempts: int, elapsed_s: float, error: BaseException, seed: int | str
     ) -> float | None:
         """The delay before the next attempt, or None to give the error to the workflow."""
+        if isinstance(error, TryAgain):
+            return error.after if self.deadline is None or elapsed_s + error.after <= self.deadline else None
         names = getattr(error, "error_types", ()) if isinstance(error, FunctionFailed) else ()
         if isinstance(error, self.no_retry) or any(name in map(class_name, self.no_retry) for name in names):
             return None

@@ -15,14 +15,14 @@ from __future__ import annotations
 
 import math
 import time
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Protocol
 
 import psycopg
 from psycopg.rows import tuple_row
 
 from durable.desk.arguments import check_id, check_text, checked_seconds
-from durable.desk.face import submission
+from durable.desk.face import delayed, submission
 from durable.desk.handle import result_of
 from durable.desk.requests import Cancel, OfOne, SendMessage
 from durable.errors import MailRefused, NotAllowedHere
@@ -53,11 +53,14 @@ def submit(
     input: Any = MISSING,
     workflow_id: str | None = None,
     *,
+    delay: float | timedelta | None = None,
+    at: datetime | None = None,
     schema: str = "durable",
 ) -> str:
     """Start an execution when the transaction commits, and return its id. Raises `WorkflowAlreadyExists` as ``runtime.submit``
     does; the transaction stays usable."""
     request, _ = submission(workflow, input, workflow_id, _ENTROPY, VALUE_BYTES_MAX, runs_code=False)
+    request = delayed(request, delay, at)
     tables = _Tables(connection, schema)
     if not tables.read(request.workflow_id).knows(request):
         tables.leave(request)

@@ -28,6 +28,7 @@ from durable.postgres.near import NearRows
 from durable.postgres.rows import text
 from durable.rpc.requests import ANSWERS, Answer, AnyRequest, error_of, fault_of
 from durable.runtime.engine import Engine
+from durable.world import SystemClock
 
 log = logging.getLogger("durable")
 LOOK_S = 0.1
@@ -72,6 +73,8 @@ class Slip(NamedTuple):
     @classmethod
     def of(cls, request: Request[Any], token: bytes, partition: int, workflow_id: str, asker: int | None = None) -> Slip:
         workflow = text(request.workflow) if isinstance(request, Submit) else None
+        if isinstance(request, Submit) and request.delay_ms:  # the time that it waits in the table counts too
+            request = msgspec.structs.replace(request, delay_ms=0, at_ms=SystemClock().now_ms() + request.delay_ms)
         return cls(token, partition, workflow_id, workflow, msgpack.encode(request), asker)
 
 

@@ -12,6 +12,7 @@ from durable.journal import keys
 from durable.journal.entries import Status, StatusRow, WorkflowMetadata
 from durable.runtime.engine import Engine
 from durable.storage.node import NodeStorage
+from durable.workflows.definition import SCHEDULE_ID, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
 
@@ -55,7 +56,8 @@ def listing(
     """Add the executions of a partition that match to ``found``, up to ``limit``. Other code may run between two steps."""
     if len(found) >= limit or (after is not None and partition < keys.partition_of(after)):
         return
-    for workflow_id, row in engine.storage.executions(partition, after):
+    prefix = SCHEDULE_ID if workflow == SCHEDULE_WORKFLOW and after is None else ""  # saves reading every status
+    for workflow_id, row in engine.storage.executions(partition, after, prefix):
         execution = engine.live.get(workflow_id)
         now = execution.status if execution is not None else row.status
         if (status is None or now is status) and (workflow is None or row.workflow == workflow):

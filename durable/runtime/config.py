@@ -50,11 +50,23 @@ class NodeConfig:
     drain: float = 5.0
     """How many seconds `NodeRuntime.close` waits for running functions. Those that take longer are cancelled, and run again when
     the store is opened; a call with ``once=True`` raises `OutcomeUnknown` instead. With 0, it does not wait."""
+    declare_schedules: bool = True
+    """Whether the schedules that this process declares go into this store. Turn it off for a second store, or in tests."""
+    max_crashes: int | None = None
+    """Fail a call with ``ProcessDied`` once the process has died this many times in a row while the call ran; at least 3. By
+    default a call always runs again, because a process cannot tell its own crash from a kill by somebody else."""
+    crash_window: float = 10.0
+    """With ``max_crashes``: a crash counts against a call only this soon after the call began, and a suspect runs alone for at most
+    this long."""
 
     def __post_init__(self) -> None:
         for name, kept_s in zip(("keep", "keep_failed"), self.keep_s, strict=True):
             if isinstance(kept_s, bool) or not isinstance(kept_s, int | float) or not kept_s > 0:
                 raise ValueError(f"NodeConfig: {name} must be a positive duration or None, and is {getattr(self, name)!r}")
+        if self.max_crashes is not None and not self.max_crashes >= 3:
+            raise ValueError(f"NodeConfig: max_crashes must be at least 3, to single out one call, and is {self.max_crashes}")
+        if not self.crash_window > 0:
+            raise ValueError(f"NodeConfig: crash_window must be above 0, and is {self.crash_window}")
         for name in ("max_concurrent_workflows", "max_pending", "max_threads", "value_bytes_max", "mailbox_max"):
             if getattr(self, name) < 1:
                 raise ValueError(f"NodeConfig: {name} must be at least 1, and is {getattr(self, name)}")

@@ -28,6 +28,8 @@ from durable.world import SystemClock, SystemEntropy
 
 LOOK_S = 0.02
 """How often a host that wants to hand over checks whether its functions have ended."""
+UNRECORDED_MS = 5_000
+"""A process begins no function later than this after the last time in its store: a write shortly precedes every attempt."""
 WORK_PER_HOLD = 10
 """After it has held functions back in vain, a busy host works this many times as long before it tries again."""
 
@@ -109,7 +111,9 @@ class Running:
         engine = Engine(storage, config, log or owned, clock, entropy, together=log is None)  # type: ignore[arg-type]
         if simulated:
             simulated.prepare(engine)
-        clock.at_least(max(map(storage.clock_ms, range(keys.PARTITIONS))))  # one process had them all, and one clock
+        last_ms = max(map(storage.clock_ms, range(keys.PARTITIONS)))  # one process had them all, and one clock
+        clock.at_least(last_ms)
+        engine.calls.alone_since_ms = min(clock.now_ms(), last_ms + UNRECORDED_MS)
         return cls(engine, owned, owns_store=owns_store)
 
     @classmethod

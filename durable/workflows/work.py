@@ -23,12 +23,16 @@ class CallWork(msgspec.Struct, frozen=True, gc=False):
     timeout_s: float | None
     positional: int | None = None
     """How many arguments were given by position, if that is known. It saves reading their JSON twice."""
+    limits: tuple[Any, ...] = ()
+    """The limits of the function."""
 
 
 class SideEffectWork(msgspec.Struct, frozen=True, gc=False):
     """Run a callable that only the live code has."""
 
     body: Callable[[], Any]
+    limits: tuple[()] = ()
+    """Always empty. It lets the runtime treat calls and side effects alike."""
 
 
 class SendWork(msgspec.Struct, frozen=True, gc=False):

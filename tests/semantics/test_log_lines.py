@@ -8,7 +8,7 @@ import logging
 from collections.abc import Iterator
 
 import pytest
-from nodes import asynchronous, held, open_node, until
+from nodes import Gate, asynchronous, held, open_node, until
 
 from durable import Context, RetryPolicy, WorkflowCancelled, WorkflowFailed, function, workflow
 
@@ -153,6 +153,23 @@ async def test_a_call_that_nobody_awaits_is_told_when_the_workflow_returns(caplo
         assert not lines(caplog, "`await` missing")
         await (await runtime.submit(forgets, False)).result(timeout=5)
         assert [each.levelname for each in lines(caplog, "`await` missing")] == ["WARNING", "WARNING"]
+
+
+@asynchronous
+async def test_success_leaves_no_line_but_one_when_executions_first_queue(caplog: pytest.LogCaptureFixture) -> None:
+    gate = Gate()
+
+    @workflow("log-succeeds")
+    async def succeeds(ctx: Context) -> None:
+        await ctx.side_effect("waits", gate.wait)
+
+    async with await open_node(max_concurrent_workflows=1) as runtime:
+        handles = [await runtime.submit(succeeds) for _ in range(3)]
+        await until(lambda: runtime.counts["queued"] == 2)
+        gate.open()
+        await asyncio.gather(*handles)
+    assert lines(caplog, "log-succeeds") == []
+    assert [each.levelname for each in lines(caplog, "further ones queue")] == ["INFO"]
 
 
 @asynchronous

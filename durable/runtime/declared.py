@@ -1,0 +1,66 @@
+"""Brings the schedules that this process declares into the store: when a partition is adopted, or when a declaration comes later.
+
+================== ====================================== ===================
+the schedule       is declared                            is declared as None
+================== ====================================== ===================
+does not exist     it is started                          nothing happens
+runs, or is paused it is sent the plan; a pause stays     it is cancelled
+has ended          it is deleted, and started again       nothing happens
+================== ====================================== ===================
+
+Only the owner of a partition does this, so it works the same in a folder, in a cluster and on PostgreSQL.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from durable.errors import JournalCorrupted
+from durable.journal import keys
+from durable.journal.codec import encode_value
+from durable.journal.entries import CANCEL
+from durable.runtime import births
+from durable.runtime.answer import Answer
+from durable.workflows.definition import REGISTRY
+from durable.workflows.schedules import NEW_PLAN, Plan, Progress, keep_time
+
+if TYPE_CHECKING:
+    from durable.runtime.engine import Engine
+
+log = logging.getLogger("durable")
+
+
+def install(engine: Engine, workflow_id: str) -> None:
+    """Make the store match the declaration of this schedule, if this node owns it."""
+    if engine.closed or engine.failure is not None or not engine.tenures.runs(workflow_id):
+        return
+    if not engine.storage.at_hand(workflow_id):
+        engine.storage.bring(workflow_id).add_done_callback(lambda _: install(engine, workflow_id))
+        return
+    try:
+        _install(engine, workflow_id, REGISTRY.schedules[workflow_id])
+    except JournalCorrupted as error:
+        log.error("%r cannot be updated: %s", workflow_id, error)
+
+
+def _install(engine: Engine, workflow_id: str, plan: Plan | None) -> None:
+    partition = keys.partition_of(workflow_id)
+    start = births.start_of(engine, workflow_id)
+    if start is not None and start.workflow != keep_time.name:
+        log.error("%r is not scheduled, because an execution of %r has that id", workflow_id, start.workflow)
+        return
+    execution = engine.find(workflow_id)
+    if plan is None:
+        if execution is not None:
+            engine.answer(execution, Answer(CANCEL, recorded=lambda: log.info("%r has ended", workflow_id)))
+    elif start is None:
+        input_json = keep_time.encode_input(Progress(plan, engine.now_ms(partition) // 1000))
+        births.create(engine, births.new_start(engine, keep_time.name, 1, input_json, workflow_id), workflow_id)
+    elif execution is not None and not execution.cancelled:
+        if refused := engine.post.accept(execution, workflow_id, NEW_PLAN, encode_value(plan), ""):
+            log.error("%r cannot be updated: %s", workflow_id, refused)
+    else:
+        if workflow_id not in engine.live and (row := engine.storage.status(workflow_id)) is not None:
+            list(births.bury(engine, workflow_id, row, "declared again"))
+        engine.batches.of(partition).effects.append((install, engine, workflow_id))  # once its end, or its deletion, is durable
