@@ -20,7 +20,7 @@ from durable.errors import JournalCorrupted
 from durable.journal import keys
 from durable.journal.codec import encode_value
 from durable.journal.entries import CANCEL
-from durable.runtime import births
+from durable.runtime import births, purging
 from durable.runtime.answer import Answer
 from durable.workflows.definition import REGISTRY
 from durable.workflows.schedules import NEW_PLAN, Plan, Progress, keep_time
@@ -61,6 +61,6 @@ def _install(engine: Engine, workflow_id: str, plan: Plan | None) -> None:
         if refused := engine.post.accept(execution, workflow_id, NEW_PLAN, encode_value(plan), ""):
             log.error("%r cannot be updated: %s", workflow_id, refused)
     else:
-        if workflow_id not in engine.live and (row := engine.storage.status(workflow_id)) is not None:
-            list(births.bury(engine, workflow_id, row, "declared again"))
+        if engine.at_rest(workflow_id) and (row := engine.storage.status(workflow_id)) is not None:
+            list(purging.bury(engine, workflow_id, row, "declared again"))
         engine.batches.of(partition).effects.append((install, engine, workflow_id))  # once its end, or its deletion, is durable
