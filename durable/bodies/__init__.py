@@ -1,5 +1,5 @@
-"""Chapter 3: running the bodies of functions: on the event loop, in threads, in processes of their own.
+"""Chapter 3: runs the bodies of functions on the event loop, in threads, or in separate processes.
 
-In reading order: `runner` (attempts, timeouts, cancellation), `threads`, `processes`. What becomes of an answer is not decided
-here: `durable.runtime.calls` does that.
+In reading order: `runner` (attempts, timeouts, cancellation), `endings`, `threads`, `processes`. `durable.runtime.calls`
+decides what happens to a result.
 """

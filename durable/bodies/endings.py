@@ -27,8 +27,9 @@ LIVES_ON_S = 1.0
 """Within this time, a program that ends is gone or has begun to close its node."""
 
 LAST_WORD_S = 0.3
-"""The same for an ordinary exception that may come from the program's end, because it says that something was closed
-(`was_closed`). It is shorter, because most such failures are real."""
+"""Like `LIVES_ON_S`, but for an exception that says that something was closed (`was_closed`). It is shorter, because most such
+failures are real.
+"""
 
 SHUT_DOWN = (
     "cannot schedule new futures after",
@@ -50,11 +51,11 @@ class Running(Protocol):
 
 
 class BodyTask(asyncio.Task[Any]):
-    """The task of one body, whatever the loop's task factory makes.
+    """The task that runs one body. It bypasses the loop's task factory.
 
-    ``interrupted`` is set when code outside the body cancels the task. Everything that a body starts runs in the body's context,
-    where `_CURRENT` is its ``call``. This tells a cancel by the body itself, by its inner tasks or by its own timeout from any
-    other cancel.
+    ``interrupted`` is set when code outside the body cancels the task. Everything that a body starts runs in the body's
+    context, where `_CURRENT` is its ``call``. That distinguishes outside cancels from those by the body, its inner tasks or
+    its own timeout.
 
     A body reports its own end, because a callback would cost one more turn of the event loop for each step. A body that is
     cancelled before it begins cannot do that, so a callback tells ``running``.
@@ -67,7 +68,7 @@ class BodyTask(asyncio.Task[Any]):
     interrupted = False
 
     def cancel(self, msg: Any | None = None) -> bool:
-        if not hasattr(self, "running"):  # it is being made, so its own first steps say this
+        if not hasattr(self, "running"):  # an eager task runs inside its constructor, so the body cancels itself
             return super().cancel(msg)
         if _CURRENT.get(None) is not self.call:
             self.interrupted = True
@@ -78,7 +79,7 @@ class BodyTask(asyncio.Task[Any]):
 
 def is_doubtful(error: BaseException | None) -> bool:
     """Whether a body that raises this was probably ended by the end of its program."""
-    if isinstance(error, asyncio.CancelledError):  # at the top only: a `TimeoutError` has one behind it, too
+    if isinstance(error, asyncio.CancelledError):  # causes do not count: every `TimeoutError` has such a cause
         return True
     return _is_any(error, _tells_of_an_end)
 
@@ -89,7 +90,7 @@ def was_closed(error: BaseException) -> bool:
 
 
 def _is_any(error: BaseException | None, test: Callable[[BaseException], bool]) -> bool:
-    """Whether the test holds for the exception, or for one behind it."""
+    """Whether the test holds for the exception, or for any of its causes."""
     seen: set[int] = set()
     while error is not None and id(error) not in seen:
         seen.add(id(error))

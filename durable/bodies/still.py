@@ -22,15 +22,17 @@ class Stillness:
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._told = False
+        """Whether the warning was logged since the queue was last empty."""
         self._taken = 0
+        """How many items have left the queue so far."""
 
     def added(self) -> None:
-        """Something waits in the queue."""
+        """Note that an item has joined the queue."""
         if self._timer is None and not self._told:
             self._timer = self._loop.call_later(STILL_S, self._look, self._taken)
 
     def took(self) -> None:
-        """Something has left the queue."""
+        """Note that an item has left the queue."""
         self._taken += 1
         if self._told and not self._length():
             self._told = False

@@ -1,4 +1,4 @@
-"""From a journal back to a running machine: commands matched, completions applied in their order.
+"""Rebuilds a running machine from a journal, by matching its commands and applying its completions in order.
 
 This is recovery without the node around it: pure, so that a test, the command line and a debugger can replay a journal that
 was exported from somewhere else.

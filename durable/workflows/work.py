@@ -28,7 +28,7 @@ class CallWork(msgspec.Struct, frozen=True, gc=False):
 
 
 class SideEffectWork(msgspec.Struct, frozen=True, gc=False):
-    """Run a callable that only the live code has."""
+    """Run a callable that is not registered: the workflow's code supplies it again on replay."""
 
     body: Callable[[], Any]
     limits: tuple[()] = ()
@@ -62,7 +62,7 @@ class ChildWork(msgspec.Struct, frozen=True, gc=False):
 
 
 class SleepUntil(msgspec.Struct, frozen=True, gc=False):
-    """Wait for a moment, in milliseconds since 1970."""
+    """Wait until a time, in milliseconds since 1970."""
 
     fire_at_ms: int
 
