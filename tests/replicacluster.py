@@ -6,48 +6,27 @@ A message takes a millisecond, an fsync two, and membership notices a death afte
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any
 
-from replicaworld import Disk
-
-from durable.copies.effects import (
-    Apply,
-    Committed,
-    Drop,
-    InstallSnapshot,
-    Lost,
-    Owned,
-    Persist,
-    ReadConfirmed,
-    Send,
-    SendSnapshot,
-    SendSynced,
-    snapshot_pieces,
-)
+from durable.copies.effects import Committed, Lost, Owned, ReadConfirmed, Send
 from durable.copies.messages import decode, encode
-from durable.copies.rows import PREFIX
+from durable.figures.station import Disk, Fsync, Station
 from durable.membership.member import NodeId
 from durable.replication import Replication, ReplicationTuning
+from durable.sim.eventqueue import EventQueue
 
 TRAVEL_S, FSYNC_S, NOTICE_S = 0.001, 0.002, 1.0
 
 
-class Host:
+class Host(Station):
     """One process: core, disk, and a record of what its engine was told."""
 
     def __init__(self, cluster: Cluster, name: NodeId, *, witness: bool = False) -> None:
+        super().__init__(name, Disk(f"disk-of-{name}".encode()))
         self.cluster = cluster
-        self.name = name
         self.witness = witness
-        self.disk = Disk(f"disk-of-{name}".encode())
-        self.core: Replication | None = None
-        self.life = 0
-        self.held: list[SendSynced] = []
-        self.syncing = False
-        self.mark = 0
         self.owned: dict[int, Any] = {}
         self.committed: dict[int, int] = {}
         self.confirmed: list[tuple[int, int]] = []
@@ -55,19 +34,10 @@ class Host:
         self.busy: list[int] = []
 
     def start(self) -> None:
-        self.life += 1
-        self.core = Replication(
-            self.name, self.disk.store_id, tuning=self.cluster.tuning, random=Random(f"{self.name}{self.life}"),
-            rows=sorted(row for row in self.disk.rows.items() if row[0].startswith(PREFIX)), witness=self.witness,
-            busy=lambda: self.busy, now=self.cluster.now,
-        )  # fmt: skip
-        self.held, self.syncing, self.mark, self.owned, self.committed = [], False, 0, {}, {}
+        random = Random(f"{self.name}{self.life + 1}")
+        self.boot(tuning=self.cluster.tuning, random=random, witness=self.witness, busy=lambda: self.busy, now=self.cluster.now)
+        self.owned, self.committed = {}, {}
         self.wake(self.life)
-
-    def stop(self) -> None:
-        self.core = None
-        self.disk.unsynced.clear()
-        self.disk.rows = dict(self.disk.safe)
 
     def wake(self, life: int) -> None:
         if self.core is not None and life == self.life:
@@ -80,20 +50,9 @@ class Host:
         core = self.core
         assert core is not None
         frames: dict[NodeId, list[Any]] = {}
-        for effect in core.effects():
+        for effect in self.carry_out(piece_bytes=500):
             if isinstance(effect, Send):
                 frames.setdefault(effect.to, []).append(effect.message)
-            elif isinstance(effect, SendSynced):
-                self.held.append(effect)
-            elif isinstance(effect, Persist | InstallSnapshot | Drop):
-                self.disk.write(getattr(effect, "clear", ()), effect.writes)
-                self.mark = effect.mark
-            elif isinstance(effect, Apply):
-                self.disk.write((), effect.writes)
-            elif isinstance(effect, SendSnapshot):
-                prefix = effect.partition.to_bytes(2, "big")
-                rows = sorted(row for row in self.disk.rows.items() if row[0].startswith(prefix))
-                frames.setdefault(effect.to, []).extend(snapshot_pieces(effect, self.disk.rows.get, rows, 500))
             elif isinstance(effect, Owned):
                 self.owned[effect.partition] = effect.epoch
             elif isinstance(effect, Lost):
@@ -106,23 +65,17 @@ class Host:
         for to, messages in frames.items():
             self.cluster.carry(self.name, to, encode([core.hello, *messages]))
         if (self.held or self.disk.unsynced) and not self.syncing:
-            self.syncing = True
-            held, self.held, mark, life, count = self.held, [], self.mark, self.life, len(self.disk.unsynced)
-            self.cluster.at(self.cluster.now + FSYNC_S, lambda: self.synced(life, mark, held, count))
+            life, fsync = self.life, self.begin_sync()
+            self.cluster.at(self.cluster.now + FSYNC_S, lambda: self.synced(life, fsync))
 
-    def synced(self, life: int, mark: int, held: list[SendSynced], count: int) -> None:
+    def synced(self, life: int, fsync: Fsync) -> None:
         core = self.core
         if core is None or life != self.life:
             return
-        self.syncing = False
-        done, self.disk.unsynced = self.disk.unsynced[:count], self.disk.unsynced[count:]
-        later = self.disk.unsynced
-        self.disk.unsynced = done
-        self.disk.sync()
-        self.disk.unsynced = later
-        for send in held:
+        self.end_sync(fsync)
+        for send in fsync.held:
             self.cluster.carry(self.name, send.to, encode([core.hello, send.message]))
-        core.synced(self.cluster.now, mark)
+        core.synced(self.cluster.now, fsync.mark)
         self.turn()
 
     def receive(self, sender: NodeId, frame: bytes) -> None:
@@ -148,9 +101,8 @@ class Cluster:
 
     def __init__(self, *names: str, partitions: int = 4, witnesses: Sequence[str] = (), **tuning: Any) -> None:
         self.tuning = ReplicationTuning(partitions=partitions, gossip_interval_s=1.0, **tuning)
-        self.now = 0.0
-        self.queue: list[tuple[float, int, Callable[[], None]]] = []
-        self.number = 0
+        self.queue = EventQueue()
+        self.at = self.queue.at
         self.cuts: set[tuple[str, str]] = set()
         self.hosts: dict[NodeId, Host] = {}
         for name in names:
@@ -169,9 +121,9 @@ class Cluster:
         assert core is not None
         return core
 
-    def at(self, when: float, what: Callable[[], None]) -> None:
-        self.number += 1
-        heapq.heappush(self.queue, (when, self.number, what))
+    @property
+    def now(self) -> float:
+        return self.queue.now
 
     def carry(self, sender: NodeId, to: NodeId, frame: bytes) -> None:
         host = self.hosts.get(to)
@@ -181,12 +133,9 @@ class Cluster:
     def run(self, seconds: float, until: Callable[[], bool] | None = None) -> float:
         """Let time pass; how much did, if ``until`` came true earlier."""
         begin, end = self.now, self.now + seconds
-        while self.queue and self.queue[0][0] <= end:
-            self.now, _, what = heapq.heappop(self.queue)
-            what()
+        while self.queue.step(end):
             if until is not None and until():
                 return self.now - begin
-        self.now = end
         assert until is None, f"not within {seconds} s"
         return seconds
 

@@ -10,22 +10,11 @@ from contextlib import suppress
 from random import Random
 from typing import Any
 
-from durable.copies.effects import (
-    Apply,
-    Committed,
-    Drop,
-    InstallSnapshot,
-    Owned,
-    Persist,
-    ReadConfirmed,
-    Send,
-    SendSnapshot,
-    SendSynced,
-    snapshot_pieces,
-)
+from durable.copies.effects import Committed, InstallSnapshot, Owned, ReadConfirmed, Send, SendSynced
 from durable.copies.messages import RosterNews, decode, encode
-from durable.copies.rows import PREFIX, Seal, decode_entry, decode_seal, is_seal
+from durable.copies.rows import Seal, decode_entry, decode_seal, is_seal
 from durable.errors import NoQuorum, NotOwner
+from durable.figures.station import Disk, Station, put
 from durable.membership.member import NodeId
 from durable.replication import ZERO, Replication, ReplicationTuning, Roster
 from durable.replication.replica import Replica
@@ -37,52 +26,6 @@ P = 0
 
 class Violation(AssertionError):
     """A law was broken."""
-
-
-class Disk:
-    """Rows; what was written since the last sync is lost at a crash, but for a random prefix of it."""
-
-    def __init__(self, store_id: bytes) -> None:
-        self.store_id = store_id
-        self.safe: dict[bytes, bytes] = {}
-        self.rows: dict[bytes, bytes] = {}
-        self.unsynced: list[tuple[tuple[bytes, ...], Any]] = []
-        self.past: list[dict[bytes, bytes]] | None = None
-        """What was safe once, if somebody wants to go back to it."""
-
-    def write(self, clear: tuple[bytes, ...], writes: Any) -> None:
-        self.unsynced.append((clear, writes))
-        put(self.rows, clear, writes)
-
-    def sync(self) -> None:
-        for clear, writes in self.unsynced:
-            put(self.safe, clear, writes)
-        self.unsynced.clear()
-        if self.past is not None:
-            self.past = [*self.past[-5:], dict(self.safe)]
-
-    def lose(self, random: Random) -> None:
-        """An fsync has failed, and took along some of what was safe before. The process that opens it next knows."""
-        self.safe = dict(random.choice(self.past or [self.safe]))
-        self.rows = dict(self.safe)
-
-    def crash(self, random: Random) -> None:
-        kept = random.randrange(len(self.unsynced) + 1)
-        for clear, writes in self.unsynced[:kept]:
-            put(self.safe, clear, writes)
-        self.unsynced.clear()
-        self.rows = dict(self.safe)
-
-
-def put(rows: dict[bytes, bytes], clear: tuple[bytes, ...], writes: Any) -> None:
-    if clear:
-        for key in [key for key in rows if key.startswith(clear)]:
-            del rows[key]
-    for key, value in writes:
-        if value is None:
-            rows.pop(key, None)
-        else:
-            rows[key] = value
 
 
 class Laws:
@@ -213,17 +156,25 @@ class WatchedReplication(Replication):
         self.home.laws = laws  # type: ignore[attr-defined]
 
 
-class Node:
-    """A core, its disk, and what waits for its disk."""
+class Node(Station):
+    """A station whose disk can fail."""
 
-    def __init__(self, name: NodeId, disk: Disk) -> None:
-        self.name = name
-        self.disk = disk
-        self.core: Replication | None = None
-        self.held: list[Send | SendSynced] = []
-        self.mark = 0
+    def __init__(self, name: NodeId) -> None:
+        super().__init__(name, Disk(name.encode()))
+        self.past: list[dict[bytes, bytes]] = []
+        """The durable rows after each of the last few syncs, in worlds where an fsync can fail."""
         self.rounds: dict[int, int] = {}
         """By round of reads: how many entries were committed anywhere when it was asked for."""
+
+    def crash(self, random: Random) -> None:
+        """Stop, keeping a random prefix of the unsynced writes."""
+        self.disk.sync(random.randrange(len(self.disk.unsynced) + 1))
+        self.stop()
+
+    def lose(self, random: Random) -> None:
+        """A failed fsync has destroyed some rows that were already durable."""
+        self.disk.safe = dict(random.choice(self.past or [self.disk.safe]))
+        self.disk.crash()
 
 
 class ReplicaWorld:
@@ -272,14 +223,13 @@ class ReplicaWorld:
         self.value = 0
         self.counts = {"commits": 0, "owned": 0, "snapshots": 0, "reads": 0}
         names = [NodeId(f"n{place}") for place in range(count)]
-        self.nodes = [Node(name, Disk(name.encode())) for name in names]
+        self.nodes = [Node(name) for name in names]
         self.by_name = {node.name: node for node in self.nodes}
         self.names = names
         roster = Roster(1, b"cluster", {name: name.encode() for name in names[:voters]}, (), self.tuning.settings)
         self.laws.rosters[1] = roster
         self.rosters = [roster]
         for node in self.nodes:
-            node.disk.past = [] if distrust else None
             self.start(node)
             self.hear_roster(node, roster)
             self.sync(node)
@@ -289,11 +239,8 @@ class ReplicaWorld:
     # Nodes
 
     def start(self, node: Node) -> None:
-        core = self.core_class(
-            node.name, node.disk.store_id, laws=self.laws, tuning=self.tuning, random=self.random, now=self.now,
-            rows=sorted(item for item in node.disk.rows.items() if item[0].startswith(PREFIX)),
-        )  # fmt: skip
-        node.core, node.mark, node.rounds = core, 0, {}
+        core = node.boot(self.core_class, laws=self.laws, tuning=self.tuning, random=self.random, now=self.now)
+        node.rounds = {}
         if self.change:  # rosters fall from the sky: nobody plans any
             core._voters.planner.ask = lambda change: None  # type: ignore[method-assign]
         for other in self.names:
@@ -301,9 +248,7 @@ class ReplicaWorld:
         self.laws.restarted(node.name, core)
 
     def stop(self, node: Node) -> None:
-        node.core = None
-        node.held.clear()
-        node.disk.crash(self.random)
+        node.crash(self.random)
 
     def hear_roster(self, node: Node, roster: Roster) -> None:
         core = node.core
@@ -316,11 +261,13 @@ class ReplicaWorld:
         core = node.core
         if core is None or not (node.disk.unsynced or node.held):
             return
-        node.disk.sync()
-        held, node.held = node.held, []
-        for send in held:
+        fsync = node.begin_sync()
+        node.end_sync(fsync)
+        if self.distrust:
+            node.past = [*node.past[-5:], dict(node.disk.safe)]
+        for send in fsync.held:
             self.put_on_net(node, send)
-        core.synced(self.now, node.mark)
+        core.synced(self.now, fsync.mark)
         self.laws.synced(node.name, core)
         self.take(node)
 
@@ -328,25 +275,15 @@ class ReplicaWorld:
         """Carry out the effects of a turn, as a shell does, and look at the laws."""
         core = node.core
         assert core is not None
-        for effect in core.effects():
+        for effect in node.carry_out(piece_bytes=200):
             kind = type(effect)
             if kind is Send:
                 self.put_on_net(node, effect)
-            elif kind is SendSynced:
-                self.send_synced(node, effect)
-            elif kind is Persist:
-                node.disk.write((), effect.writes)
-                node.mark = effect.mark
-            elif kind is Apply:
-                node.disk.write((), effect.writes)
-            elif kind is InstallSnapshot or kind is Drop:
-                node.disk.write(effect.clear, effect.writes)
-                node.mark = effect.mark
-                if kind is InstallSnapshot:
-                    self.counts["snapshots"] += 1
-                    self.laws.applied(node.name, effect.index, node.disk.rows)
-            elif kind is SendSnapshot:
-                self.send_snapshot(node, effect)
+            elif kind is SendSynced and self.mutation == "nofsync" and self.random.random() < 0.5:
+                self.put_on_net(node, node.held.pop())
+            elif kind is InstallSnapshot:
+                self.counts["snapshots"] += 1
+                self.laws.applied(node.name, effect.index, node.disk.rows)
             elif kind is Owned:
                 self.counts["owned"] += 1
                 self.laws.check(node.name, core)
@@ -359,17 +296,6 @@ class ReplicaWorld:
             elif kind is Committed:
                 self.counts["commits"] = max(self.counts["commits"], effect.index)
         self.laws.check(node.name, core)
-
-    def send_synced(self, node: Node, send: SendSynced) -> None:
-        if self.mutation == "nofsync" and self.random.random() < 0.5:
-            self.put_on_net(node, send)
-        else:
-            node.held.append(send)
-
-    def send_snapshot(self, node: Node, order: SendSnapshot) -> None:
-        rows = sorted(item for item in node.disk.rows.items() if item[0].startswith(b"\0\0"))
-        for piece in snapshot_pieces(order, node.disk.rows.get, rows, 200):
-            self.put_on_net(node, Send(order.to, piece))
 
     def put_on_net(self, node: Node, send: Any) -> None:
         if send.to in self.by_name:
@@ -426,7 +352,7 @@ class ReplicaWorld:
 
     def restart(self, node: Node) -> None:
         if self.distrust and self.random.random() < self.distrust:
-            node.disk.lose(self.random)
+            node.lose(self.random)
             self.laws.promised.pop(node.name, None)
             self.rename(node.disk)
         self.start(node)

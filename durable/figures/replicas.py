@@ -24,25 +24,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
-from durable.copies.effects import (
-    Apply,
-    Committed,
-    Drop,
-    Effect,
-    InstallSnapshot,
-    Lost,
-    Owned,
-    Persist,
-    ReadConfirmed,
-    RosterChanged,
-    Send,
-    SendSnapshot,
-    SendSynced,
-    snapshot_pieces,
-)
+from durable.copies.effects import Committed, Effect, Lost, Owned, ReadConfirmed, RosterChanged, Send
+from durable.figures.station import Disk, Station
 from durable.membership.member import NodeId
-from durable.ports import Write
-from durable.replication import PREFIX, Message, Replication, ReplicationTuning
+from durable.replication import Message, Replication, ReplicationTuning
 from durable.sim.eventqueue import EventQueue
 
 DELAY_S = (0.0005, 0.0025)
@@ -72,39 +57,18 @@ class Told:
     effect: Effect
 
 
-class Station:
-    """One node: a core, and a disk that forgets what was not synced."""
+class PausableStation(Station):
+    """A station that can be paused, as if by SIGSTOP."""
 
-    def __init__(self, name: NodeId, store_id: bytes) -> None:
-        self.name = name
-        self.store_id = store_id
-        self.core: Replication | None = None
-        """The running core, or None after a crash."""
+    def __init__(self, name: NodeId) -> None:
+        super().__init__(name, Disk(name.encode()))
+        self.synced = 0
+        """The mark of the last synced write."""
         self.paused = False
-        self.rows: dict[bytes, bytes] = {}
-        """The readable rows, synced or not."""
-        self.safe: dict[bytes, bytes] = {}
-        """The rows that would survive a crash."""
-        self.held: list[tuple[NodeId, Message]] = []
-        """The messages that are waiting for the next sync."""
-        self.syncing = False
-        self.mark = self.synced = 0
-        """The marks of the last write and of the last synced write."""
-        self.life = 0
-        """Grows with each start and crash, which invalidates the events scheduled before it."""
         self.meant: list[Callable[[], None]] = []
         """The calls made on this node while it was paused. They run first when it resumes."""
         self.missed: list[Callable[[], None]] = []
         """The messages and timers that became due while it was paused. They run next."""
-
-    def write(self, writes: list[Write], clear: tuple[bytes, ...] = ()) -> None:
-        if clear:
-            self.rows = {key: value for key, value in self.rows.items() if not key.startswith(clear)}
-        for key, value in writes:
-            if value is None:
-                self.rows.pop(key, None)
-            else:
-                self.rows[key] = value
 
 
 class Replicas:
@@ -123,7 +87,7 @@ class Replicas:
         self.queue = EventQueue()
         self.tuning = tuning or ReplicationTuning(partitions=1)
         self.seen: list[Said | Told] = []
-        self.stations: dict[NodeId, Station] = {}
+        self.stations: dict[NodeId, PausableStation] = {}
         self.live: dict[NodeId, bool] = {}
         self.carry: Callable[[Said, Callable[[], None]], bool] | None = None
         """A hook that can intercept each deliverable message. If it returns True, the message arrives only when the hook calls
@@ -147,35 +111,26 @@ class Replicas:
         """Start a process on the node's existing disk, or on an empty one if the node is new."""
         station = self.stations.get(name)
         if station is None:
-            station = self.stations[name] = Station(name, name.encode())
-        station.core = Replication(
-            name, station.store_id, tuning=self.tuning, random=Random(self.random.getrandbits(64)),
-            rows=sorted(row for row in station.rows.items() if row[0].startswith(PREFIX)), now=self.queue.now,
-        )  # fmt: skip
-        station.life += 1
-        station.mark = station.synced = 0
-        station.held, station.syncing, station.paused = [], False, False
+            station = self.stations[name] = PausableStation(name)
+        core = station.boot(tuning=self.tuning, random=Random(self.random.getrandbits(64)), now=self.queue.now)
+        station.synced, station.paused = 0, False
         station.meant, station.missed = [], []
         self.live[name] = True
         for other in self.stations.values():
             if other.core is not None:
                 other.core.seen(self.queue.now, name, True)
-                station.core.seen(self.queue.now, other.name, self.live[other.name])
+                core.seen(self.queue.now, other.name, self.live[other.name])
         self._turn(station)
 
     def crash(self, name: NodeId) -> None:
         """Kill the node's process, and lose its unsynced writes."""
-        station = self.stations[name]
-        station.core = None
-        station.life += 1
-        station.rows = dict(station.safe)
+        self.stations[name].stop()
 
     def wipe(self, name: NodeId) -> None:
         """Kill the node's process, and give it an empty disk with a new store id."""
         self.crash(name)
         station = self.stations[name]
-        station.rows, station.safe = {}, {}
-        station.store_id += b"'"
+        station.disk = Disk(station.disk.store_id + b"'")
 
     def pause(self, name: NodeId) -> None:
         """Pause the node. Anything that arrives waits until it resumes."""
@@ -251,13 +206,13 @@ class Replicas:
 
     # The shell
 
-    def _when_running(self, station: Station, happen: Callable[[], None]) -> None:
+    def _when_running(self, station: PausableStation, happen: Callable[[], None]) -> None:
         if station.paused:
             station.missed.append(happen)
         else:
             happen()
 
-    def _plan(self, station: Station, delay_s: float, happen: Callable[[Replication], None]) -> None:
+    def _plan(self, station: PausableStation, delay_s: float, happen: Callable[[Replication], None]) -> None:
         """Schedule a call on the core. It is dropped if the node crashes first, and delayed if the node is paused."""
         life = station.life
 
@@ -267,67 +222,52 @@ class Replicas:
 
         self.queue.at(self.queue.now + delay_s, lambda: self._when_running(station, due))
 
-    def _turn(self, station: Station) -> None:
+    def _turn(self, station: PausableStation) -> None:
         core = station.core
         if core is None:
             return
         deadline = core.next_deadline()
-        effects = core.effects()
+        effects = list(station.carry_out(self.tuning.piece_bytes))
         for effect in effects:
             match effect:
-                case Persist() | Apply():
-                    station.write(list(effect.writes))
-                case InstallSnapshot() | Drop():
-                    station.write(list(effect.writes), effect.clear)
                 case Send():
                     self._send(station, effect.to, effect.message)
-                case SendSynced():
-                    station.held.append((effect.to, effect.message))
-                case SendSnapshot():
-                    self._send_snapshot(station, effect)
                 case Committed() | Owned() | Lost() | ReadConfirmed() | RosterChanged():
                     self.seen.append(Told(self.queue.now, station.name, effect))
-            if isinstance(effect, Persist | InstallSnapshot | Drop):
-                station.mark = effect.mark
         if effects:
             self._sync(station)
         self._plan(station, max(0.0, deadline - self.queue.now), lambda core: self._tick(station, core, deadline))
 
-    def _tick(self, station: Station, core: Replication, deadline: float) -> None:
+    def _tick(self, station: PausableStation, core: Replication, deadline: float) -> None:
         if core.next_deadline() == deadline:  # otherwise a later turn has rescheduled it
             core.tick(self.queue.now)
             self._turn(station)
 
-    def _sync(self, station: Station) -> None:
+    def _sync(self, station: PausableStation) -> None:
         if station.syncing:
             return
         if station.mark == station.synced:
             self._release(station)
             return
-        mark, rows, held = station.mark, dict(station.rows), station.held
-        station.syncing, station.held = True, []
+        fsync = station.begin_sync()
 
         def done(core: Replication) -> None:
-            station.safe, station.synced, station.syncing = rows, mark, False
-            core.synced(self.queue.now, mark)
-            for to, message in held:
-                self._send(station, to, message)
+            station.end_sync(fsync)
+            station.synced = fsync.mark
+            core.synced(self.queue.now, fsync.mark)
+            for send in fsync.held:
+                self._send(station, send.to, send.message)
             self._turn(station)
             self._sync(station)
 
         self._plan(station, self.random.uniform(*SYNC_S), done)
 
-    def _release(self, station: Station) -> None:
+    def _release(self, station: PausableStation) -> None:
         held, station.held = station.held, []
-        for to, message in held:
-            self._send(station, to, message)
+        for send in held:
+            self._send(station, send.to, send.message)
 
-    def _send_snapshot(self, station: Station, order: SendSnapshot) -> None:
-        rows = sorted(row for row in station.rows.items() if row[0].startswith(order.partition.to_bytes(2, "big")))
-        for piece in snapshot_pieces(order, station.rows.get, rows, self.tuning.piece_bytes):
-            self._send(station, order.to, piece)
-
-    def _send(self, station: Station, to: NodeId, message: Message) -> None:
+    def _send(self, station: PausableStation, to: NodeId, message: Message) -> None:
         source, core = station.name, station.core
         target = self.stations.get(to)
         if core is None or target is None:

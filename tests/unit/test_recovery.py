@@ -14,7 +14,7 @@ from random import Random
 from typing import Any
 
 import pytest
-from replicaworld import KINDS, P, ReplicaWorld, put
+from replicaworld import KINDS, P, ReplicaWorld
 
 import durable
 from durable import Context, NodeStorage
@@ -36,6 +36,7 @@ from durable.copies.rows import (
     state_key,
 )
 from durable.errors import ClusterError, JoinRejected, StoreError, StoreLocked
+from durable.figures.station import put
 from durable.journal.entries import Status
 from durable.journal.keys import PARTITIONS
 from durable.membership.member import NodeAddress, NodeId
@@ -331,7 +332,7 @@ def test_when_nothing_can_be_missing_everything_that_was_committed_is_there(kind
         random = Random(seed)
         stores: dict[NodeId, dict[bytes, bytes]] = {}
         for node in world.nodes:
-            node.disk.crash(random)
+            node.crash(random)
             stores[node.name] = node.disk.safe
         for _ in range(6):
             names = random.sample(world.names, random.randint(1, len(world.names)))
