@@ -25,6 +25,7 @@ from replicaworld import WatchedReplica
 from durable.cluster import host
 from durable.cluster.folder import STORE_ID_BYTES
 from durable.cluster.replicated import ReplicatedLog
+from durable.cluster.stamps import Stamps
 from durable.copies.effects import Owned
 from durable.copies.messages import ZERO
 from durable.copies.rows import ROSTER, ReplicaState, encode_row, state_key
@@ -152,6 +153,7 @@ def disks_by_name(patch: pytest.MonkeyPatch) -> None:
         return str(process.name).encode().ljust(STORE_ID_BYTES)
 
     patch.setattr(host, "store_id", store_id)
+    patch.setattr(Stamps, "lacks", lambda *_: False)  # or its peers would notice
 
 
 def rosters_alone(patch: pytest.MonkeyPatch) -> None:

@@ -19,6 +19,7 @@ from bookstitch.stage import Goal
 from cluster import Cluster
 from five_nodes import FiveNodes
 
+from durable.cluster.stamps import Stamps
 from durable.copies.messages import ZERO, Epoch, Promise
 from durable.errors import StoreError
 from durable.replication import Replication
@@ -85,6 +86,15 @@ class ClusterWithoutFsync(Cluster):
 
 class NoFsync(Case):
     world = ClusterWithoutFsync
+
+    @contextmanager
+    def _broken(self) -> Iterator[None]:
+        """Also switch off the check by which the two other nodes would notice the forgetful disks, and stop them."""
+        lacks, Stamps.lacks = Stamps.lacks, lambda *_: False  # type: ignore[method-assign]
+        try:
+            yield
+        finally:
+            Stamps.lacks = lacks  # type: ignore[method-assign]
 
 
 class ReplicaOfOne(Replica):

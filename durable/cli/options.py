@@ -82,6 +82,14 @@ def since_of(text: str) -> float | datetime:
     raise ArgumentTypeError(f"{text[:40]!r} is not a time; give one like 90s, 15m, 2h, 7d or 2026-01-31T12:00")
 
 
+def patience_of(text: str) -> float:
+    """How long to wait, in seconds."""
+    with contextlib.suppress(ValueError):
+        if 0 < (seconds := float(text)) < float("inf"):
+            return seconds
+    raise ArgumentTypeError(f"{text[:40]!r} is not a number of seconds above 0")
+
+
 def json_of(text: str) -> Any:
     """A value in JSON."""
     try:

@@ -23,27 +23,42 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from random import Random
+from typing import Any
 
-from durable.cluster.ask import Copies
+from durable.cluster.ask import Copies, Report
 from durable.cluster.config import ClusterConfig
+from durable.cluster.departures import Departures
 from durable.cluster.events import EventStream
 from durable.cluster.folder import STORE_ID_BYTES, claim, release, store_id
 from durable.cluster.founding import WITNESS_ALONE
+from durable.cluster.pulses import Pulses
 from durable.cluster.remembered import KEY, Remembered
 from durable.cluster.replicated import ReplicatedLog
+from durable.cluster.stamps import Stamps
 from durable.copies.messages import Epoch, Roster
 from durable.copies.rows import PREFIX
-from durable.desk.requests import Post
-from durable.errors import ClusterError, JoinRejected, NoQuorum, NotOwner, ProtocolError, StoreError, StoreFull
+from durable.desk.requests import Post, Request
+from durable.errors import (
+    ClusterError,
+    JoinRejected,
+    NoQuorum,
+    NotOwner,
+    ProtocolError,
+    StoreCorrupted,
+    StoreError,
+    StoreFull,
+    Unreachable,
+)
 from durable.journal.entries import Envelope, Failure, StatusRow
-from durable.journal.keys import PARTITIONS
+from durable.journal.keys import PARTITIONS, STORE_ID
 from durable.membership.joining import settings_that_differ
 from durable.membership.member import Member, NodeAddress, NodeId
 from durable.ports import Batch, Clock, Entropy, Link, Transport
+from durable.replication import progress
 from durable.replication.replication import Replication
 from durable.replication.roles import Role
 from durable.routing.partitions import PartitionRing
@@ -51,7 +66,7 @@ from durable.routing.router import Router
 from durable.rpc.calls import RpcClient, RpcServer
 from durable.rpc.frames import ANSWER, REPLICATION, REQUEST
 from durable.rpc.peers import Peers
-from durable.rpc.remote import RemoteDesk
+from durable.rpc.remote import SLICE_S, RemoteDesk
 from durable.runtime.config import NodeConfig
 from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
@@ -65,15 +80,49 @@ GRACE_S = 1.0
 
 
 class Host:
-    """Made when the node begins to listen, so that it is on the loop.
+    """The part of a node that keeps journals and runs workflows. It must be made on the event loop.
 
     Args:
-        config, node_config: what the node, and its engine, are told.
-        storage: where everything is kept.
-        transport, clock, entropy, syncer: the world.
-        address_of: where a member listens, None for one that is not known.
+        config, node_config: the settings of the node, and of its engine.
+        storage: the node's store.
+        transport, clock, entropy, syncer: the ports.
+        addresses: where each known member listens; the node keeps it up to date.
         ring: the node's ring, which the router reads.
+        life: a number that no earlier start of this node had.
     """
+
+    ran_alone: bool
+    """Whether the store was used without a cluster. Such a node ignores other clusters, whose copies would overwrite its rows."""
+    owned_now: dict[int, int]
+    """The partitions that the engine runs, each with the counter of its epoch."""
+    streams: list[EventStream[dict[int, int]]]
+    """The listeners that are told when ``owned_now`` changes."""
+    peers: Peers
+    """The links that this node has dialled. Replication and requests share them."""
+    remembered: Remembered
+    """The members' addresses, kept on disk for the next start."""
+    core: Replication
+    """The replication protocol. It decides, and ``log`` carries out its effects."""
+    log: ReplicatedLog
+    """Makes the engine's batches durable at a majority."""
+    pulses: Pulses
+    """What this node knows of its peers' links, clocks, versions and disks."""
+    departures: Departures
+    """Stops this node, lets it leave, or removes another."""
+    engine: Engine
+    """Runs the workflows of the owned partitions."""
+    router: Router
+    """Guesses the owner of each partition."""
+    calls: RpcClient
+    """Sends requests to other nodes."""
+    server: RpcServer
+    """Answers the requests of other nodes and of clients."""
+    desk: RemoteDesk
+    """Answers this process's own requests, here or through ``calls``."""
+    on_roster: Callable[[], None]
+    """Called when a new roster is known."""
+    on_failed: Callable[[BaseException], None]
+    """Called when the disk has failed, and the node has to end."""
 
     def __init__(
         self,
@@ -85,18 +134,19 @@ class Host:
         clock: Clock,
         entropy: Entropy,
         syncer: Syncs,
-        address_of: Callable[[NodeId], NodeAddress | None],
+        addresses: Mapping[NodeId, NodeAddress],
         ring: PartitionRing,
+        life: int,
     ) -> None:
         if 2 * node_config.value_bytes_max > ReplicatedLog.batch_bytes_max:  # a message stands in the journal and in the outbox
             most = ReplicatedLog.batch_bytes_max // 2
             raise ValueError(f"value_bytes_max is {node_config.value_bytes_max:,}; in a cluster it is {most:,} at most")
         self._me = NodeId(config.node_id)
-        self.ran_alone = storage.is_single()  # then it must not hear of a cluster: it would be filled with what others have
-        self._address_of = address_of
+        self._addresses = addresses
+        self._entropy = entropy
         self._dropped = transport.dropped
-        self.streams: list[EventStream[dict[int, int]]] = []
-        self.owned_now: dict[int, int] = {}
+        self.ran_alone = storage.is_single()
+        self.streams, self.owned_now = [], {}
         self.peers = Peers(transport)
         self.remembered = Remembered(self._me, storage.store.get(KEY), self._keep)
         self.core = Replication(
@@ -114,8 +164,18 @@ class Host:
             if differ:
                 raise JoinRejected(f"the cluster of this folder was born with other settings: {differ}. Give the node the same")
         claim(storage.store, self.core)
-        self.log = ReplicatedLog(self.core, storage.store, syncer, self._post, self)
+        stamps = Stamps(storage.store, self.core.home.store_id, life)
+        self.pulses = Pulses(self.core, stamps, clock, self._link_to, self._set_back)
+        self.log = ReplicatedLog(self.core, storage.store, syncer, self._post, self, self.pulses)
+        self.departures = Departures(self.log, self.pulses)
         self.engine = Engine(storage, node_config, self.log, clock, entropy, courier=self, elsewhere=self._elsewhere)
+        self._open_desks(config, ring)
+        if store := on_disk(storage.store):
+            store.on_sync_failed = lambda error: self._distrust(store.folder, entropy, error)
+        self.on_roster = lambda: None
+        self.on_failed = lambda error: None
+
+    def _open_desks(self, config: ClusterConfig, ring: PartitionRing) -> None:
         self.router = Router(ring, self._me)
         self.calls = RpcClient(self.peers)
         local = LocalDesk(self.engine)
@@ -123,19 +183,15 @@ class Host:
         self.desk = RemoteDesk(
             self.router,
             self.calls,
-            address_of,
-            entropy,
+            self._addresses.get,
+            self._entropy,
             local=local,
             copy=self._final,
             rpc_timeout_s=config.rpc_timeout,
             replicas=config.replicas,
             owners=self.owners,
         )
-        if store := on_disk(storage.store):
-            store.on_sync_failed = lambda error: self._distrust(store.folder, entropy, error)
-        self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final)
-        self.on_roster: Callable[[], None] = lambda: None
-        self.on_failed: Callable[[BaseException], None] = lambda error: None
+        self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final, relay=self._relay)
 
     # What the transport brings
 
@@ -167,14 +223,26 @@ class Host:
             self._dropped["it ran alone"] += 1
             return
         length = int.from_bytes(data[1:2])
+        sender = NodeId("")
         try:
             sender = NodeId(data[2 : 2 + length].decode())
             self.log.receive(sender, data[2 + length :])
-        except (ProtocolError, UnicodeDecodeError):
+        except (ProtocolError, UnicodeDecodeError) as error:
             self._dropped["unreadable"] += 1
+            self.pulses.unreadable(sender, str(error))
+
+    async def _relay(self, to: NodeAddress, request: Request[Any]) -> Any:
+        """Pass a client's request on to a member that has no room for the client."""
+        if to not in self._addresses.values():
+            raise Unreachable(f"{self._me} knows no member at {to}. Nothing was sent")
+        return await self.calls.call(to, request, self.desk.rpc_timeout_s + SLICE_S)
+
+    def _link_to(self, node: NodeId) -> Link | None:
+        address = self._addresses.get(node)
+        return None if address is None else self.peers.open_link(address)
 
     def _post(self, to: NodeId, frame: bytes) -> bool:
-        address = self._address_of(to)
+        address = self._addresses.get(to)
         if address is None:
             self._dropped["not sent: unknown member"] += 1
             return False
@@ -188,6 +256,9 @@ class Host:
         if member.node_id != self._me:
             if not member.status.is_live:
                 self.calls.gone(member.address)
+            elif not self.core.home.is_live(member.node_id):
+                self.pulses.came_alive(member.node_id)
+                self.core.withdraw(member.node_id)  # an order to remove it was meant for a dead node
             self.log.seen(member.node_id, member.status.is_live)
 
     # What the log tells
@@ -206,7 +277,7 @@ class Host:
         self._tell()
 
     def roster_changed(self, roster: Roster) -> None:
-        log.info("%s: roster %d: %s", self._me, roster.version, ", ".join(roster.voters))
+        log.info("%s knows roster %d, with the voters %s", self._me, roster.version, ", ".join(roster.voters))
         self.on_roster()
 
     def failed(self, error: BaseException) -> None:
@@ -245,6 +316,28 @@ class Host:
                 lacks,
                 mark,
             )
+
+    def _set_back(self, peer: NodeId) -> None:
+        """R7. A peer has proved that this disk once held more. Give the disk a new id, and stop the node: raises `StoreError`."""
+        store, new_id = self.engine.storage.store, self._entropy.random_bytes(STORE_ID_BYTES)
+        what = (
+            f"the store of {self._me} holds less than it had acknowledged to {peer}: it was restored from a backup, or cloned, or "
+            "its disk has lost writes"
+        )
+        if list(self.voters) == [self._me]:
+            log.critical("%s. It carries on, because it knows no other voter that could fill it", what)
+            return
+        if disk := on_disk(store):
+            try:
+                distrust(disk.folder, new_id, what)
+            except OSError as error:
+                raise StoreCorrupted(f"{what}. It could not be marked ({error}): start the node on an empty folder") from error
+        else:
+            store.write([(STORE_ID, new_id)])
+            store.sync()
+        raise StoreCorrupted(
+            f"{what}. It must not vote, and is marked as distrusted. Start the node again: it votes when the others have filled it"
+        )
 
     def _tell(self) -> None:
         """Who listens gets the newest, and misses what was in between."""
@@ -287,7 +380,30 @@ class Host:
     def standing(self, members: Iterable[Member]) -> tuple[dict[NodeId, Role], Copies]:
         """What everybody is to the journals, and this node's own copies."""
         named = dict.fromkeys([*(one.node_id for one in members), *self.voters])
-        return {node: self.core.role(node) for node in named}, Copies(*self.core.copies)
+        owned, complete, lacking = self.core.copies
+        if self.core.roster is None:
+            lacking = self.core.tuning.partitions  # any of them may turn out to be its share
+        lagging = len(progress.adrift(self.core, asyncio.get_running_loop().time()))
+        return {node: self.core.role(node) for node in named}, Copies(owned, complete - lagging, lacking, lagging)
+
+    def report(self) -> Report:
+        """Return what this node knows of its copies and its peers."""
+        core, now = self.core, asyncio.get_running_loop().time()
+        everybody = {node: self.pulses.contact(node) for node in core.home.live if node != self._me}
+        contacts = {node: one for node, one in everybody.items() if one.unreadable or core.role(node) is not Role.MEMBER}
+        heard = [self._me, *(node for node, one in contacts.items() if not one.silent_s)]
+        votes = {node for node in heard if core.role(node) is not Role.NEW_DISK}
+        sets = enumerate(map(core.replica_set, range(core.tuning.partitions)))
+        buried = [node for node in self.voters if node in self._addresses and not core.home.is_live(node)]
+        return Report(
+            replicas=core.tuning.replicas,
+            roster=core.roster.version if core.roster is not None else 0,
+            owned=progress.of_owned(core, now),
+            adrift=progress.adrift(core, now),
+            no_majority=[partition for partition, nodes in sets if nodes and 2 * len(votes.intersection(nodes)) <= len(nodes)],
+            contacts=contacts,
+            tcp_only=[self._addresses[node] for node in buried if not self.pulses.contact(node).silent_s],
+        )
 
     async def carry(self, envelope: Envelope) -> Failure | None:
         """Bring an envelope to the owner of its receiver. Raises `ClusterError`: not yet."""
@@ -298,26 +414,10 @@ class Host:
 
     # The end
 
-    async def leave(self, within_s: float) -> None:
-        """Hand over, and be taken out of the roster; return when nobody needs this node's copies or is there to take them over, or
-        after ``within_s``.
-        """
-        core = self.core
-        if core.roster is None or not core.roster.voters.keys() - {self._me, *core.roster.witnesses}:
-            return  # nobody to leave anything to: a witness owns nothing
-        self.log.tell(core.ask_out)
-        self.log.tell(core.hand_over_all)
-        if not core.may_leave:
-            log.info("%s leaves, within %g s: %s", self._me, within_s, core.leaving)
-        if not await self.log.until(lambda: core.may_leave, within_s):
-            log.warning(
-                "%s goes after %g s, before the others can do without it (%s). Nothing is lost: it stays a voter, and its folder "
-                "holds what it held. Start it again if something waits for it; let it leave when the others are there",
-                self._me,
-                within_s,
-                core.leaving,
-            )
-        elif self._me not in self.voters:
+    async def leave(self, within_s: float | None) -> None:
+        """Leave the roster (`Departures.leave`). If that succeeds, the folder is free for a node of another name."""
+        if await self.departures.leave(within_s):
+            log.info("%s has left the cluster: other nodes hold all that it held", self._me)
             with suppress(StoreError):  # then the folder keeps its name
                 release(self.engine.storage.store)
 

@@ -10,7 +10,8 @@ node joins, it asks these too.
 a name that was heard of                      its address is
 ============================================  ==============================================
 a member, alive, suspected, or found dead     kept, the newest
-left                                          forgotten
+stopped, and still on the roster              kept
+left for good                                 forgotten
 no member any more, on the roster             kept: it is expected back
 neither                                       forgotten
 ============================================  ==============================================
@@ -53,7 +54,7 @@ class Remembered:
         """The list of members has changed, or the roster. ``voters``: none if no roster is known."""
         at = {node: address for node, address in self._at.items() if node in voters or not voters}
         for member in members:
-            if member.status is MemberStatus.LEFT:
+            if member.status is MemberStatus.LEFT and member.node_id not in voters:
                 at.pop(member.node_id, None)
             elif member.node_id != self._me:
                 at[member.node_id] = member.address

@@ -34,6 +34,9 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from msgspec.structs import replace
+
+from durable.cluster.pulses import Pulses
 from durable.cluster.snapshots import SnapshotSender
 from durable.copies.effects import (
     Apply,
@@ -52,7 +55,7 @@ from durable.copies.effects import (
     SendSynced,
 )
 from durable.copies.frames import ENTRY_BYTES_MAX, frames
-from durable.copies.messages import Epoch, Message, Roster, decode, encode
+from durable.copies.messages import Epoch, Hello, Message, Roster, decode, encode
 from durable.errors import ClusterError, DurableError, NotOwner, Overloaded, StoreError, ValueTooLarge
 from durable.membership.member import NodeId
 from durable.ports import Batch, Store, Write
@@ -91,16 +94,24 @@ class ReplicatedLog:
         syncer: makes writes to the store durable.
         post: sends a frame to a member; may lose it. False: it is not taken now.
         owner: is told what is owned.
+        pulses: adds a pulse to some frames, and reads those of the peers.
     """
 
     def __init__(
-        self, core: Replication, store: Store, syncer: Syncs, post: Callable[[NodeId, bytes], bool], owner: Owner
+        self,
+        core: Replication,
+        store: Store,
+        syncer: Syncs,
+        post: Callable[[NodeId, bytes], bool],
+        owner: Owner,
+        pulses: Pulses | None = None,
     ) -> None:
         self.core = core
         self._store = store
         self._syncer = syncer
         self._post = post
         self._owner = owner
+        self._pulses = pulses
         self._loop = asyncio.get_running_loop()
         self._snapshots = SnapshotSender(store, self._say, core.tuning.piece_bytes)
         self._waiting: dict[int, deque[tuple[int, asyncio.Future[None]]]] = {}
@@ -109,6 +120,8 @@ class ReplicatedLog:
         self._held: list[tuple[NodeId, Message]] = []
         self._written, self._synced = 0, -1
         """Marks. Not even what was found is known to be on the disk: a process that died may have left it with the system only."""
+        self._stamped = 0
+        """The last mark that was recorded in the store (`durable.cluster.stamps`)."""
         self._watchers: list[asyncio.Event] = []
         self._scheduled = False
         self._timer: asyncio.TimerHandle | None = None
@@ -176,6 +189,12 @@ class ReplicatedLog:
             return
         messages = decode(frame)
         now = self._loop.time()
+        if self._pulses is not None and messages and isinstance(messages[0], Hello):
+            try:
+                self._pulses.heard(now, sender, messages[0].pulse)
+            except StoreError as error:  # perhaps the disk was set back: then it must not answer even this frame
+                self._fail(error)
+                return
         for message in messages:
             self.core.receive(now, sender, message)
         self._touch()
@@ -190,7 +209,7 @@ class ReplicatedLog:
         what(self._loop.time())
         self._touch()
 
-    async def until(self, holds: Callable[[], bool], within_s: float) -> bool:
+    async def until(self, holds: Callable[[], bool], within_s: float | None) -> bool:
         """Wait until something holds of the core; looked at after every turn. False if it did not come about in time."""
         turned = asyncio.Event()
         self._watchers.append(turned)
@@ -287,6 +306,9 @@ class ReplicatedLog:
         self._touch()
 
     def _write(self, writes: list[Write]) -> None:
+        if self._pulses is not None and self._stamped < self._written:
+            self._stamped = self._written
+            writes.append(self._pulses.stamps.row(self._written))
         if writes:
             self._store.write(writes)
 
@@ -295,20 +317,25 @@ class ReplicatedLog:
         self._store.write([*gone, *effect.writes])
 
     def _send(self, messages: dict[NodeId, list[Message]]) -> None:
-        hello = self.core.hello
-        said: list[tuple[list[Message], list[NodeId]]] = []
+        plain = self.core.hello
+        said: list[tuple[Hello, list[Message], list[NodeId]]] = []
         for to, mine in messages.items():
-            if said and said[-1][0] == mine:  # an owner says the same to all its copies
-                said[-1][1].append(to)
+            hello = self._with_pulse(plain, to)
+            if said and said[-1][0] is hello and said[-1][1] == mine:  # an owner says the same to all its copies
+                said[-1][2].append(to)
             else:
-                said.append((mine, [to]))
-        for mine, peers in said:
+                said.append((hello, mine, [to]))
+        for hello, mine, peers in said:
             for frame in frames(hello, mine):
                 for to in peers:
                     self._give(to, frame)
 
     def _say(self, to: NodeId, message: Message) -> bool:
-        return self._give(to, encode([self.core.hello, message]))
+        return self._give(to, encode([self._with_pulse(self.core.hello, to), message]))
+
+    def _with_pulse(self, hello: Hello, to: NodeId) -> Hello:
+        pulse = self._pulses.due(to) if self._pulses is not None else b""
+        return replace(hello, pulse=pulse) if pulse else hello
 
     def _give(self, to: NodeId, frame: bytes) -> bool:
         """A frame that cannot be sent is lost, whatever the reason: the rest of the turn has to be done."""

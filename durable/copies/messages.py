@@ -79,6 +79,8 @@ class Hello(Struct, frozen=True, array_like=True, tag=1):
     cluster_id: _Store
     roster_version: _Number
     stands: bool
+    pulse: bytes = b""
+    """What the sender's shell tells the receiver's now and then (`durable.cluster.pulses`). The core does not read it."""
 
 
 class PreVote(Struct, frozen=True, array_like=True, tag=2):

@@ -50,9 +50,11 @@ SETTLED_INTERVALS = 5
 class Peer:
     """The owner's view of one follower (etcd's ``Progress``)."""
 
-    __slots__ = ("heard_at", "listed", "match", "promised")
+    __slots__ = ("goal", "goal_at", "heard_at", "listed", "match", "promised")
 
     def __init__(self, now: float) -> None:
+        self.goal, self.goal_at = 0, now
+        """A commit index, and when it was current. A copy whose ``match`` is below it has lagged since then (`progress`)."""
         self.listed = 0
         """The checksum of the last digest line that was sent to the peer."""
         self.match = NOT_ADOPTED
@@ -317,6 +319,8 @@ class Owner:
         replica, tuning, now = self.replica, self.replica.home.tuning, self.replica.home.now
         self.have = 1
         for node, peer in self.peers.items():
+            if peer.match >= peer.goal:
+                peer.goal, peer.goal_at = replica.commit, now
             if replica.is_member(node) and peer.promised <= self.epoch:
                 self.have += now - self.heard(node, peer) <= tuning.owner_timeout_s
         if self.have >= replica.quorum():

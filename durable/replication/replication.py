@@ -282,6 +282,10 @@ class Replication:
         self.home.now = now
         self._voters.wish(AskChange(node or self.home.me, None, False))
 
+    def withdraw(self, node: NodeId) -> None:
+        """Stop asking for another node to be taken out of the roster."""
+        self._voters.wishes.pop(node, None)
+
     def hand_over_all(self, now: float) -> None:
         """Stop standing for election, and hand each partition to another member as soon as one has caught up."""
         self.home.now = now

@@ -9,6 +9,7 @@ what happens                       what the caller sees
 =================================  ==========================================================================================
 an error over there                the same error here (`requests.fault_of`)
 nobody could be called             `Unreachable`: it was not sent
+the node has no room for a client  nothing, if another node passes the request on; otherwise `TooManyClients`
 the link was lost, or the          `Unanswered`, an `Unreachable`: it was sent, and may have been done
 deadline came
 `CALLS_MAX` under way on the link  `Overloaded`: it was not sent (the far side keeps the same bound, and says the same)
@@ -33,13 +34,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
 
 from durable.desk.requests import Outcome, Request, Wait
-from durable.errors import ClusterError, DurableError, EncodingError, Overloaded, Unanswered, Unreachable
+from durable.errors import ClusterError, DurableError, EncodingError, Overloaded, TooManyClients, Unanswered, Unreachable
 from durable.rpc.frames import ANSWER, REQUEST
 from durable.rpc.peers import Peers
 from durable.rpc.requests import ANSWERS, Answer, Ask, Fault, Numbered, Owned, Owners, Withdraw, error_of, fault_of
@@ -106,13 +107,13 @@ class Questions:
         finally:
             self._forget(link, number)
 
-    def _send(self, link: Link, request: Request[Any]) -> tuple[int, asyncio.Future[Any]]:
+    def _send(self, link: Link, request: Request[Any], to: NodeAddress | None = None) -> tuple[int, asyncio.Future[Any]]:
         waiting = self._under_way.setdefault(link, _UnderWay())
         if full := waiting.full(request):
             raise Overloaded(f"{full} at {link.peer} are under way. Nothing was sent: ask again later")
         self._number = number = self._number + 1
         try:
-            queued = link.send(_written(Ask(number, request)))
+            queued = link.send(_written(Ask(number, request, to)))
         except ValueError as error:
             raise Overloaded(f"the request is too long to be sent: {error}") from error
         if not queued:
@@ -170,9 +171,9 @@ class RpcClient(Questions):
         sent: tuple[Link, int] | None = None
         try:
             async with asyncio.timeout(within_s):
-                link = await self._peers.link(to)
+                link, onward = await self._way_to(to)
                 self.check()  # it may have ended meanwhile
-                number, future = self._send(link, request)
+                number, future = self._send(link, request, onward)
                 sent = link, number
                 return await future
         except TimeoutError:
@@ -182,6 +183,15 @@ class RpcClient(Questions):
         finally:
             if sent is not None:
                 self._forget(*sent)
+
+    async def _way_to(self, to: NodeAddress) -> tuple[Link, NodeAddress | None]:
+        """Return the link to a node. If the node is full, return a link to another, and the address to pass the request on to."""
+        try:
+            return await self._peers.link(to), None
+        except TooManyClients:
+            if (other := self._peers.any_link()) is None:
+                raise
+            return other, to
 
     def check(self) -> None:
         """Raises `ClusterError` if nothing is asked."""
@@ -213,6 +223,7 @@ class RpcServer:
         dropped: where what cannot be read is counted.
         owners: which partitions are whose, as far as this node knows.
         copy: how an execution ended, if this node has rows that may say it, whoever owns them.
+        relay: passes a request on to another member, and returns its answer.
     """
 
     def __init__(
@@ -222,11 +233,13 @@ class RpcServer:
         *,
         owners: Callable[[], list[Owned]] | None = None,
         copy: Callable[[str], StatusRow | None] | None = None,
+        relay: Callable[[NodeAddress, Request[Any]], Awaitable[Any]] | None = None,
     ) -> None:
         self._desk = desk
         self._dropped = dropped
         self._owners = owners
         self._copy = copy
+        self._relay = relay
         self._under_way: dict[Link, _UnderWay[asyncio.Task[None]]] = {}
 
     def __len__(self) -> int:
@@ -280,7 +293,8 @@ class RpcServer:
 
     async def _serve(self, link: Link, ask: Ask) -> None:
         try:
-            value = msgspec.Raw(_encoder.encode(await self._answer(ask.request)))
+            answer = self._answer(ask.request) if ask.to is None or self._relay is None else self._relay(ask.to, ask.request)
+            value = msgspec.Raw(_encoder.encode(await answer))
             self._say(link, Answer(ask.number, value))
         except DurableError as error:
             self._say(link, Answer(ask.number, _NOTHING, fault_of(error)))

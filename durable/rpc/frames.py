@@ -6,6 +6,8 @@ on         byte    what                                                         
 stream     ``m``   a packet of the membership core (`durable.membership.messages`)        one of the same kind
 stream     ``v``   what does your node see? (also from those who are no members, with     a `NodeView`, in msgpack
                    the key)
+stream     ``h``   the same, with the details that ``durable health`` needs               a `NodeView` with a `Report`
+stream     ``d``   a `Dismissal`: an operator takes a node out of the cluster             why not; empty if it has begun
 link       ``q``   a request (`durable.rpc.calls`)                                      a frame ``a`` on the same link
 link       ``a``   an answer
 link       ``c``   the card of a folder's guest (`durable.sharing.host`)                  one with the host's card
@@ -19,5 +21,5 @@ Read next: `durable.cluster.node`.
 
 from __future__ import annotations
 
-MEMBERSHIP, VIEW = b"m", b"v"
+MEMBERSHIP, VIEW, HEALTH, DISMISS = b"m", b"v", b"h", b"d"
 REQUEST, ANSWER, CARD, REPLICATION = b"q", b"a", b"c", b"r"

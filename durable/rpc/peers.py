@@ -21,7 +21,7 @@ import logging
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from durable.errors import Unreachable
+from durable.errors import TooManyClients, Unreachable
 from durable.world import begin_later
 
 if TYPE_CHECKING:
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 log = logging.getLogger("durable")
 PEER_BYTES_MAX = 8 * 2**20
 REDIAL_S = 0.05
+FULL_S = 2.0
+"""How long a client leaves a node alone that had no room for it."""
 PEERS_MAX = 4_096
 
 
@@ -52,12 +54,24 @@ class Peers:
         if link is not None and not link.closed:
             return link
         if (failed := self._just_failed(to)) is not None:
-            raise Unreachable(str(failed))
+            raise type(failed)(str(failed))
         dialling = self._dial(to)
         await asyncio.wait([dialling])  # what it raises is the caller's own cancellation, also if the dial was cancelled with it
         if dialling.cancelled():
             raise Unreachable(f"{to} is not called any more: this node closes")
         return dialling.result()
+
+    def open_link(self, to: NodeAddress) -> Link | None:
+        """Return the link to this peer if there is one, without dialling."""
+        link = self._links.get(to)
+        return None if link is None or link.closed else link
+
+    def any_link(self) -> Link | None:
+        """Return an open link to any peer. They take turns, so that one that is of no use is not chosen every time."""
+        link = next((link for link in self._links.values() if not link.closed), None)
+        if link is not None:
+            self._links[link.peer] = self._links.pop(link.peer)
+        return link
 
     def send(self, to: NodeAddress, frame: bytes) -> bool:
         """Say it, if the peer can be reached; after everything that was said to it before. False: it was not taken."""
@@ -97,7 +111,8 @@ class Peers:
 
     def _just_failed(self, to: NodeAddress) -> Unreachable | None:
         at, error = self._failed.get(to, (float("-inf"), None))
-        return error if asyncio.get_running_loop().time() - at < REDIAL_S else None
+        pause_s = FULL_S if isinstance(error, TooManyClients) else REDIAL_S
+        return error if asyncio.get_running_loop().time() - at < pause_s else None
 
     def _dial(self, to: NodeAddress) -> asyncio.Task[Link]:
         task = self._dialling.get(to)

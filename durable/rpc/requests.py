@@ -21,6 +21,7 @@ from durable import errors
 from durable.desk import requests
 from durable.desk.requests import Request
 from durable.errors import ClusterError, DurableError, FunctionFailed
+from durable.membership.member import NodeAddress
 
 Owned: TypeAlias = tuple[int, str, int]
 """A partition, its owner, and the epoch's counter."""
@@ -48,6 +49,8 @@ class Ask(msgspec.Struct, frozen=True, array_like=True):
 
     number: int
     request: AnyRequest
+    to: NodeAddress | None = None
+    """The member to pass the request on to, because that member has no room for this client."""
 
 
 class Numbered(msgspec.Struct, frozen=True, array_like=True):

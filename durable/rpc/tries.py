@@ -19,6 +19,7 @@ from durable.errors import (
     NotOwner,
     OutcomeUnknown,
     Overloaded,
+    TooManyClients,
     Unanswered,
     Unreachable,
 )
@@ -77,6 +78,7 @@ class Tries:
         self._next_pause_s = PAUSE_S
         self._perhaps: DurableError | None = None
         self._refused: NoQuorum | None = None
+        self._full: TooManyClients | None = None
         self._last: DurableError | None = None
 
     @property
@@ -118,6 +120,8 @@ class Tries:
                 self._rest()
             case Unanswered() | OutcomeUnknown():
                 self._perhaps = error
+            case TooManyClients():
+                self._full = error
             case Unreachable():
                 pass
             case _:
@@ -144,6 +148,8 @@ class Tries:
             return self._last
         if self._perhaps is not None:
             return Unanswered(f"the owner of partition {self.partition} has not answered{last}")
+        if self._full is not None and self._refused is None:
+            return self._full
         return self._no_quorum(replicas)
 
     def _no_quorum(self, replicas: int) -> NoQuorum:

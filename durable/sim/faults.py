@@ -94,6 +94,8 @@ class Storm:
         self._cuts: Counter[tuple[str, str]] = Counter()
         """How many faults are cutting each path. A path is mended when its count reaches 0."""
         self.healed = False
+        self.before_healing: list[Ending] = []
+        """Ends the nodes that are still stopping, so that `heal` can start them again."""
 
     # Beginning and ending
 
@@ -123,6 +125,8 @@ class Storm:
     def heal(self) -> None:
         """End every fault."""
         self.healed = True
+        for end in self.before_healing:
+            end()
         world = self.world
         world.heal()
         world.network.faults = self._calm
@@ -226,6 +230,26 @@ class Storm:
 def _crash(storm: Storm) -> Ending | None:
     name = storm.anyone()
     return None if name is None else storm.crash(name)
+
+
+def _stop(storm: Storm) -> Ending | None:
+    """As a supervisor does it: SIGTERM, SIGKILL if the node takes too long, and a new start."""
+    name, world = storm.anyone(), storm.world
+    if name is None:
+        return None
+    process = world.machines[name].process
+    world.stop(name)
+
+    def kill() -> None:
+        if world.machines[name].process is process and name not in storm.left:
+            world.crash(name)
+
+    def restart() -> None:
+        kill()
+        storm.start(name)
+
+    storm.before_healing.append(kill)
+    return restart
 
 
 def _crash_all(storm: Storm) -> Ending | None:
@@ -358,6 +382,7 @@ def _shrink(storm: Storm) -> Ending | None:
 
 FAULTS: dict[str, Fault] = {
     "crash": Fault(20, _crash, 0.1, 30.0),
+    "stop": Fault(8, _stop, 0.5, 30.0),
     "crash of all": Fault(2, _crash_all, 0.5, 15.0),
     "pause": Fault(15, _pause, 0.2, 20.0),
     "partition": Fault(10, _partition, 1.0, 40.0),

@@ -20,7 +20,7 @@ start_converged  starts several nodes, and waits until they know each other
 crash            SIGKILL; with ``power=True`` the machine goes dark, without closing its connections
 pause, resume    SIGSTOP, SIGCONT
 wipe             gives a stopped machine an empty disk
-leave            asks the node to leave; its process ends once it has
+stop, leave      asks the node to stop (SIGTERM), or to leave; its process ends once it has
 cut, mend        blocks or restores one direction between two machines
 partition, heal  splits the machines into groups; removes every cut
 set_clock        moves a machine's wall clock, as an operator or NTP would
@@ -257,6 +257,11 @@ class SimWorld:
             raise RuntimeError(f"{name} is running: stop it before wiping its disk")
         self.note(name, "has an empty disk")
         machine.disk.wipe()
+
+    def stop(self, name: str) -> None:
+        """SIGTERM: the node hands over, and stays a voter."""
+        self.note(name, "is asked to stop")
+        self.spawn(name, self.node(name).stop())
 
     def leave(self, name: str) -> None:
         """Ask a node to leave."""

@@ -13,7 +13,8 @@ bound                   value                                        past it
 frame                   `LINK_FRAME_BYTES_MAX`                       sent: `ValueError`; received: the link is closed
 waiting to be sent      `LINK_BYTES_MAX` a link                      `send` is False, and the caller knows
 silence                 `SILENT_TICKS` times `KEEPALIVE_S`           the link is closed
-links                   `LINKS_MAX`, dialled and accepted            the newcomer is turned away
+links of members        `LINKS_MAX`, dialled and accepted            the newcomer is turned away
+links of clients        `CLIENTS_MAX`, and see `descriptors`         the client is told so (`TooManyClients`)
 ======================  ===========================================  =====================================================
 
 A process that was stopped for a minute finds the bytes of that minute in its sockets: so silence is counted in ticks of the own
@@ -32,6 +33,7 @@ import contextlib
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from durable.transports import descriptors
 from durable.transports.framing import Splitter, pack_frames
 from durable.transports.seal import Channel, Rejected
 from durable.world import begin_later
@@ -47,6 +49,7 @@ LINK_FRAME_BYTES_MAX = 40 * 2**20
 
 LINK_BYTES_MAX = 64 * 2**20
 LINKS_MAX = 512
+CLIENTS_MAX = 4_096
 KEEPALIVE_S = 1.0
 SILENT_TICKS = 3
 CLOSE_S = 1.0
@@ -175,11 +178,13 @@ class SocketLink:
 
 
 class Links:
-    """Those of one transport, dialled and accepted."""
+    """The links of one transport. Clients are counted separately, so that they never take the place of a member."""
 
     def __init__(self, dropped: Counter[str]) -> None:
         self._dropped = dropped
         self._links: dict[SocketLink, None] = {}
+        self.clients: set[SocketLink] = set()
+        """The accepted links whose callers listen nowhere."""
         self._reading: dict[asyncio.Task[None], None] = {}
 
     def __len__(self) -> int:
@@ -190,11 +195,22 @@ class Links:
         return [link._writer.get_extra_info("socket") for link in self._links]
 
     def has_room(self) -> bool:
-        """Whether one more may be; if not, it is counted."""
-        if len(self._links) < LINKS_MAX:
+        """Whether there is room for another link with a member. A refusal is counted."""
+        if len(self._links) - len(self.clients) < LINKS_MAX:
             return True
         self._dropped["too many links"] += 1
         return False
+
+    def refusal_of_client(self, descriptor: int) -> str:
+        """Return why there is no room for a client on this descriptor; empty if there is. A refusal is counted."""
+        if len(self.clients) >= CLIENTS_MAX:
+            why = f"a node serves at most {CLIENTS_MAX:,}. Use one client for each process"
+        elif descriptors.is_reserved(descriptor):
+            why = f"it is near its limit of {descriptors.limit():,} open files. Raise the limit (ulimit -n), or use fewer clients"
+        else:
+            return ""
+        self._dropped["too many clients"] += 1
+        return why
 
     def add(
         self,
@@ -202,15 +218,23 @@ class Links:
         stream: tuple[asyncio.StreamReader, asyncio.StreamWriter],
         channel: Channel,
         receiver: Receiver,
+        *,
+        is_client: bool = False,
     ) -> SocketLink:
         """A link on a connection that was greeted; it is read by a task of its own."""
         link = SocketLink(peer, stream, channel, receiver, self._dropped)
         self._links[link] = None
+        if is_client:
+            self.clients.add(link)
         task = begin_later(link.run())
         self._reading[task] = None
         task.add_done_callback(lambda done: self._reading.pop(done, None))
-        link.lost.add_done_callback(lambda _: self._links.pop(link, None))
+        link.lost.add_done_callback(lambda _: self._forget(link))
         return link
+
+    def _forget(self, link: SocketLink) -> None:
+        del self._links[link]
+        self.clients.discard(link)
 
     async def close(self) -> None:
         """End them all."""

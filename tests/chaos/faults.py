@@ -48,6 +48,7 @@ from chaos.watch import (
 
 FAULTS = (
     "kill", "pause", "partition", "partial", "deaf", "loss", "kill two", "isolate", "restart all", "wipe", "grow and shrink",
+    "stop",
 )  # fmt: skip
 ALONE = ("restart all", "wipe", "grow and shrink")  # these want the cluster for themselves
 DOWN_MAX = 2
@@ -239,6 +240,11 @@ class Faults:
         await self._hold(2.0, 8.0)
         await self.cluster.disturb(nodes[0])
 
+    async def _stop(self, nodes: list[str]) -> None:
+        await self.cluster.stop(nodes[0])
+        await self._hold(0.2, 6.0)
+        await self.cluster.restart(nodes[0])
+
     async def _restart_all(self, nodes: list[str]) -> None:
         await asyncio.gather(*(self.cluster.kill(node) for node in nodes))
         for node in self.draw.sample(nodes, len(nodes)):
@@ -308,6 +314,7 @@ class Faults:
 _DOING: dict[str, Callable[[Faults, list[str]], Awaitable[None]]] = {
     "kill": Faults._kill,
     "kill two": Faults._kill,
+    "stop": Faults._stop,
     "pause": Faults._pause,
     "partition": Faults._partition,
     "isolate": Faults._isolate,

@@ -99,6 +99,9 @@ class Pretended:
     async def kill(self, node: str) -> None:
         self._put("kill", node, "gone")
 
+    async def stop(self, node: str) -> None:
+        self._put("stop", node, "gone")
+
     async def wipe(self, node: str) -> None:
         self._put("wipe", node, "gone")
 

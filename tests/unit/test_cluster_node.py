@@ -216,7 +216,7 @@ def test_what_is_no_packet_is_counted() -> None:
         async with ClusterNode(config("a")) as a:
             address = await a.start()
             transport = SocketTransport(address)
-            for question in (b"", b"?", MEMBERSHIP + b"junk"):
+            for question in (b"", b"?", MEMBERSHIP + b"\x01junk"):
                 with pytest.raises(Unreachable):
                     await transport.ask(address, question)
             assert a.dropped() == {"unknown question": 2, "unreadable": 1}

@@ -48,6 +48,8 @@ def test_a_voter_is_remembered_when_it_is_no_member_any_more_and_nobody_else_is(
     remembered.update([], [NodeId("a")])
     assert known(disk.remembered()) == ["a:7800"]
     remembered.update([member("a", LEFT)], [NodeId("a")])
+    assert known(disk.remembered()) == ["a:7800"], "it was only stopped"
+    remembered.update([member("a", LEFT)], [ME])
     assert known(disk.remembered()) == []
 
 

@@ -1,0 +1,238 @@
+"""The operator's commands: ``durable members``, ``health``, ``leave`` and ``remove``.
+
+They ask the nodes directly (`durable.cluster.ask`), so they answer even if the cluster has no majority, or no room for clients.
+The cluster's code is imported only when one of them runs, because the other commands start faster without it.
+
+Read next: `durable.cluster.health`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from argparse import ArgumentParser, Namespace
+from textwrap import shorten
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from durable.cli.options import patience_of
+from durable.cli.serving import say
+from durable.cli.tables import NOT_OK, OK, UsageError, put_json, put_table
+from durable.desk.listing import ranges
+from durable.errors import ClusterError, Unreachable
+
+if TYPE_CHECKING:
+    from durable.cluster.ask import NodeView, Survey
+    from durable.cluster.health import Health
+    from durable.membership.member import NodeId
+
+PATIENCE_S = 3.0
+"""How long nodes have to answer the commands that need not be quick."""
+POLL_S = 0.25
+HANDOVER_S = 0.1
+"""A partition that is handed over has no owner for a few milliseconds. ``health`` looks again after this long."""
+
+
+def add_commands(commands: Any, cluster: ArgumentParser, as_json: ArgumentParser) -> None:
+    """Add the four commands to the parser of ``durable``."""
+    seeds = ArgumentParser(add_help=False, parents=[cluster])
+    what = "some nodes of the cluster; one that answers is enough (CLUSTER_SEED_NODES)"
+    seeds.add_argument("--seed", "--seeds", dest="seeds", metavar="HOST:PORT,...", help=what)
+    members = commands.add_parser("members", parents=[seeds, as_json], help="list the members of a cluster as one node sees them")
+    members.set_defaults(command=lambda options: asyncio.run(_members(options)))
+
+    text = "The exit code is 0 if the cluster is healthy, and 1 if it is degraded or unavailable."
+    health = commands.add_parser("health", parents=[seeds], help="say what is wrong with a cluster, if anything", description=text)
+    form = health.add_mutually_exclusive_group()
+    form.add_argument("--json", action="store_true", help="print JSON")
+    form.add_argument("--prometheus", action="store_true", help="print gauges in Prometheus's text format")
+    what = "for readiness probes: judge only the node at --seed (default: CLUSTER_BIND_HOST and CLUSTER_BIND_PORT)"
+    health.add_argument("--local", action="store_true", help=what)
+    health.add_argument("--wait", type=patience_of, default=0, metavar="SECONDS", help="wait this long for it to become healthy")
+    health.add_argument("--timeout", type=patience_of, metavar="SECONDS", help="how long nodes have to answer (default: 0.5)")
+    health.set_defaults(command=lambda options: asyncio.run(_health(options)))
+
+    waiting = ArgumentParser(add_help=False, parents=[seeds])
+    what = "stop waiting after this long; the cluster carries on (default: 600)"
+    waiting.add_argument("--timeout", type=patience_of, default=600, metavar="SECONDS", help=what)
+    text = "The node hands its work and its copies to the others, and ends. To restart a node, send it SIGTERM instead."
+    leave = commands.add_parser("leave", parents=[waiting], help="take a running node out of a cluster for good", description=text)
+    leave.add_argument("node", metavar="NODE", nargs="?", help="its name (default: the node at --seed, if that is one address)")
+    leave.set_defaults(command=lambda options: asyncio.run(_leave(options)))
+    text = "The other nodes make new copies of what it held. A majority of the voters must be up."
+    remove = commands.add_parser("remove", parents=[waiting], help="take a dead node out of a cluster", description=text)
+    remove.add_argument("node", metavar="NODE", help="its name")
+    remove.set_defaults(command=lambda options: asyncio.run(_remove(options)))
+
+
+class _Cluster:
+    """The cluster that the command line names. Raises `UsageError` if it names none."""
+
+    def __init__(self, seeds: str | None, name: str | None) -> None:
+        from durable.cli.cluster import credentials_of
+        from durable.cluster.ask import seal_of
+        from durable.cluster.config import PORT
+        from durable.membership.member import NodeAddress
+        from durable.transports.sockets import SocketTransport
+
+        named = [part.strip() for part in (seeds or os.environ.get("CLUSTER_SEED_NODES", "")).split(",") if part.strip()]
+        if not named:
+            raise UsageError("no cluster named: name some of its nodes with --seeds HOST:PORT,... or CLUSTER_SEED_NODES")
+        try:
+            self.seeds = [NodeAddress.parse(part if ":" in part else f"{part}:{PORT}") for part in named]
+            credentials = credentials_of(name)
+        except ValueError as error:
+            raise UsageError(str(error)) from error
+        self._name: str = credentials["cluster_name"]
+        self._transport = SocketTransport(None, seal_of(credentials["secret_key"], self._name))
+
+    async def survey(self, within_s: float | None, *, spread: bool = True) -> Survey:
+        from durable.cluster.ask import SURVEY_S, survey
+
+        return await survey(self._transport, self.seeds, self._name, within_s or SURVEY_S, spread=spread)
+
+    async def look(self) -> Survey:
+        """Return a survey with at least one view. Raises `Unreachable`."""
+        found = await self.survey(PATIENCE_S)
+        if not found.views:
+            raise Unreachable("; ".join(found.silent.values()))
+        return found
+
+    async def dismiss(self, node: NodeId, by: NodeView, within_s: float) -> None:
+        """Order the node ``by`` to take ``node`` out, and print the progress until it is out. Raises `ClusterError`."""
+        from durable.cluster.ask import Dismissal, dismiss
+
+        if by.report is None:
+            raise ClusterError(f"{by.node_id} runs an older version, which has no such command. It leaves when it gets SIGTERM")
+        if by.node_id not in by.live:
+            raise ClusterError(f"{by.node_id} is stopping. Nothing was changed")
+        await dismiss(self._transport, by.live[by.node_id], Dismissal(self._name, node, is_dead=node != by.node_id))
+        self.seeds = list(by.live.values())  # the only seed may be the node that goes
+        said, loop = "", asyncio.get_running_loop()
+        deadline = loop.time() + within_s
+        while why := _holds_up(node, views := (await self.survey(PATIENCE_S)).views, was_voter=node in by.voters):
+            if loop.time() > deadline:
+                raise ClusterError(f"{node} is not out after {within_s:g} s: {why}. The cluster keeps trying; see `durable health`")
+            if why != said:
+                say(f"waiting: {(said := why)}")
+            await asyncio.sleep(POLL_S)
+        voters = max((view.voters for view in views), key=len, default=[])
+        say(f"{node} is out of the cluster" + (f". The voters are {', '.join(voters)}" if voters else ""))
+        if 0 < len(voters) < 3:
+            say("With fewer than three voters, the cluster can't survive the loss of a node")
+
+
+def _holds_up(node: NodeId, views: list[NodeView], *, was_voter: bool) -> str:
+    """Say why a node is not out of the cluster yet; empty if it is."""
+    for view in views:
+        if view.node_id == node:
+            return (view.report and view.report.waits_for) or f"{node} is still running"
+    if any(node in view.voters for view in views):
+        return f"{node} is still a voter"
+    if any(node in view.live for view in views) or (was_voter and not views):
+        return f"{node} does not answer"
+    return ""
+
+
+async def _leave(options: Namespace) -> int:
+    cluster = _Cluster(options.seeds, options.cluster)
+    if options.node is None and not (options.seeds and len(cluster.seeds) == 1):
+        raise UsageError("say which node is to leave: durable leave NODE")
+    views = (await cluster.look()).views
+    node = views[0].node_id if options.node is None else options.node
+    leaver = next((view for view in views if view.node_id == node), None)
+    if leaver is None:
+        _check_voter(node, views)
+        raise ClusterError(f"{node} does not answer. If it is gone for good, use `durable remove {node}`")
+    await cluster.dismiss(node, leaver, options.timeout)
+    return OK
+
+
+async def _remove(options: Namespace) -> int:
+    cluster, node = _Cluster(options.seeds, options.cluster), options.node
+    views = (await cluster.look()).views
+    if any(view.node_id == node for view in views):
+        raise ClusterError(f"{node} is running: use `durable leave {node}`. Nothing was changed")
+    _check_voter(node, views)
+    best = max(views, key=lambda view: (node in view.voters, view.report is not None, node not in view.live, len(view.live)))
+    await cluster.dismiss(node, best, options.timeout)
+    return OK
+
+
+def _check_voter(node: NodeId, views: list[NodeView]) -> None:
+    voters = sorted({voter for view in views for voter in view.voters})
+    if node not in voters:
+        raise ClusterError(f"no voter is named {node!r}. The voters are: {', '.join(voters) or 'none yet'}")
+
+
+async def _health(options: Namespace) -> int:
+    from durable.cluster.health import diagnose, readiness
+
+    cluster = _Cluster(options.seeds or (_own_address() if options.local else None), options.cluster)
+    if options.local and len(cluster.seeds) > 1:
+        raise UsageError("--local judges one node: give one address")
+    judge, loop = readiness if options.local else diagnose, asyncio.get_running_loop()
+    deadline = loop.time() + (options.wait or HANDOVER_S)
+    while not (health := judge(await cluster.survey(options.timeout, spread=not options.local))).ok and loop.time() < deadline:  # noqa: ASYNC110
+        await asyncio.sleep(POLL_S if options.wait else HANDOVER_S)
+    if options.json:
+        put_json(health)
+    elif options.prometheus:
+        say(health.prometheus().rstrip())
+    else:
+        answering = len({*health.voters} & {*health.answered})
+        who = ", ".join(health.answered) if options.local else f"{answering} of {len(health.voters)} voters answer"
+        say(f"{health.status}: {who if health.answered else 'no node answers'}")
+        _put_problems(health)
+    return OK if health.ok else NOT_OK
+
+
+def _own_address() -> str:
+    """Return where a node with this process's environment can be reached from this machine."""
+    from durable.cluster.config import LOOPBACK
+
+    host, port = os.environ.get("CLUSTER_BIND_HOST", LOOPBACK.host), os.environ.get("CLUSTER_BIND_PORT", LOOPBACK.port)
+    host = {"0.0.0.0": LOOPBACK.host, "::": "::1"}.get(host, host)
+    return f"[{host}]:{port}"
+
+
+def _put_problems(health: Health) -> None:
+    partitions = {"no owner": health.unowned, "too few copies": health.under_replicated}
+    for problem in health.problems:
+        which = f": {shorten(ranges(partitions[problem.kind]), 60, placeholder=' ...')}" if problem.kind in partitions else ""
+        say(f"- {problem.text}{which}\n  {problem.advice}")
+    for note in health.notes:
+        say(f"note: {note}")
+
+
+async def _members(options: Namespace) -> int:
+    from durable.cluster.health import diagnose
+
+    found = await _Cluster(options.seeds, options.cluster).look()
+    view, health = found.views[0], diagnose(found)
+    copies = {one.node_id: one.copies for one in found.views if one.copies is not None}
+    versions = {one.node_id: one.version for one in found.views}
+    if options.json:
+        shown = msgspec.to_builtins(view)
+        del shown["report"]
+        for member, one in zip(shown["members"], view.members, strict=True):
+            member["status_name"] = view.status_of(one)
+        put_json(shown | {"copies_by_node": copies, "versions": versions, "problems": health.problems if copies else []})
+        return OK
+    rows = []
+    listed = {one.node_id: one for one in view.members}
+    for node in {**listed, **view.roles}:
+        seen = ("-", "not in the list", "-", "-", "-")
+        if member := listed.get(node):
+            seen = (str(member.address), view.status_of(member), f"{member.since:.1f} s", str(member.incarnation), str(member.boot))
+        rows.append((node, view.roles.get(node, "-"), str(copies.get(node, "-")), *seen, versions.get(node, "-")))
+    doubt = f"; it is slow or cut off, and doubts its own view: {view.health} of 8" if view.health else ""
+    header = ("node", "role", "copies", "address", "status", "for", "incarnation", "boot", "version")
+    put_table(f"as {view.node_id} sees it{doubt}", header, rows)
+    if copies:  # members without stores have no partitions to miss
+        _put_problems(health)
+    if view.dropped:
+        counts = [(reason, f"{count:,}") for reason, count in view.dropped.items()]
+        put_table(f"packets that {view.node_id} has dropped since it started", ("reason", "packets"), counts)
+    return OK
