@@ -31,7 +31,7 @@ from durable import NodeRuntime
 from durable.journal import keys
 from durable.journal.codec import encode_value, unpack_row
 from durable.journal.entries import INSTANT, Command, Completion
-from durable.ports import Batch
+from durable.ports import Batch, Store
 from durable.storage import open_store
 from durable.storage.log import LocalLog
 from durable.storage.node import NodeStorage, journal_prefix
@@ -92,7 +92,7 @@ def _unpickled(stream: Any) -> Any:
 # --- inside the child ---------------------------------------------------------------------------------------------
 
 
-class _Said(io.TextIOBase):
+class Said(io.TextIOBase):
     """What the child prints, sent to the notebook line by line."""
 
     def __init__(self, answer: Callable[..., None]) -> None:
@@ -126,7 +126,7 @@ def _orders() -> tuple[Iterator[Any], Callable[..., None]]:
             target.write(msgspec.json.encode(what) + b"\n")
             target.flush()
 
-    sys.stdout = sys.stderr = _Said(answer)
+    sys.stdout = sys.stderr = Said(answer)
     threading.Thread(target=read, daemon=True).start()
     waiting.put(first[1:])
     return iter(waiting.get, None), answer
@@ -136,7 +136,7 @@ def worker() -> None:
     orders, answer = _orders()
     store, _ = next(orders)
     answer(ready=True)
-    node, loop = _Node(store), asyncio.new_event_loop()
+    node, loop = Node(partial(open_store, store)), asyncio.new_event_loop()
     for do, given in orders:
         try:
             done = loop.run_until_complete(getattr(node, do)(**given)) or {}
@@ -147,18 +147,18 @@ def worker() -> None:
             os._exit(0)  # the thread that reads orders cannot be ended in another way
 
 
-class _Node:
+class Node:
     """The node in a worker: opened by the first order, so that the moment to stand still at is known before it runs."""
 
-    def __init__(self, store: str) -> None:
-        self._path = store
+    def __init__(self, open_store: Callable[[], Store]) -> None:
+        self._open_store = open_store
         self._opened: tuple[NodeRuntime, WatchedLog] | None = None
 
     async def _open(self, wanted: tuple[str, str, int] | None = None) -> tuple[NodeRuntime, WatchedLog]:
         if self._opened is None:
-            storage = NodeStorage.make(open_store(self._path))
+            storage = NodeStorage.make(self._open_store())
             log = WatchedLog(storage)
-            if isinstance(sys.stdout, _Said):
+            if isinstance(sys.stdout, Said):
                 sys.stdout.listener = log.heard
             log.go_on(wanted)
             self._opened = await NodeRuntime.make(storage, log=log, owns_store=True), log
@@ -188,6 +188,11 @@ class _Node:
         runtime, log = await self._open()
         await runtime.close()
         log.close()
+
+    def freeze(self) -> None:
+        """Record nothing more, and so begin nothing more: the nearest thing to a kill where there are no processes."""
+        if self._opened is not None:
+            self._opened[1].stop()
 
 
 class WatchedLog:
@@ -242,6 +247,10 @@ class WatchedLog:
         unwritten, self._unwritten = self._unwritten, []
         for partition, batch, told in unwritten:
             self.append(partition, batch).add_done_callback(partial(_pass_on, told))
+
+    def stop(self) -> None:
+        """Stop now, whichever moment was wanted."""
+        self._stopped = True
 
     def heard(self, line: str) -> None:
         """Something was printed, perhaps in a thread: that can be the moment, too."""
