@@ -76,13 +76,13 @@ def is_picture(data: dict[str, Any]) -> bool:
 
 
 def question(opening: nodes.Element) -> str:
-    """Return the last paragraph that ends in a question mark, or else the first, without a lead-in such as **Question:**."""
+    """Return the first paragraph that ends in a question mark, or else the very first, without a lead-in such as **Question:**."""
     paragraphs = [each for each in opening.children if isinstance(each, nodes.paragraph)]
-    candidates = paragraphs[:1] + [each for each in paragraphs if each.astext().endswith("?")]
+    candidates = [each for each in paragraphs if each.astext().endswith("?")] or paragraphs
     if not candidates:
         return ""
-    text = candidates[-1].astext()
-    bold = candidates[-1].next_node(nodes.strong)
+    text = candidates[0].astext()
+    bold = candidates[0].next_node(nodes.strong)
     if bold and bold.astext().endswith(":") and text.startswith(bold.astext()):
         text = text.removeprefix(bold.astext()).lstrip()
         return text[:1].upper() + text[1:]

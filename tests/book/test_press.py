@@ -1,0 +1,90 @@
+"""The book's other forms: Markdown, `llms.txt`, the sitemap and the PDF. `test_browser` runs the notebooks in JupyterLite."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+from bookmaker import REPOSITORY, Book, code, markdown
+from bookstitch import project
+from bookstitch.problems import BookError
+from bs4 import BeautifulSoup
+from press import paper, text
+from press.contents import Page
+
+CONFIGURATION = f"""\
+extensions = ["bookstitch", "press"]
+root_doc, html_title, press_summary = "text/first", "Dice", "A book of dice."
+templates_path, html_sidebars = [{str(REPOSITORY / "book/_templates")!r}], {{"**": ["formats.html"]}}
+"""
+
+
+@pytest.fixture
+def dice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Book:
+    for name in ("BOOK_URL", "BOOK_EXTRAS"):
+        monkeypatch.delenv(name, raising=False)
+    book = Book(tmp_path)
+    (tmp_path / "conf.py").write_text(CONFIGURATION, "utf8")
+    cell = {**code("print(6 * 7)"), "outputs": [{"output_type": "stream", "name": "stdout", "text": "42\n"}], "execution_count": 1}
+    book.notebook("01-roll", markdown("# Roll"), cell, bookstitch={"saved": True})
+    book.page("text/first", '# First\n\nSay `"<b>"` and [roll](roll.md).\n\n```{toctree}\n:caption: Games\nroll\n```')
+    book.page("text/roll", '# Roll\n\n<!-- @demo:num="1" -->')
+    return book
+
+
+def built(book: Book) -> Path:
+    assert project.build(book.root, strict=True) == 0
+    return book.root / "_build/html"
+
+
+def test_a_plain_build_has_markdown_and_links_to_nothing_that_it_did_not_make(dice: Book) -> None:
+    site = built(dice)
+    assert (site / "llms.txt").read_text("utf8").endswith("- [First](text/first.md)\n\n## Games\n\n- [Roll](text/roll.md)\n")
+    assert "[roll](roll.md)" in (site / "text/first.md").read_text("utf8")
+    assert "```python\nprint(6 * 7)\n```\n\n```text\n42\n```" in (site / "text/roll.md").read_text("utf8")
+    assert '<a href="roll.md">' in dice.html("text/roll")
+    assert not re.findall(r"\.pdf|lite/|og:image|og:url", dice.html("text/roll"))
+    assert not (site / "sitemap.xml").exists()
+
+
+def test_a_public_address_gives_a_sitemap_and_previews(dice: Book, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("BOOK_URL", "https://example.org/a&b")
+    listed = [each.text for each in ElementTree.parse(built(dice) / "sitemap.xml").iterfind(".//{*}loc")]
+    assert listed == ["https://example.org/a&b/text/first.html", "https://example.org/a&b/text/roll.html"]
+    for name in ("text/first", "index"):
+        said = {tag["property"]: tag["content"] for tag in BeautifulSoup(dice.html(name), "html.parser").select("meta[property]")}
+        assert (said["og:url"], said["og:description"]) == (listed[0], 'Say "<b>" and roll.')
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "said"),
+    [("BOOK_URL", "example.org", "not an address"), ("BOOK_EXTRAS", "epub", "not one of"), ("BOOK_EXTRAS", "pdf", "Chromium")],
+)
+def test_a_bad_setting_is_refused_at_once(dice: Book, monkeypatch: pytest.MonkeyPatch, name: str, value: str, said: str) -> None:
+    monkeypatch.setenv("PATH", "")
+    monkeypatch.setenv(name, value)
+    with pytest.raises(BookError, match=f"{name}: .*{said}"):
+        built(dice)
+
+
+@pytest.mark.parametrize(
+    ("html", "expected"),
+    [
+        ('<div role="img" aria-label="Two shops"><svg><text>1 s</text></svg></div><style>p{}</style>', "[Figure: Two shops]"),
+        ("<pre>```\nx\n```</pre>", "````\n```\nx\n```\n````"),
+        (r'<span class="math">\(x_i\)</span>', "$x_i$"),
+        ('<a href="../a.html#b">c</a> <a href="https://x.example/a.html">d</a>', "[c](../a.md#b) [d](https://x.example/a.html)"),
+    ],
+)
+def test_markdown(html: str, expected: str) -> None:
+    assert text.markdown(html) == expected + "\n"
+
+
+def test_an_article_on_paper_is_unfolded_and_links_within_the_file() -> None:
+    links = "".join(f'<a href="{to}">x</a>' for to in ("#it", "two.html#it?at=3", "two.html", "../x.zip", "https://example.org/"))
+    html = BeautifulSoup(f'<article class="bd-article"><details id="it">{links}</details></article>', "html.parser")
+    article = paper.article(html, Page("a/one", "One", "", 1), {"a/one", "a/two"})
+    assert [link["href"] for link in article.select("a")] == ["#a-one--it", "#a-two--it", "#a-two--", "https://example.org/"]
+    assert article.select("details#a-one--it[open]")
