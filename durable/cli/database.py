@@ -17,6 +17,7 @@ from durable.runtime.opening import connect
 from durable.storage.names import is_database, without_password
 
 T = TypeVar("T")
+MAX_CRASHES = "fail a call that has killed the process N times in a row; at least 3 (default: never)"
 _WORKERS = """
     select name, count(partition), extract(epoch from clock_timestamp() - renewed_at)::float
     from durable.workers w left join durable.partitions using (session) group by w.session order by started_at"""
@@ -36,6 +37,7 @@ def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> N
     worker.add_argument("--store", metavar="URL", required=True, type=_url, help=what)
     what_app = "modules with the workflows, e.g. package.module"
     worker.add_argument("--app", metavar="MODULE,...", required=True, type=_modules, help=what_app)
+    worker.add_argument("--max-crashes", type=int, metavar="N", help=MAX_CRASHES)
     worker.set_defaults(command=serve)
     migrating = commands.add_parser("migrate", help="create or upgrade durable's schema in PostgreSQL")
     migrating.add_argument("store", metavar="URL", help=what)

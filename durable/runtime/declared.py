@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from durable.runtime.engine import Engine
 
 log = logging.getLogger("durable")
+LOOK_S = 0.05
+"""How often to check whether an ended schedule is out of the way."""
 
 
 def install(engine: Engine, workflow_id: str) -> None:
@@ -63,4 +65,4 @@ def _install(engine: Engine, workflow_id: str, plan: Plan | None) -> None:
     else:
         if engine.at_rest(workflow_id) and (row := engine.storage.status(workflow_id)) is not None:
             list(purging.bury(engine, workflow_id, row, "declared again"))
-        engine.batches.of(partition).effects.append((install, engine, workflow_id))  # once its end, or its deletion, is durable
+        engine.batches.after(partition, engine.loop.call_later, LOOK_S, install, engine, workflow_id)

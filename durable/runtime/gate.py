@@ -10,7 +10,7 @@ Read next: `durable.runtime.limits`.
 
 from __future__ import annotations
 
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from durable.errors import ReplayError, WorkflowError
@@ -74,8 +74,15 @@ class Gate:
         self._permits: dict[str, dict[int, Permit]] = engine.at_gate
         self._bystanders: dict[tuple[str, int], None] = {}
         """The calls that wait until all suspects have run."""
-        self.limits = Limits(engine, calls.alone_since_ms or 0)
         self.crashes = Crashes(engine, engine.config.max_crashes or 0, self._resume_bystanders)
+
+    @cached_property
+    def limits(self) -> Limits:
+        return Limits(self._engine, self._calls.alone_since_ms or 0)
+
+    def concerns(self, execution: Execution) -> bool:
+        """Whether even its calls without a limit pass the gate. A waiting call loses its limit if its function is redefined."""
+        return self._engine.config.max_crashes is not None or execution.workflow_id in self._permits
 
     def admits(self, execution: Execution, operation: Operation[Any]) -> bool:
         """Return whether it is this call's turn. If not, the call is set aside until it is."""
