@@ -11,11 +11,13 @@ import functools
 from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Any
+from weakref import WeakSet
 
 from durable import NodeConfig, NodeRuntime, NodeStorage, WorkflowHandle, testing
 from durable.journal.entries import Status
 from durable.ports import Batch, Log, Store
 from durable.storage import InMemoryStore
+from durable.workflows.definition import REGISTRY
 
 PATIENCE_S = 20.0
 
@@ -38,6 +40,12 @@ def in_virtual_time(test: Callable[..., Any]) -> Callable[..., None]:
         testing.run(test(*args, **kwargs))
 
     return run
+
+
+def own_schedules(monkeypatch: Any) -> None:
+    """Keep the schedules that a test declares away from later tests, and from nodes that earlier ones have left open."""
+    monkeypatch.setattr(REGISTRY, "schedules", {})
+    monkeypatch.setattr(REGISTRY, "_listeners", WeakSet())
 
 
 async def until(condition: Callable[[], Any], what: str = "the condition") -> None:

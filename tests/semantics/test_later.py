@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from nodes import Gate, asynchronous, open_node, reached
+from nodes import Gate, asynchronous, open_node, own_schedules, reached
 
 from durable import (
     Context,
@@ -21,7 +21,6 @@ from durable import (
     workflow,
 )
 from durable.storage import InMemoryStore
-from durable.workflows.definition import REGISTRY
 
 
 @workflow("later-calls")
@@ -45,7 +44,7 @@ async def test_the_code_of_a_delayed_execution_begins_after_the_delay() -> None:
 async def test_a_schedule_runs_ends_and_begins_again(monkeypatch: pytest.MonkeyPatch) -> None:
     gate = Gate()
     function("later-body")(gate.wait)
-    monkeypatch.setattr(REGISTRY, "schedules", {})
+    own_schedules(monkeypatch)
     schedule("often", calls, every=1)
     async with await open_node(park_after=0.0) as runtime:
         await gate.entered()

@@ -6,11 +6,11 @@ from datetime import datetime
 from functools import partial
 
 import pytest
+from nodes import own_schedules
 
 from durable import Context, Limit, ReplayError, function, schedule, workflow
 from durable.sim.world import SimWorld
 from durable.trials.workloads import make_runner
-from durable.workflows.definition import REGISTRY
 
 
 @workflow("cluster-tick")
@@ -29,7 +29,7 @@ async def calls_limited(ctx: Context) -> None:
 
 
 def test_three_nodes_keep_one_schedule_through_the_death_of_its_owner(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(REGISTRY, "schedules", {})
+    own_schedules(monkeypatch)
     schedule("often", tick, every=10, missed="all")
     with SimWorld(1, make_node=partial(make_runner, tuning={})) as world:
         world.start_converged(3)

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from children import output_of
-from nodes import held, in_virtual_time, open_node
+from nodes import held, in_virtual_time, open_node, own_schedules
 
 import durable
 from durable import Context, Status, WorkflowError, function, schedule, testing, workflow
@@ -24,7 +24,7 @@ runs: list[datetime] = []
 
 @pytest.fixture(autouse=True)
 def _no_schedules(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(REGISTRY, "schedules", {})
+    own_schedules(monkeypatch)
     runs.clear()
 
 
