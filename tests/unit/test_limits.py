@@ -75,6 +75,19 @@ async def test_a_waiting_call_holds_no_slot_and_is_parked(once: bool) -> None:
         assert [node.counts[name] for name in ("in_memory", "running", "queued", "limited")] == [1, 1, 0, 9]
 
 
+@pytest.mark.parametrize("verb", ["pause", "cancel", "terminate"])
+@in_virtual_time
+async def test_a_caller_that_is_stopped_leaves_the_queue(verb: str) -> None:
+    service = Service(10, limit=Limit(at_once=1))
+    async with await open_node() as node:
+        _, stopped, last = await submit(node, 3)
+        await asyncio.sleep(5)
+        await getattr(stopped, verb)()
+        assert node.counts["limited"] == 1
+        await last
+    assert (service.order, service.times) == ([0, 2], [0, 10])
+
+
 @in_virtual_time
 async def test_one_customers_backlog_does_not_fill_a_shared_limit() -> None:
     service = Service(1, limit=[Limit("all", at_once=2), Limit("each", at_once=1, key=lambda number: number < 4)])
