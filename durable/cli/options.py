@@ -90,6 +90,13 @@ def patience_of(text: str) -> float:
     raise ArgumentTypeError(f"{text[:40]!r} is not a number of seconds above 0")
 
 
+def port_of(text: str) -> int:
+    """A TCP port."""
+    if not (text.isdecimal() and int(text) < 2**16):
+        raise ArgumentTypeError(f"{text[:40]!r} is not a port; give a number from 0 to 65535")
+    return int(text)
+
+
 def json_of(text: str) -> Any:
     """A value in JSON."""
     try:

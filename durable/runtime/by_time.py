@@ -28,7 +28,7 @@ from durable.runtime.state import NodeState
 from durable.storage.node import NodeStorage, clock_write
 
 log = logging.getLogger("durable")
-MISSES_MAX = 1_000
+MISSES_MAX = 500
 """A search stops after passing over this many executions, and says how far it has looked."""
 TAIL_ROWS = 12
 """How many rows at the end of a journal are read to see what an execution is doing."""

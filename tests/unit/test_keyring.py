@@ -53,8 +53,8 @@ def test_seal_leaves_neither_plain_text_nor_a_need_for_old_keys(engine: str, tmp
     url = f"{engine}:{tmp_path}"
     pay(url, None, "plain")
     pay(url, OLD, "old")
-    pay(url, BOTH, "new")
     assert files_hold(tmp_path) and files_hold(tmp_path, keyring.MARK + b"\1")
+    pay(url, BOTH, "new")
     assert main(["seal", "--store", str(tmp_path)]) == 0
     assert not files_hold(tmp_path) and not files_hold(tmp_path, keyring.MARK + b"\1")
     with durable.open(url, NodeConfig(keyring=NEW)) as orders:

@@ -1,0 +1,51 @@
+"""``durable ui``: serve the web page on this machine, for a folder, a cluster or a database.
+
+It listens on loopback only, and checks ``Host``, so that a foreign name which resolves to 127.0.0.1 gets no answer.
+
+Read next: `durable.ui`.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import socket
+from contextlib import aclosing
+from pathlib import Path
+
+from durable.cli.sealing import given_keyring
+from durable.cli.serving import say
+from durable.cli.tables import usage
+from durable.desk.face import Face
+from durable.ui.gate import Gate
+from durable.ui.routes import Routes
+from durable.ui.source import Folder, Runtime, Source
+
+try:
+    import uvicorn
+    from starlette.middleware.trustedhost import TrustedHostMiddleware
+except ImportError as missing:
+    raise ImportError("`durable ui` needs the package uvicorn: pip install 'durable-book[ui]'") from missing
+
+TOKEN = "DURABLE_UI_TOKEN"
+
+
+async def serve_folder(folder: Path, port: int) -> None:
+    async with aclosing(Folder(folder, given_keyring())) as source:
+        await source.ask(lambda face: face.totals())  # a wrong path or key is reported now, and not in the browser
+        await _serve(source, folder.name, port)
+
+
+async def serve_client(client: Face, name: str, port: int) -> None:
+    await _serve(Runtime(client), name, port)
+
+
+async def _serve(source: Source, name: str, port: int) -> None:
+    token = os.environ.get(TOKEN) or secrets.token_urlsafe(24)
+    with usage():
+        app = TrustedHostMiddleware(Gate(Routes(source, name).app, None, token), ["127.0.0.1", "localhost"])
+    config = uvicorn.Config(app, log_level="warning", lifespan="off", ws="none", timeout_graceful_shutdown=2)
+    with socket.create_server(("127.0.0.1", port)) as listener:
+        shown = f"${TOKEN}" if os.environ.get(TOKEN) else token  # a lasting secret does not belong in a log
+        say(f"{name}: http://127.0.0.1:{listener.getsockname()[1]}/?token={shown}")
+        await uvicorn.Server(config).serve([listener])

@@ -1,0 +1,56 @@
+"""A web page for the people who run workflows: what has failed, what is waiting, and the buttons to do something about it.
+
+::
+
+    durable ui orders.db                                              # beside the program that runs the workflows
+    app.mount("/durable", durable.ui.app(orders, allow=is_admin))     # or inside your own ASGI application
+
+The server renders plain HTML, and every button is a form. One small script keeps the page up to date; all else works without it.
+The page uses only the public methods of a runtime, so it is the same for a folder, a cluster and PostgreSQL.
+
+=========== ==========================================================
+module      what it knows
+=========== ==========================================================
+`gate`      who may come in
+`source`    how the store is asked
+`routes`    what each address reads or does
+`markup`    how text becomes HTML, and the frame around every page
+`phrases`   how times, errors, values and waits are put into words
+`lists`     the lists of executions and of schedules
+`execution` one execution, with its buttons
+`steps`     its steps, which are also its timeline
+=========== ==========================================================
+
+Read next: `durable.ui.gate`.
+"""
+
+from __future__ import annotations
+
+from durable.desk.face import Face
+from durable.runtime.opening import Opening
+
+try:
+    import markupsafe  # noqa: F401
+    from starlette.types import ASGIApp
+except ImportError as missing:
+    raise ImportError(f"the page needs the package {missing.name}: pip install 'durable-book[ui]'") from missing
+
+from durable.ui.gate import Allow, Gate
+from durable.ui.routes import Routes
+from durable.ui.source import Runtime
+
+__all__ = ["app"]
+
+
+def app(orders: Face | Opening, *, allow: Allow | None = None, token: str | None = None, name: str = "") -> ASGIApp:
+    """Return the page as an ASGI application. It shows every input and result, so it needs either ``allow`` or ``token``.
+
+    Args:
+        orders: the result of `durable.open` or `durable.connect`; or a runtime, node or client on the server's event loop.
+        allow: gets each Starlette ``Request`` and returns whether to answer it; it may be async. Only a POST changes anything.
+        token: a secret of 16 characters or more. A browser brings it once as ``?token=...``, a program as a bearer token.
+        name: what the page calls the store.
+    """
+    if not isinstance(orders, Face | Opening):
+        raise TypeError(f"the page takes the result of durable.open or durable.connect, not a {type(orders).__name__}")
+    return Gate(Routes(Runtime(orders), name).app, allow, token)
