@@ -1,6 +1,6 @@
-"""`ClusterConfig`: everything that a node is told, in one frozen place.
+"""`ClusterConfig`: all the settings of a node, in one frozen object.
 
-**How it works.** Three ways to one: the constructor, a preset (`default`, `lan`), or the environment (`from_env`):
+**How it works.** Make one with the constructor, from a preset (`default`, `lan`), or from the environment (`from_env`):
 
 ======================  ============================================================================================
 variable                field
@@ -15,9 +15,8 @@ CLUSTER_NAME            ``cluster_name``
 CLUSTER_INSECURE        1: ``insecure``
 ======================  ============================================================================================
 
-**Closed by default.** Whoever can send a node a packet can take its cluster apart. So a node without a key listens on the
-loopback address, and nowhere else: `check_secured` refuses, and says what to set. ``insecure`` overrides that, and is warned
-about every minute.
+**Closed by default.** Anyone who can send a node a packet can take its cluster apart. So a node without a key listens only on the
+loopback address: `check_secured` refuses any other. ``insecure`` overrides that, at the price of a warning every minute.
 
 **Limits.** ``replicas``, ``partitions`` and ``virtual_nodes_per_node`` are fixed at a cluster's birth: a node with other
 values is refused, and told which.
@@ -45,26 +44,26 @@ from durable.transports.seal import SECRET_CHARS_MIN, SECRETS_MAX
 PORT = 7800
 LOOPBACK = NodeAddress("127.0.0.1", PORT)
 PRESETS: Mapping[str, Mapping[str, float]] = {"default": {}, "lan": {"gossip_interval": 0.1, "suspect_timeout": 0.5}}
-"""What a preset says otherwise than the defaults."""
+"""How each preset differs from the defaults."""
 
 EXCHANGE_PERIODS = 30
-"""Whole lists are exchanged every so many gossip intervals: every 30 s by default."""
+"""The number of gossip intervals between two exchanges of the whole list of members."""
 
 
 @dataclass(frozen=True)
 class ClusterConfig:
-    """What one node is told. Times in seconds.
+    """The settings of one node. Times are in seconds.
 
     >>> config = ClusterConfig("node-3", "127.0.0.1:7802", seed_nodes=["127.0.0.1:7800"])
     >>> config.bind_address.port, config.seed_nodes[0].host, config.suspect_timeout
     (7802, '127.0.0.1', 5.0)
 
     Raises:
-        ValueError: a value is out of range, or the node binds a wildcard and says not where others reach it.
+        ValueError: a value is out of range, or the node binds a wildcard and advertises no address.
     """
 
     node_id: NodeId | str
-    """The name of this node, unique in the cluster: what the ring places, and what epochs are named by."""
+    """The name of this node, unique in the cluster. It determines the node's positions on the ring."""
     bind_address: NodeAddress = LOOPBACK
     """Where to listen, also as "host:port". Port 0 lets the system choose."""
     _: KW_ONLY
@@ -82,20 +81,21 @@ class ClusterConfig:
     gossip_interval: float = 1.0
     """One protocol period: every member probes one other in it. The other pauses of membership follow from it."""
     suspect_timeout: float = 5.0
-    """How long a suspect has at least to refute before it is held dead. What it owns is taken over sooner: an owner that is
-    silent for three gossip intervals is given up."""
+    """The least time that a suspect has to refute before it is declared dead. Its partitions are taken over sooner, after three
+    gossip intervals of silence.
+    """
     dead_timeout: float = 30.0
     """How long a dead member stays in the list. It stays a voter of the journal for longer."""
     virtual_nodes_per_node: int = 150
     """Positions of a node on the ring. More spread the load better. Fixed at the cluster's birth."""
     rpc_timeout: float = 30.0
-    """How long a caller waits for an answer of the cluster, with everything that is tried again in between."""
+    """How long a caller waits for the cluster's answer, including all retries."""
     replicas: int = 3
     """Copies of each partition's journal; a majority of them decides. Fixed at the cluster's birth."""
     partitions: int = PARTITIONS
     """Slices of the hash space, each with one journal and one owner. Fixed at the cluster's birth."""
     witness: bool = False
-    """Votes and keeps logs, and runs nothing: the third opinion of two nodes that work."""
+    """Whether the node only votes and keeps copies, and runs nothing. It gives two working nodes their third vote."""
 
     def __post_init__(self) -> None:
         put = object.__setattr__
@@ -133,7 +133,7 @@ class ClusterConfig:
             )
         self.tuning()  # its own checks
 
-    # The three ways to one
+    # Presets, and the environment
 
     @classmethod
     def default(cls, node_id: NodeId | str = "node-1", **changes: Any) -> ClusterConfig:
@@ -171,7 +171,7 @@ class ClusterConfig:
             raise ValueError("CLUSTER_NODE_ID is not set, nor node_id (--id): give this node a name that no other has")
         return cls(**fields)
 
-    # What follows from it
+    # Derived values
 
     @property
     def secrets(self) -> tuple[str, ...]:
@@ -184,7 +184,7 @@ class ClusterConfig:
         return not self.secrets and not is_loopback(self.bind_address.host)
 
     def check_secured(self) -> None:
-        """Raises `NotSecured` if it is open and nobody said that it shall be."""
+        """Raises `NotSecured` if the node `is_open` and ``insecure`` is not set."""
         if self.is_open and not self.insecure:
             raise NotSecured(
                 f"{self.node_id} would listen on {self.bind_address} without a key: whoever reaches that port could take the "

@@ -1,20 +1,20 @@
-"""`Host`: what a node of a cluster owns, and how everybody reaches it: one log, one engine, one desk.
+"""`Host`: the part of a node that keeps journals and runs workflows: one log, one engine, one desk.
 
-**How it works.** Three parts that do not know each other meet here. The `ReplicatedLog` says which partitions this node owns; the
-`Engine`, the same one as on a single node, runs exactly those and waits for the log; the `RemoteDesk` answers whatever is asked
-of any execution, from here if it is owned here, else from its owner.
+**How it works.** Three parts that don't know each other meet here. The `ReplicatedLog` says which partitions this node owns. The
+`Engine`, the same as on a single node, runs exactly those, and waits for the log. The `RemoteDesk` answers requests about any
+execution: locally if this node owns it, otherwise through its owner.
 
 ==================  ==================================================================================================
 what happens        what follows
 ==================  ==================================================================================================
 a partition won     the engine adopts it: replays what was unfinished, arms its timers, carries its letters
-a partition lost    the engine drops it at once, and throws away what its functions still answer
+a partition lost    the engine drops it at once, and discards late results of its functions
 a roster decided    its voters that seem alive are put on the ring
 an envelope leaves  it goes to the owner of its receiver's partition, until somebody has it durably
 ==================  ==================================================================================================
 
-**Limits.** Partitions are 256, because the keys of every store are made for that. ``value_bytes_max`` is bounded by what a link
-carries.
+**Limits.** There are always 256 partitions, because a store's keys are laid out for that number. ``value_bytes_max`` is bounded by
+what a link can carry.
 
 Read next: `durable.cluster.node`.
 """
@@ -80,7 +80,7 @@ GRACE_S = 1.0
 
 
 class Host:
-    """The part of a node that keeps journals and runs workflows. It must be made on the event loop.
+    """The log, the engine and the desk of one node. It must be made on the event loop.
 
     Args:
         config, node_config: the settings of the node, and of its engine.
@@ -138,7 +138,7 @@ class Host:
         ring: PartitionRing,
         life: int,
     ) -> None:
-        if 2 * node_config.value_bytes_max > ReplicatedLog.batch_bytes_max:  # a message stands in the journal and in the outbox
+        if 2 * node_config.value_bytes_max > ReplicatedLog.batch_bytes_max:  # a message is in the journal and in the outbox
             most = ReplicatedLog.batch_bytes_max // 2
             raise ValueError(f"value_bytes_max is {node_config.value_bytes_max:,}; in a cluster it is {most:,} at most")
         self._me = NodeId(config.node_id)
@@ -196,7 +196,7 @@ class Host:
     # What the transport brings
 
     def frame(self, link: Link, data: bytes) -> None:
-        """One frame of a link, by its first byte."""
+        """Dispatch a frame by its first byte."""
         kind = data[:1]
         if kind == REPLICATION:
             self._replication(data)
@@ -252,7 +252,7 @@ class Host:
     # What the membership tells
 
     def seen(self, member: Member) -> None:
-        """A member changed."""
+        """Pass on a change in a member's status."""
         if member.node_id != self._me:
             if not member.status.is_live:
                 self.calls.gone(member.address)
@@ -281,20 +281,19 @@ class Host:
         self.on_roster()
 
     def failed(self, error: BaseException) -> None:
-        """The disk has failed. What was acknowledged is safe; what this node still believes to own, it does not."""
+        """The disk has failed: stop the engine, and give up every partition. Acknowledged writes are safe on other nodes."""
         self.engine.fail(error)
         self.owned_now.clear()
         self._tell()
         self.on_failed(error)
 
     def _distrust(self, folder: Path, entropy: Entropy, error: StoreError) -> None:
-        """R7, over a restart. An fsync has failed: what was in the same pages may be gone too, acknowledged or not, and the engines
-        take a log that ends too early for the end of what was written. So the next process must not vote with this folder. It gets
-        another id: under it the node is what one with a new disk is, a learner until a roster change makes it a voter again.
+        """R7, across a restart. After a failed fsync, acknowledged rows in the same pages may be gone too, and a storage engine
+        can't tell a truncated log from a complete one. So the folder gets a new id, and the node comes back as if it had a new
+        disk.
 
-        Not so after a failed *write*, or for want of space: these leave alone what was durable, what was not durable was not
-        acknowledged, and what an engine finds when it is opened it has written anew, durably. Three disks that are full at once
-        must not cost a cluster its majority. Nor for the only voter: nobody else could give it what it may have lost.
+        A failed *write* or a full disk doesn't damage what was already durable, and leaves no mark: three disks that fill up at
+        once must not cost a cluster its majority. Nor is the only voter marked, because no other node could fill it.
         """
         roster = self.core.roster
         if isinstance(error, StoreFull) or roster is None or list(roster.voters) == [self._me]:
@@ -340,14 +339,14 @@ class Host:
         )
 
     def _tell(self) -> None:
-        """Who listens gets the newest, and misses what was in between."""
+        """Give each listener the current ownership. A slow listener skips the states in between."""
         for stream in self.streams:
             stream.put_latest(dict(self.owned_now))
 
     # What others ask
 
     def owners(self) -> list[tuple[int, str, int]]:
-        """Partition, owner, epoch: of every partition that can have an owner now, as far as this node knows."""
+        """Return (partition, owner, epoch) for every partition that can have an owner now, as far as this node knows."""
         found = []
         for partition in range(PARTITIONS):
             owner, epoch = self.core.owner(partition)
@@ -369,16 +368,16 @@ class Host:
 
     @property
     def voters(self) -> Collection[NodeId]:
-        """Who is in the roster; nobody while there is none."""
+        """The names in the roster; empty until there is one."""
         return self.core.roster.voters if self.core.roster is not None else ()
 
     def on_ring(self, live: dict[NodeId, None]) -> dict[NodeId, None]:
-        """Of those who seem alive the voters that may own, or else those that witness; all of them, while there are no voters."""
+        """Return the live voters that may own, or else the live witnesses. Without a roster, return all live members."""
         voters = {node: None for node in live if node in (self.voters or live)}
         return {node: None for node in voters if node not in self.core.home.witnesses} or voters
 
     def standing(self, members: Iterable[Member]) -> tuple[dict[NodeId, Role], Copies]:
-        """What everybody is to the journals, and this node's own copies."""
+        """Return the role of every member and voter, and the counts of this node's own copies."""
         named = dict.fromkeys([*(one.node_id for one in members), *self.voters])
         owned, complete, lacking = self.core.copies
         if self.core.roster is None:
@@ -406,7 +405,7 @@ class Host:
         )
 
     async def carry(self, envelope: Envelope) -> Failure | None:
-        """Bring an envelope to the owner of its receiver. Raises `ClusterError`: not yet."""
+        """Deliver an envelope to its receiver's owner. Raises `ClusterError` if it has to be tried again."""
         return await self.desk.ask(Post(envelope))
 
     def _elsewhere(self, partition: int) -> ClusterError:
@@ -422,9 +421,9 @@ class Host:
                 release(self.engine.storage.store)
 
     async def close(self) -> None:
-        """Stop. What was accepted goes on elsewhere, or here when the node is started again.
+        """Stop. Accepted work continues on other nodes, or here after a restart.
 
-        What is under way to the others has `GRACE_S` to be committed; without them it is not waited for.
+        Batches in flight have `GRACE_S` to be committed.
         """
         await self.server.close()
         with suppress(TimeoutError):

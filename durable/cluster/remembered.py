@@ -1,10 +1,10 @@
-"""Where the others were when this node last ran: a restart finds them, though its list of seeds is of another day.
+"""The members' addresses from this node's last run, so that it finds them even if its seeds are out of date.
 
-**Why it exists.** A list of seeds is written once; a cluster grows, and nodes leave. When all of it is started anew, whoever has
-only seeds that have left would wait for ever, or find half of the others, and nobody would tell the two halves of each other.
+**Why it exists.** A list of seeds is written once, but nodes come and go. After a restart of the whole cluster, a node whose seeds
+have all left would wait for ever, or the cluster would come back as two halves that don't know each other.
 
-**How it works.** One row of the node's own: the address of each member, by name. It is written when that has changed. When the
-node joins, it asks these too.
+**How it works.** One row in the node's store holds the address of each member, and is rewritten when one changes. The node asks
+these addresses as well as its seeds.
 
 ============================================  ==============================================
 a name that was heard of                      its address is
@@ -12,7 +12,7 @@ a name that was heard of                      its address is
 a member, alive, suspected, or found dead     kept, the newest
 stopped, and still on the roster              kept
 left for good                                 forgotten
-no member any more, on the roster             kept: it is expected back
+no longer a member, on the roster             kept: it is expected back
 neither                                       forgotten
 ============================================  ==============================================
 
@@ -32,14 +32,14 @@ from durable.ports import Batch
 
 KEY = NODE + b"remembered"
 REMEMBERED_MAX = 32
-"""A few suffice to find all: whoever lets a node in gives it the whole list."""
+"""A few are enough, because any member that lets a node in gives it the whole list."""
 
 _decode = msgspec.msgpack.Decoder(dict[NodeId, NodeAddress]).decode
 _encode = msgspec.msgpack.Encoder(order="sorted").encode
 
 
 class Remembered:
-    """Of the node ``me``. ``row``: what it remembers, if anything; ``write`` keeps what has changed."""
+    """The addresses that the node ``me`` remembers. ``row`` is the stored row, if any, and ``write`` stores a new one."""
 
     def __init__(self, me: NodeId, row: bytes | None, write: Callable[[Batch], object]) -> None:
         self._me = me
@@ -47,11 +47,11 @@ class Remembered:
         self._at: dict[NodeId, NodeAddress] = {} if row is None else _decode(row)
 
     def beside(self, seeds: Sequence[NodeAddress]) -> list[NodeAddress]:
-        """Whom to ask: the seeds, and who is remembered, as long as there is room."""
+        """Return the addresses to ask: the seeds, then as many remembered ones as fit."""
         return list(dict.fromkeys((*seeds, *self._at.values())))[: max(len(seeds), SEEDS_MAX)]
 
     def update(self, members: Iterable[Member], voters: Collection[NodeId]) -> None:
-        """The list of members has changed, or the roster. ``voters``: none if no roster is known."""
+        """Take note of new members or a new roster. ``voters`` is empty if no roster is known."""
         at = {node: address for node, address in self._at.items() if node in voters or not voters}
         for member in members:
             if member.status is MemberStatus.LEFT and member.node_id not in voters:

@@ -3,25 +3,24 @@
 **Why it exists.** The core decides who owns a partition, what a replica accepts and what is committed; it has no disk, no clock
 and no network. This is where its effects become writes, fsyncs and frames.
 
-**How it works.** Whatever happens in one turn of the event loop, appends, frames from peers, the timer, is told to the core, and
-at the end of the turn its effects are carried out together: one batch for the store, one frame a peer, one fsync. The order is
-the safety of it all:
+**How it works.** The core is told of all appends, frames and timers in one turn of the event loop. At the end of the turn, its
+effects are carried out together: one batch for the store, one frame for each peer, one fsync. Safety depends on this order:
 
 ====  ===================================================================================================================
 1     rows are written, in the order of the effects
-2     what may leave at once leaves: an owner's Append is on its way while its own disk works
+2     messages that need no fsync are sent: an owner's Append is on its way while its own disk works
 3     one fsync covers everything that was written before it began
-4     what says something about the disk (promises, acknowledgements) leaves, and the core hears that its own copy counts
+4     promises and acknowledgements are sent, and the core is told that its own copy counts
 ====  ===================================================================================================================
 
 An append is done when it is committed *and* applied here, so whoever waited for it can read it.
 
-A frame that a link does not take, or refuses, is lost, as any frame may be: it keeps nothing else of the turn from being done.
-Nor does an owner that fails when it is told something. A partition that it could not begin to run is given up; so is one of which
-a batch is too large: what comes behind it may need it, so nothing may be appended any more, and who cannot append must not own.
+A frame that a link refuses is lost, as any frame may be, and the rest of the turn is still carried out. The same holds if the
+`Owner` raises. A partition is given up if the engine can't begin to run it, or if one of its batches is too large: later batches
+may depend on that one, so none can be appended.
 
-**Limits.** A store that fails ends this node's part in replication for good: it says nothing more, and votes no more. Where an
-fsync takes more than six gossip intervals or so, a partition may find no owner; a warning says so from `SLOW_INTERVALS` on.
+**Limits.** If the store fails, this node sends nothing more and no longer votes. If an fsync takes more than about six gossip
+intervals, a partition may find no owner; the node warns from `SLOW_INTERVALS` on.
 
 Read next: `durable.cluster.host`.
 """
@@ -71,13 +70,13 @@ WARN_EVERY_S = 60.0
 
 
 class Owner(Protocol):
-    """Whom the log tells what this node owns."""
+    """The listener that the log tells which partitions this node owns."""
 
     def owned(self, partition: int, epoch: Epoch) -> None:
         """From now on this node runs the partition; everything committed before can be read from the store."""
 
     def lost(self, partition: int, why: ClusterError) -> None:
-        """No longer. What was appended and not acknowledged may be committed or not."""
+        """This node no longer runs the partition. Unacknowledged appends may or may not be committed."""
 
     def roster_changed(self, roster: Roster) -> None: ...
 
@@ -119,7 +118,9 @@ class ReplicatedLog:
         self._rounds: dict[int, deque[tuple[int, asyncio.Future[None]]]] = {}
         self._held: list[tuple[NodeId, Message]] = []
         self._written, self._synced = 0, -1
-        """Marks. Not even what was found is known to be on the disk: a process that died may have left it with the system only."""
+        """The last marks that were written and synced. Even rows found at the start need an fsync: a crash may have left them in
+        the kernel's cache.
+        """
         self._stamped = 0
         """The last mark that was recorded in the store (`durable.cluster.stamps`)."""
         self._watchers: list[asyncio.Event] = []
@@ -164,7 +165,7 @@ class ReplicatedLog:
             self._touch()
 
     def check(self, partition: int) -> None:
-        """Raises `NotOwner` or `NoQuorum` when a new request is better not begun here, or not now."""
+        """Raises `NotOwner` or `NoQuorum` if a new request should not begin here now."""
         self.core.check(partition)
 
     def confirm(self, partition: int) -> asyncio.Future[None]:
@@ -184,7 +185,7 @@ class ReplicatedLog:
     # What the node tells
 
     def receive(self, sender: NodeId, frame: bytes) -> None:
-        """A frame of a peer. Raises `ProtocolError` for what cannot be understood; then nothing was done."""
+        """Take a peer's frame. Raises `ProtocolError`, and does nothing, if it can't be read."""
         if self._closed or self._failure is not None:
             return
         messages = decode(frame)
@@ -200,7 +201,7 @@ class ReplicatedLog:
         self._touch()
 
     def seen(self, node_id: NodeId, live: bool) -> None:
-        """What the membership holds of a node."""
+        """Tell the core whether gossip believes a node to be alive."""
         self.core.seen(self._loop.time(), node_id, live)
         self._touch()
 
@@ -210,7 +211,7 @@ class ReplicatedLog:
         self._touch()
 
     async def until(self, holds: Callable[[], bool], within_s: float | None) -> bool:
-        """Wait until something holds of the core; looked at after every turn. False if it did not come about in time."""
+        """Wait until a condition holds, checking it after every turn. Returns False if the time runs out."""
         turned = asyncio.Event()
         self._watchers.append(turned)
         try:
@@ -225,7 +226,7 @@ class ReplicatedLog:
         return True
 
     async def close(self) -> None:
-        """Say nothing more. What waits is told that this node is gone."""
+        """Stop sending. Pending appends and reads fail with `NotOwner`."""
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()
@@ -250,7 +251,7 @@ class ReplicatedLog:
                 self._carry_out(effects)
         except StoreError as error:
             self._fail(error)
-        finally:  # a fault is told to the loop, and is not the end of this node's part
+        finally:  # any other exception goes to the loop's handler, and replication carries on
             if self._failure is None and not self._closed:
                 for watcher in self._watchers:
                     watcher.set()
@@ -289,7 +290,7 @@ class ReplicatedLog:
                 self._tell(effect)
             except StoreError:
                 raise
-            except Exception as fault:  # of whoever is told; the core has said it once, as all the rest of the turn
+            except Exception as fault:  # the listener's; the core won't repeat the remaining effects
                 self._loop.call_exception_handler({"message": f"told {effect!r}, a node failed", "exception": fault})
                 if isinstance(effect, Owned):
                     self._give_up(effect.partition, "it cannot be run here")
@@ -300,7 +301,7 @@ class ReplicatedLog:
                 self._sync()
 
     def _give_up(self, partition: int, why: str) -> None:
-        """Nobody runs it here, so nobody may own it here: another does, or this node when it tries again."""
+        """Resign from a partition that can't run here. A new election follows, which this node may win again."""
         log.critical("partition %d is given up: %s", partition, why)
         self.core.replicas[partition].step_down(why)
         self._touch()

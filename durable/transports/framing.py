@@ -1,10 +1,10 @@
-"""Frames on a stream: a length in four bytes, and as many sealed bytes.
+"""Frames on a stream: a length in four bytes, followed by that many sealed bytes.
 
-**Why it exists.** TCP carries bytes, not messages: what was written at once may arrive in pieces, or glued to the next. And
-whoever announces four gigabytes must not get them: the length is looked at before anything is allocated for it.
+**Why it exists.** TCP carries bytes, not messages: one write may arrive in pieces, or joined to the next. And a peer that announces
+four gigabytes must not get them, so the length is checked before anything is allocated.
 
-**How it works.** Two readers of the same thing: `read_frame` for the one or two frames of a greeting or a question, and
-`Splitter` for a stream of them, which takes whatever has arrived and gives back the frames that are whole.
+**How it works.** There are two readers. `read_frame` reads the few frames of a greeting or a question. `Splitter` takes whatever
+has arrived on a link, and returns the complete frames.
 
 Read next: `tcp`.
 """
@@ -23,7 +23,7 @@ LENGTH_BYTES = 4
 
 
 def pack_frames(channel: Channel, frames: Iterable[bytes]) -> bytes:
-    """Sealed, and in one piece, so that they leave in one system call."""
+    """Seal the frames and join them, so that one system call sends them all."""
     parts: list[bytes] = []
     for frame in frames:
         sealed = channel.seal(frame)
@@ -32,7 +32,7 @@ def pack_frames(channel: Channel, frames: Iterable[bytes]) -> bytes:
 
 
 async def read_frame(reader: asyncio.StreamReader, channel: Channel, bytes_max: int) -> bytes:
-    """The next one. Raises `Rejected`, and `asyncio.IncompleteReadError` when the stream ends before it does."""
+    """Read the next frame. Raises `Rejected`, or `asyncio.IncompleteReadError` if the stream ends first."""
     length = int.from_bytes(await reader.readexactly(LENGTH_BYTES), "big")
     if length > bytes_max + TAG_BYTES:
         raise Rejected("too long")
@@ -61,7 +61,7 @@ class Splitter:
         return bool(self._held)
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """The frames that this makes whole. Raises `Rejected`; the stream is of no use then."""
+        """Yield the frames that these bytes complete. Raises `Rejected`, after which the stream is unusable."""
         if self._held:
             self._held += data
             if len(self._held) < self._wanted:

@@ -1,7 +1,7 @@
 """`Keyed`: a seal for connections on one machine. Both ends prove that they have the key, and nothing is encrypted.
 
-**Why it exists.** Every user of a machine reaches its loopback address. Who may ask for something there is decided by a key in a
-file: whoever may read that file has it.
+**Why it exists.** Every user of a machine can reach its loopback address. So access depends on a key in a file, and the file's
+permissions decide who has it.
 
 **How it works.** Caller and acceptor each send 32 random bytes. The acceptor answers with a code (BLAKE2b, keyed) over both; the
 caller puts another one before its first frame. Nothing that was recorded can be used again, and neither end learns the key from
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class Keyed(Unsealed):
-    """``key`` is asked for at each greeting, because the next one to answer has another."""
+    """``key`` is called for each greeting, because every new host has a new key."""
 
     def __init__(self, key: Callable[[], bytes], entropy: Entropy) -> None:
         super().__init__()

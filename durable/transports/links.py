@@ -3,9 +3,9 @@
 **Why it exists.** A journal that is replicated, and a request that is forwarded, send thousands of small messages a second to
 the same few peers. A connection for each would spend its time in greetings.
 
-**How it works.** `tcp` greets, and hands the connection over. What is sent in one turn of the event loop is sealed one after the
-other and leaves in one system call. What arrives is cut into frames (`framing`) and handed to the `Receiver` there and then. An
-empty frame says nothing but "I am here": it is sent when nothing else was for `KEEPALIVE_S`.
+**How it works.** `tcp` exchanges the greetings, and hands the connection over. All frames sent in one turn of the event loop leave
+in one system call. Incoming bytes are cut into frames (`framing`), which go straight to the `Receiver`. An empty frame is a
+keepalive, sent after `KEEPALIVE_S` without any other.
 
 ======================  ===========================================  =====================================================
 bound                   value                                        past it
@@ -17,11 +17,11 @@ links of members        `LINKS_MAX`, dialled and accepted            the newcome
 links of clients        `CLIENTS_MAX`, and see `descriptors`         the client is told so (`TooManyClients`)
 ======================  ===========================================  =====================================================
 
-A process that was stopped for a minute finds the bytes of that minute in its sockets: so silence is counted in ticks of the own
-timer, of which a stopped process has one, and not in seconds.
+Silence is counted in ticks of this process's timer, not in seconds. A process that was paused for a minute gets only one tick, and
+has time to read what arrived meanwhile.
 
-**Limits.** What was sent when a link is lost may have arrived, or not: who needs to know asks again. A long frame holds up the
-short ones behind it. Who dials says under which address it listens, and is believed: it has the key.
+**Limits.** When a link is lost, its last frames may or may not have arrived. A long frame holds up the short ones behind it. The
+caller states the address at which it listens, and is believed because it has the key.
 
 Read next: `sockets`.
 """
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from durable.ports import Receiver
 
 LINK_FRAME_BYTES_MAX = 40 * 2**20
-"""The longest entry of a replicated log (`durable.copies.frames`), and what is said around it."""
+"""The longest entry of a replicated log (`durable.copies.frames`), plus the message around it."""
 
 LINK_BYTES_MAX = 64 * 2**20
 LINKS_MAX = 512
@@ -89,11 +89,11 @@ class SocketLink:
 
     @property
     def closed(self) -> bool:
-        """Whether nothing can be sent any more."""
+        """Whether the link has stopped taking frames."""
         return self._closed
 
     def send(self, frame: bytes) -> bool:
-        """Queue it. False: the link is closed, or as much waits as may; nothing was queued."""
+        """Queue a frame. Returns False, and queues nothing, if the link is closed or full."""
         size = len(frame)
         if not 0 < size <= LINK_FRAME_BYTES_MAX:
             raise ValueError(f"a frame of {size:,} bytes: it must be 1 to {LINK_FRAME_BYTES_MAX:,}")
@@ -113,7 +113,7 @@ class SocketLink:
         return self._waiting_bytes + self._buffered_bytes + size <= LINK_BYTES_MAX
 
     async def close(self) -> None:
-        """Send what waits, as far as the peer takes it within `CLOSE_S`, and end."""
+        """Send the queued frames, for at most `CLOSE_S`, and end."""
         if not self._closed:
             self._flush()
             self._stop()
@@ -124,13 +124,13 @@ class SocketLink:
         self._transport.abort()
 
     def abort(self) -> None:
-        """End at once; what waits is lost."""
+        """End at once, dropping the queued frames."""
         self._stop()
         self._waiting.clear()
         self._transport.abort()
 
     async def run(self) -> None:
-        """Hand on what arrives, until the link is lost; then say so."""
+        """Pass incoming frames to the receiver until the link is lost, and then report the loss."""
         try:
             await self._read()
         except Rejected as why:
@@ -221,7 +221,7 @@ class Links:
         *,
         is_client: bool = False,
     ) -> SocketLink:
-        """A link on a connection that was greeted; it is read by a task of its own."""
+        """Make a link of a connection whose greetings are done, and start a task that reads it."""
         link = SocketLink(peer, stream, channel, receiver, self._dropped)
         self._links[link] = None
         if is_client:

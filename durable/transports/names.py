@@ -1,10 +1,10 @@
-"""Host names for datagrams: looked up beside the event loop, and kept for half a minute.
+"""Host names for datagrams: resolved in the background, and cached for half a minute.
 
 **Why it exists.** A socket that is given a name looks it up at once, and the whole event loop waits for the name server. For
 a member of SWIM that is as bad as being stopped.
 
-**How it works.** An address in numbers is used as it is. A name that is not known yet, or no more, is looked up in the
-background; until the answer is there the old one is used, and without one the datagram is lost, as datagrams may be.
+**How it works.** A numeric address is used as it is. A name that is unknown or has expired is looked up in the background.
+Meanwhile the old address is used; if there is none, the datagram is lost, as any datagram may be.
 
 **Limits.** At most `NAMES_MAX` names are kept; past that the oldest goes. If a name has several addresses, the first one of the
 family that the node listens on is used, or else the very first.
@@ -33,7 +33,7 @@ class Names:
         self._asking: dict[str, asyncio.Task[None]] = {}
 
     def address(self, host: str) -> str | None:
-        """Its address in numbers, as far as it is known now."""
+        """Return the host's numeric address, or None if it is not known yet."""
         if is_number(host):
             return host
         known = self._known.get(host)
@@ -58,13 +58,13 @@ class Names:
             self._asking.pop(host, None)
 
     def close(self) -> None:
-        """Look nothing up any more."""
+        """Cancel the pending look-ups."""
         for task in list(self._asking.values()):
             task.cancel()
 
 
 def is_number(host: str) -> bool:
-    """Whether a host is an address in numbers.
+    """Whether a host is a numeric address.
 
     >>> is_number("10.0.0.7"), is_number("::1"), is_number("localhost")
     (True, True, False)

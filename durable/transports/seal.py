@@ -1,6 +1,6 @@
 """Seals: what makes a packet one of ours. AES-256-GCM, with keys derived for each purpose, cluster and life.
 
-**Why it exists.** Whoever can send "node-3 is dead" can take a cluster apart. A packet without a true seal is dropped before
+**Why it exists.** Whoever can send "node-3 is dead" can take a cluster apart. A packet without a valid seal is dropped before
 anything in it is read.
 
 **How it works.** A *secret* is what the operator sets. From it HKDF derives a key for one cluster name, and from that one a
@@ -22,10 +22,10 @@ A datagram: ``version (1) | key id (4) | session (16) | number (8) | sealed pack
 **Rotation.** A `Keyring` seals with its first secret and opens with any of them. So a new one is brought in without a pause,
 in three rounds over all nodes: ``old,new``, then ``new,old``, then ``new``.
 
-**Limits.** One secret for all: who has it is a member, and can say anything. No forward secrecy: whoever records today and
-steals the secret tomorrow reads the recording (names and addresses of members). Without a secret (`Unsealed`) everybody who
-reaches the port is a member; `durable.cluster.config` allows that on the loopback address only. A datagram names no receiver:
-one that was recorded on its way to a member opens at another as well, once; what it claims is as old there as here.
+**Limits.** All nodes share one secret, and anyone who has it is a member. There is no forward secrecy: a secret that is stolen
+tomorrow opens the traffic recorded today. Without a secret (`Unsealed`), anyone who reaches the port is a member, so
+`durable.cluster.config` allows that only on the loopback address. A datagram doesn't name its receiver, so a recorded one can be
+delivered once to each other member; its claims are no newer for that.
 
 Read next: `windows`.
 """
@@ -62,8 +62,8 @@ class Rejected(Exception):
 
 
 class Channel(Protocol):
-    """One connection's frames, after the greeting. `open` raises `Rejected`. ``foreign``: the other end is of a cluster with
-    another name. It may be asked who it is, and nothing else.
+    """Seals the frames of one connection; `open` raises `Rejected`. If ``foreign``, the other end belongs to a cluster with another
+    name: it can ask and answer questions, but gets no link.
     """
 
     @property
@@ -74,7 +74,7 @@ class Channel(Protocol):
 
 
 class Seal(Protocol):
-    """How packets are closed and opened. What opens raises `Rejected`, and then nothing has changed."""
+    """Seals and opens packets. A method that raises `Rejected` has changed nothing."""
 
     def seal(self, packet: bytes) -> bytes: ...
     def open(self, datagram: bytes) -> bytes: ...
@@ -215,8 +215,8 @@ class _SealedChannel:
 
 
 class Unsealed:
-    """No key: everything is in the clear, and believed. For the loopback address. ``cluster``: as for a `Keyring`; without a key it
-    protects from mistakes only, such as a port that a node of another cluster has now.
+    """The seal for the loopback address: nothing is encrypted or authenticated. The name of the ``cluster`` only guards against
+    mistakes, such as a port that a node of another cluster has taken over.
     """
 
     def __init__(self, cluster: str = "durable") -> None:

@@ -1,7 +1,6 @@
 """Replay windows: a sealed datagram counts once, however often it is sent.
 
-**Why it exists.** Whoever can listen can send again what was heard. A recording carries a true seal; only its number shows
-that it is old.
+**Why it exists.** An eavesdropper can send a recorded datagram again. Its seal is valid, and only its number shows that it is old.
 
 **How it works.** A sender numbers its datagrams from 0 in each of its lives (a *session*: 16 random bytes). Per session, the
 highest number seen and a bit for each of the `WINDOW` numbers below it are kept:
@@ -15,9 +14,9 @@ in the window, its bit set             replayed
 below the window                       too old
 =====================================  =========
 
-**Limits.** At most `SESSIONS_MAX` sessions are kept, and the one unheard for longest is forgotten. A node that has just
-started, or has forgotten, knows nothing: it can be told an old packet once. What it then hears are old claims, which the
-order over claims (`durable.membership.member`) outranks; at worst, somebody refutes.
+**Limits.** At most `SESSIONS_MAX` sessions are kept; the least recently heard is dropped. A node that has just started, or has
+dropped a session, accepts an old packet once. Newer claims outrank the ones in it (`durable.membership.member`), so at worst a
+member has to refute one.
 
 Source: the sliding window of IPsec, RFC 4303, section 3.4.3. Read next: `udp`.
 """
@@ -46,7 +45,7 @@ class ReplayWindow:
         self._seen = 0
 
     def admit(self, number: int) -> str:
-        """Note the number. Empty if it is fresh, else why it is not."""
+        """Record the number. Returns why it is not fresh; empty if it is."""
         ahead = number - self._highest
         if ahead > 0:
             self._seen = (self._seen << min(ahead, WINDOW) | 1) & (1 << WINDOW) - 1
@@ -61,7 +60,7 @@ class ReplayWindow:
 
 
 class Sessions(Generic[Kept]):
-    """What is kept of each session; the one unheard for longest is forgotten at the bound.
+    """The state of each session. When there are too many, the least recently heard is dropped.
 
     >>> sessions = Sessions[str](most=2)
     >>> for name in (b"a", b"b", b"c"):
@@ -78,14 +77,14 @@ class Sessions(Generic[Kept]):
         return len(self._kept)
 
     def get(self, session: bytes) -> Kept | None:
-        """What is kept of it; it counts as heard."""
+        """Return a session's state, and mark the session as heard."""
         kept = self._kept.get(session)
         if kept is not None:
             self._kept.move_to_end(session)
         return kept
 
     def keep(self, session: bytes, what: Kept) -> None:
-        """Only for a session that has proved itself: else a stranger could flush the others out."""
+        """Add a session. It must have proved the key, or a stranger could push the others out."""
         self._kept[session] = what
         if len(self._kept) > self._most:
             self._kept.popitem(last=False)

@@ -365,7 +365,7 @@ def test_a_marked_disk_says_what_can_be_done_when_too_few_are_left_to_let_it_bac
     cluster.run(20)
     founding = founding_of(cluster, "a")
     why = founding.waits_for({}) or ""
-    assert "too few are there" in why and "delete the mark" in why
+    assert "too few voters up" in why and "delete the mark" in why
     cluster = cluster_with_data("a", "b", "c", replace_after_s=1000.0)
     cluster.kill("a")
     cluster.run(2)
