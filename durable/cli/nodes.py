@@ -32,6 +32,8 @@ PATIENCE_S = 3.0
 POLL_S = 0.25
 HANDOVER_S = 0.1
 """A partition that is handed over has no owner for a few milliseconds. ``health`` looks again after this long."""
+PASSING = "no owner", "too few copies", "lagging"
+"""The problems that a hand-over can explain."""
 
 
 def add_commands(commands: Any, cluster: ArgumentParser, as_json: ArgumentParser) -> None:
@@ -173,8 +175,10 @@ async def _health(options: Namespace) -> int:
     if options.local and len(cluster.seeds) > 1:
         raise UsageError("--local judges one node: give one address")
     judge, loop = readiness if options.local else diagnose, asyncio.get_running_loop()
-    deadline = loop.time() + (options.wait or HANDOVER_S)
-    while not (health := judge(await cluster.survey(options.timeout, spread=not options.local))).ok and loop.time() < deadline:  # noqa: ASYNC110
+    deadline = loop.time() + (options.wait or 3 * HANDOVER_S)
+    while not (health := judge(await cluster.survey(options.timeout, spread=not options.local))).ok and loop.time() < deadline:
+        if not options.wait and any(problem.kind not in PASSING for problem in health.problems):
+            break
         await asyncio.sleep(POLL_S if options.wait else HANDOVER_S)
     if options.json:
         put_json(health)

@@ -14,11 +14,13 @@ belongs to a node, lacks its name (0.1.0)  under the name by which the newest ro
 belonged to a node that has left           under any name: other nodes hold all that it held
 =========================================  ==========================================================================
 
-**Limits.** A folder that was copied has the same name and the same disk id as the original. Read next: `durable.cluster.host`.
+**Limits.** A folder that was copied has the same name and the same disk id as the original. Only its peers can tell whether it is
+out of date. Read next: `durable.cluster.stamps`.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection
 
 from durable.copies.rows import PREFIX
@@ -32,6 +34,9 @@ from durable.storage.folder import distrusted
 
 STORE_ID_BYTES = 16
 NAME_KEY = NODE + b"name"
+INODE_KEY = NODE + b"inode"
+
+log = logging.getLogger("durable")
 
 
 def store_id(store: Store, entropy: Entropy) -> bytes:
@@ -62,6 +67,22 @@ def claim(store: Store, core: Replication) -> None:
     if named != me.encode():
         store.write([(NAME_KEY, me.encode())])
         store.sync()
+
+
+def notice_copy(store: Store, core: Replication) -> None:
+    """Warn, once, if the folder was copied since its node last ran. That is all: moving a folder to another disk looks the same."""
+    if (disk := on_disk(store)) is None:
+        return
+    known, inode = store.get(INODE_KEY), b"%d" % disk.folder.stat().st_ino
+    if known != inode:
+        store.write([(INODE_KEY, inode)])
+    if known not in (None, inode) and core.roster is not None and len(core.roster.voters) > 1:
+        log.warning(
+            "%s is a copy of the folder that %s last ran on. That is fine if it was moved. If it is a backup or a clone, stop the "
+            "node, and start it on an empty folder: it may have forgotten what it acknowledged",
+            disk.folder,
+            core.home.me,
+        )
 
 
 def release(store: Store) -> None:

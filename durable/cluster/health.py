@@ -115,13 +115,15 @@ def diagnose(found: Survey, partitions: int = PARTITIONS) -> Health:
     newest = max(views, key=lambda view: (view.report.roster if view.report else 0, len(view.voters)))
     owned = _owned(views)
     unowned = [partition for partition in range(partitions) if partition not in owned]
-    if len(unowned) <= sum(view.copies.owned for view in views if view.copies and not view.report):
-        unowned = []  # an older version says how many partitions it owns, but not which
+    unnamed = sum(view.copies.owned for view in views if view.copies and not view.report)  # older nodes only give a count
+    if len(unowned) <= unnamed:
+        unowned = []
     wanted = min(newest.report.replicas, len(newest.voters)) if newest.report else 0
     short = sorted(partition for partition, one in owned.items() if one.whole < wanted)
     problems = []
     if unowned:
-        problems.append(_problem("no owner", "", f"no owner answers for {count(len(unowned), 'partition')}"))
+        some = f"{len(unowned) - unnamed} of " if unnamed else ""
+        problems.append(_problem("no owner", "", f"no owner answers for {some}{count(len(unowned), 'partition')}"))
     if short:
         problems.append(_problem("too few copies", "", f"fewer than {wanted} whole copies of {count(len(short), 'partition')}"))
     problems += [*_of_nodes(found, newest), *_lagging(owned.values())]

@@ -33,7 +33,7 @@ from durable.cluster.ask import Copies, Report
 from durable.cluster.config import ClusterConfig
 from durable.cluster.departures import Departures
 from durable.cluster.events import EventStream
-from durable.cluster.folder import STORE_ID_BYTES, claim, release, store_id
+from durable.cluster.folder import STORE_ID_BYTES, claim, notice_copy, release, store_id
 from durable.cluster.founding import WITNESS_ALONE
 from durable.cluster.pulses import Pulses
 from durable.cluster.remembered import KEY, Remembered
@@ -164,6 +164,7 @@ class Host:
             if differ:
                 raise JoinRejected(f"the cluster of this folder was born with other settings: {differ}. Give the node the same")
         claim(storage.store, self.core)
+        notice_copy(storage.store, self.core)
         stamps = Stamps(storage.store, self.core.home.store_id, life)
         self.pulses = Pulses(self.core, stamps, clock, self._link_to, self._set_back)
         self.log = ReplicatedLog(self.core, storage.store, syncer, self._post, self, self.pulses)

@@ -20,10 +20,10 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING
 
+from durable.cluster.ask import OLDER, Report
 from durable.cluster.health import Problem, count, seen_by
 
 if TYPE_CHECKING:
-    from durable.cluster.ask import Report
     from durable.cluster.node import ClusterNode
 
 log = logging.getLogger("durable")
@@ -99,7 +99,8 @@ class _Logbook:
             if contact.version and contact.version != self._versions.get(node, own):
                 self._versions[node] = contact.version
                 level = logging.INFO if contact.version == own else logging.WARNING
-                log.log(level, "the version of %s is %s, and that of %s is %s", node, contact.version, self._me, own)
+                theirs = "an older version" if contact.version == OLDER else f"version {contact.version}"
+                log.log(level, "%s runs %s, and %s runs version %s", node, theirs, self._me, own)
 
     def _tell_wait(self, waits_for: str) -> None:
         self._quiet_looks -= 1

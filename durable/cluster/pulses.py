@@ -4,7 +4,8 @@
 while no journal reaches it, its clock is an hour fast, or its disk is last night's backup.
 
 **How it works.** A `Pulse` rides in the `Hello` of a frame that is sent anyway: the first frame on each link, and about one in each
-gossip interval after that. Nodes of version 0.1.0 skip the field, and send none.
+gossip interval after that. After a start, every frame has one until the peer has a stamp of the new life (`stamps`). Older nodes
+skip the field, and send none.
 
 **Clocks.** A pulse that is delayed makes its sender's clock look slow, never fast. So each node measures only how far the other is
 *ahead*, and tells it. A slow network or a paused process can't cause a false alarm.
@@ -95,17 +96,18 @@ class Pulses:
         self._heard_since = self._heard_at = self._loop.time()
         """When the first and the last frame arrived, of the latest run of frames without a gap of ``_late_s``."""
 
-    def due(self, to: NodeId) -> bytes:
+    def due(self, to: NodeId, synced_mark: int) -> bytes:
         """Return the pulse for the next frame to a peer; empty if none is due."""
         home, peer, link = self._core.home, self._peer(to), self._link_to(to)
-        if link is not None and link is peer.link and home.now < peer.due_at:
+        is_urgent = peer.pulse is not None and not self.stamps.is_of_this_life(peer.pulse.your_stamp) and self._core.voter
+        if link is not None and link is peer.link and home.now < peer.due_at and not is_urgent:
             return b""
         peer.link, peer.due_at = link, home.now + home.tuning.gossip_interval_s / 2
         pulse = Pulse(
             version=durable.__version__,
             now_ms=self._clock.now_ms(),
             your_lead_ms=peer.lead_ms,
-            stamp=self.stamps.own(home.synced_mark),
+            stamp=self.stamps.own(synced_mark),
             your_stamp=self.stamps.of_peers.get(to),
             checked=peer.pulse.your_stamp if peer.pulse is not None else None,
             copying=being_copied(self._core) if to in home.unelectable else 0,

@@ -121,7 +121,7 @@ class ReplicatedLog:
         """The last marks that were written and synced. Even rows found at the start need an fsync: a crash may have left them in
         the kernel's cache.
         """
-        self._stamped = 0
+        self._stamped = -1
         """The last mark that was recorded in the store (`durable.cluster.stamps`)."""
         self._watchers: list[asyncio.Event] = []
         self._scheduled = False
@@ -335,7 +335,7 @@ class ReplicatedLog:
         return self._give(to, encode([self._with_pulse(self.core.hello, to), message]))
 
     def _with_pulse(self, hello: Hello, to: NodeId) -> Hello:
-        pulse = self._pulses.due(to) if self._pulses is not None else b""
+        pulse = self._pulses.due(to, self._synced) if self._pulses is not None else b""
         return replace(hello, pulse=pulse) if pulse else hello
 
     def _give(self, to: NodeId, frame: bytes) -> bool:

@@ -48,13 +48,17 @@ class Stamps:
             NodeId(key.removeprefix(PEER).decode()): msgspec.msgpack.decode(row, type=Stamp) for key, row in store.scan(PEER)
         }
 
-    def row(self, writes: int) -> Write:
-        """Return the row that records how many writes this life has made. It belongs in the batch of the last one."""
-        return self._key, writes.to_bytes(8)
+    def row(self, mark: int) -> Write:
+        """Return the row that belongs in the batch with this mark. The start of the life counts as a write, with mark 0."""
+        return self._key, (mark + 1).to_bytes(8)
 
-    def own(self, durable_writes: int) -> Stamp:
-        """Return the stamp to tell the peers."""
-        return Stamp(self._disk, self._life, durable_writes)
+    def own(self, synced_mark: int) -> Stamp:
+        """Return the stamp to tell the peers. ``synced_mark`` is -1 before the first fsync."""
+        return Stamp(self._disk, self._life, synced_mark + 1)
+
+    def is_of_this_life(self, stamp: Stamp | None) -> bool:
+        """Whether a peer that has this stamp would notice a backup from before this life."""
+        return stamp is not None and stamp.life == self._life and stamp.writes > 0
 
     def lacks(self, stamp: Stamp) -> bool:
         """Whether this disk once gave out the stamp, and no longer holds what it stands for."""

@@ -196,6 +196,7 @@ def test_an_operator_restores_a_folder_replaces_a_dead_node_and_lets_another_lea
     fleet.start(1)
     assert fleet.nodes[1].wait(120) == 1 and "holds less than it had acknowledged" in fleet.log(1)
     assert (fleet.folder / "n1.db" / "DISTRUSTED").exists()
+    assert fleet.log(1).count("is a copy of the folder") == 1
 
     assert "no voter is named 'n7'" in fleet.run("remove", "n7").stderr
     eventually(lambda: "use `durable leave n2`" in fleet.run("remove", "n2").stderr)
