@@ -65,7 +65,8 @@ def build(settings: Settings, executed: Path, site: Path) -> None:
         work = Path(name)
         shutil.copytree(settings.notebooks, work / "files", ignore=shutil.ignore_patterns(".*", "__pycache__"))
         for path in executed.iterdir():
-            nbformat.write(for_the_browser(nbformat.read(path, as_version=4)), work / "files" / path.name)
+            notebook = for_the_browser(nbformat.read(path, as_version=4))
+            (work / "files" / path.name).write_text(json.dumps(notebook), "utf8")  # nbformat would drop `trusted`
         packages = host_python(settings, work / "python")
         kernel = {"pyodideUrl": "./python/pyodide.mjs", "disablePyPIFallback": True, "loadPyodideOptions": {"packages": packages}}
         options = {"litePluginSettings": {"@jupyterlite/pyodide-kernel-extension:kernel": kernel}}
@@ -80,7 +81,8 @@ def build(settings: Settings, executed: Path, site: Path) -> None:
 def for_the_browser(notebook: Any) -> Any:
     """Turn an executed notebook into one that begins by saying what it can do in a browser."""
     recorded = notebook.metadata.get("needs_processes")
-    notebook.metadata = {"kernelspec": {"name": "python", "display_name": "Python (Pyodide)", "language": "python"}}
+    kernel = {"name": "python", "display_name": "Python (Pyodide)", "language": "python"}
+    notebook.metadata = {"kernelspec": kernel, "language_info": notebook.metadata.language_info}
     opening = [nbformat.v4.new_markdown_cell(RECORDED if recorded else SIMULATED, id="note")]
     if recorded:
         opening.append(nbformat.v4.new_code_cell(f"raise RuntimeError({CANNOT_RUN!r})", id="refusal"))
