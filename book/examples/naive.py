@@ -1,4 +1,4 @@
-"""The obvious scheme, under a seed: the owner copies its journal to the next live nodes, and who takes over takes a journal.
+"""The obvious scheme, simulated: the owner copies its journal to the next live nodes, and its successor picks any journal.
 And the same with epochs: `Fenced`.
 
 Membership is better here than it can be: everybody knows at once, and rightly, whom it can reach."""
@@ -54,7 +54,7 @@ class Run:
         return [name for name in self.nodes if self.side[name] == self.side[me]]
 
     def look(self) -> None:
-        """The first of the living owns. It copies to the next ones."""
+        """The first live node is the owner, and copies to the next ones."""
         for name, node in self.nodes.items():
             living = self.live(name)
             owns, was_copied_to = name == living[0], node.copies
@@ -77,7 +77,7 @@ class Run:
         self.count(name)
 
     def count(self, name: str) -> None:
-        """Committed is what all of the copies have, or two of three; each place in the journal once, or it is a violation."""
+        """Commit the entries that enough copies have, and check the law."""
         node = self.nodes[name]
         need = MAJORITY if self.majority else len(node.copies)
         have = sorted((node.acks.get(copy, 0) for copy in node.copies), reverse=True)
@@ -120,7 +120,7 @@ class Run:
 
 
 class Fenced(Run):
-    """With epochs. Always the same three; who is to take over asks a majority for promises first; an older epoch is refused."""
+    """With epochs. A candidate first collects promises from two of the same three, which then refuse older epochs."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed, nodes=COPIES, majority=True)
@@ -128,7 +128,7 @@ class Fenced(Run):
             node.copies = list(self.nodes)
 
     def look(self) -> None:
-        """The first of the living is to own: it asks for promises. If it owns already, it copies."""
+        """The first live node asks for promises, or copies if it is already the owner."""
         for name, node in self.nodes.items():
             first = name == self.live(name)[0]
             node.owns = node.owns and first
@@ -173,7 +173,7 @@ class Fenced(Run):
                     self.campaign(me)
 
     def take_over(self, name: str) -> None:
-        """The journal of the highest epoch among the promises; of one epoch, the longest."""
+        """Pick the journal with the highest epoch, then the longest."""
         node = self.nodes[name]
         source = max(node.promises, key=lambda one: (node.promises[one][0], len(node.promises[one][1])))
         node.journal, node.epoch = list(node.promises[source][1]), node.promised

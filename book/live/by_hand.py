@@ -1,4 +1,4 @@
-"""Figure 7: the reader is the network between three copies of a journal, and tries to have two entries committed at one place."""
+"""Figure 7: the reader is the network between three copies of a journal, and tries to have two entries committed in one place."""
 
 from __future__ import annotations
 
@@ -158,9 +158,9 @@ class ByHand(Figure):
         return [
             Goal(
                 "twice",
-                "Have two different entries committed at one place.",
+                "Have two different entries committed in the same place.",
                 all_live in self.reached,
-                "Whoever takes the others for dead has soon copied to all that live.",
+                "A node that thinks it is the only one alive has nobody to wait for.",
             ),
             Goal(
                 "majority",
@@ -172,7 +172,7 @@ class ByHand(Figure):
                 "core",
                 "Try it on the real core: cut, write on both sides, reconnect.",
                 core in self.reached,
-                f"What {ALONE} wrote alone never had a majority, so it could go. How the others knew that is what follows.",
+                f"What {ALONE} wrote alone never had a majority, so it could go. The next page says how the others knew.",
             ),
         ]
 

@@ -123,7 +123,7 @@ class FiveNodes(Figure):
                 "failover",
                 "Kill the node that runs an order, and see who finishes it.",
                 bool(moved),
-                "Another node had a copy of the journal, and went on from there.",
+                "Another node had a copy of the journal, and carried on from there.",
             ),
             Goal(
                 "twice",
@@ -141,7 +141,7 @@ class FiveNodes(Figure):
                 "majority",
                 "Take two of the three copies of an unfinished order away.",
                 self.had_no_majority,
-                "It stands still, because nobody may decide alone. Nothing is lost: bring one of the two back.",
+                "It waits, because nobody may decide alone. Nothing is lost: bring one of the two back.",
             ),
             Goal(
                 "never",
@@ -160,9 +160,9 @@ class FiveNodes(Figure):
         owners = cluster.owners(order)
         if self.stands_still(order):
             which = "Two of the three" if any(not cluster.state(name) for name in cluster.copies(order)) else "All three"
-            return f"{which} copies of {order} are out of reach. It stands still, because nobody may decide alone."
+            return f"{which} copies of {order} are out of reach. It waits, because nobody may decide alone."
         if not owners:
-            rule = "After three seconds of silence an owner is given up, and the next node with a copy takes over."
+            rule = "After three seconds of silence the others give up on an owner, and the next node with a copy takes over."
             return f"Nobody runs {order}. {rule}"
         (epoch, owner), *others = owners
         if others:
@@ -171,7 +171,7 @@ class FiveNodes(Figure):
             return f"{owner} owns {order}, in epoch {epoch}. {belief}"
         match cluster.state(owner):
             case "paused":
-                return f"{owner} stands still. The others cannot tell whether it is dead, and give it up after three seconds."
+                return f"{owner} is frozen. The others cannot tell whether it is dead, and replace it after three seconds."
             case "cut off":
                 return f"{owner} is cut off. It still takes {order} for its own, and can commit nothing."
         if self.lacks_majority(order):

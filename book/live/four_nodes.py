@@ -76,12 +76,12 @@ class FourNodes:
 
     def toggle_pause(self) -> None:
         if self.victim.paused:
-            self._tell(f"{VICTIM} goes on as if nothing had been, and reads what has waited.")
+            self._tell(f"{VICTIM} wakes up as if nothing had happened, and reads its packets.")
             self.swarm.resume(VICTIM)
             self._look()
         else:
             self.swarm.pause(VICTIM)
-            self._tell(f"{VICTIM} stands still: it is not dead, only slow. Nobody can see the difference.")
+            self._tell(f"{VICTIM} is frozen: it is not dead, only slow. Nobody can see the difference.")
 
     # What is said of it
 
@@ -94,7 +94,7 @@ class FourNodes:
         incarnation = self.victim.swim.me.incarnation
         if incarnation > self.incarnation:
             self.incarnation = incarnation
-            self._tell(f"{VICTIM} hears what is said of it, and contradicts: “I am alive, incarnation {incarnation}.”")
+            self._tell(f"{VICTIM} hears the rumour, and denies it: “I am alive, incarnation {incarnation}.”")
         for belief in self.swarm.beliefs[self.beliefs :]:
             self._tell(self._words(belief))
         self.beliefs = len(self.swarm.beliefs)

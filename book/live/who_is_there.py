@@ -31,11 +31,11 @@ class WhoIsThere(Figure):
         match what:
             case "w":
                 source, target = WAY
-                cut = f"Nothing gets from {source} to {target} any more. All other ways are well."
-                self.nodes.toggle_ways([WAY], cut, f"The way from {source} to {target} is mended.")
+                cut = f"Nothing gets from {source} to {target} any more. All other paths work."
+                self.nodes.toggle_ways([WAY], cut, f"The path from {source} to {target} is mended.")
             case "s":
                 cut = f"{VICTIM} still hears everybody, and nobody hears {VICTIM}."
-                self.nodes.toggle_ways(SAYS, cut, f"What {VICTIM} says arrives again.")
+                self.nodes.toggle_ways(SAYS, cut, f"{VICTIM} can be heard again.")
             case "p":
                 self.nodes.toggle_pause()
 
@@ -46,7 +46,7 @@ class WhoIsThere(Figure):
         return [
             Button("w", f"{'Mend' if way else 'Cut'} {WAY[0]} → {VICTIM}", key="w"),
             Button("s", f"Let {VICTIM} speak" if silent else f"Silence {VICTIM}", key="s", look="" if silent else "danger"),
-            Button("p", f"{'Go on with' if paused else 'Pause'} {VICTIM}", key="p", look="" if paused else "danger"),
+            Button("p", f"{'Wake' if paused else 'Pause'} {VICTIM}", key="p", look="" if paused else "danger"),
         ]
 
     def goals(self) -> list[Goal]:
@@ -54,9 +54,9 @@ class WhoIsThere(Figure):
         return [
             Goal(
                 "helped",
-                "Cut one way, and let a helper find out that nobody is missing.",
+                "Cut one path, and let a helper find out that nobody is missing.",
                 self.nodes.helped,
-                "One silent way says little about the node at its end. So others are asked before anybody is suspected.",
+                "One silent path says little about the node at its end. So others are asked before anybody is suspected.",
             ),
             Goal(
                 "suspected",
@@ -66,7 +66,7 @@ class WhoIsThere(Figure):
             ),
             Goal(
                 "refuted",
-                "Then let it contradict in time.",
+                "Then let it deny the rumour in time.",
                 any(belief.was is MemberStatus.SUSPECT and belief.member.status is MemberStatus.ALIVE for belief in beliefs),
                 "Only the node itself can raise its incarnation, and the greater claim wins wherever the two meet.",
             ),

@@ -454,7 +454,7 @@ RIGHT["timeouts"] = [
 WRONG["timeouts"] = {
     "suspects it, and still gives it time to answer": f"{TUNING}Tuning(interval_s=0.1, suspect_timeout_s=5.0)",
     "has not missed it yet": f"{TUNING}Tuning(interval_s=4.0, suspect_timeout_s=1.0)",
-    "node-3 stands still for 1 s. After 0.": f"{TUNING}Tuning(interval_s=0.1, suspect_timeout_s=0.5)",
+    "node-3 freezes for 1 s. After 0.": f"{TUNING}Tuning(interval_s=0.1, suspect_timeout_s=0.5)",
     "every 0.01 s. That is more than ten questions a second": f"{TUNING}Tuning(interval_s=0.01, suspect_timeout_s=1.5)",
     "`tuning` is `(0.3, 1.0)`. It should be a `Tuning`": f"{TUNING}0.3, 1.0",
     "Line 3, `tuning = Tuning(interval_s=0)`: ValueError: interval_s is 0": f"{TUNING}Tuning(interval_s=0)",
@@ -758,7 +758,7 @@ NEEDED = "def copies_needed(self):\n    return "
 RIGHT["copies_needed"] = [f"{NEEDED}self.quorum()", f"{NEEDED}round(len(self.members) / 2 + 0.6)"]
 WRONG["copies_needed"] = {
     "1 of 3 disks is enough. So the customer of order-1 pays twice again": f"{NEEDED}len(self.members) // 2",
-    "node-2 is dead, and order-1 stands still: an entry must be on 3 of 3 disks": f"{NEEDED}len(self.members)",
+    "node-2 is dead, and order-1 is stuck: an entry must be on 3 of 3 disks": f"{NEEDED}len(self.members)",
     "all 5 nodes keep the roster, and 2 of 5 are not a majority": f"{NEEDED}2",
     "returns `2.0`, and not a number of disks": f"{NEEDED}(len(self.members) + 1) / 2",
     "returns `None`, and not a number of disks": "def copies_needed(self):\n    len(self.members) // 2 + 1",

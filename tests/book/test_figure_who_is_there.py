@@ -60,7 +60,7 @@ def test_the_words_of_the_chapter_are_true() -> None:
     helped = shown.pop("one path is cut, and a helper finds node-3")
     assert helped.figure.said() == "node-4 tells node-1: node-3 has answered me."
     in_time = shown.pop("node-3 wakes up in time to deny the rumour")
-    assert "contradicts" in in_time.figure.said()
+    assert "denies it" in in_time.figure.said()
     assert of_node_3(in_time)["node-3"] == ("ALIVE", 1)
     unheard = of_node_3(shown.pop("node-3 denies it, but nobody hears"))
     dead = dict.fromkeys(("node-1", "node-2", "node-4"), ("DEAD", 0))
@@ -103,7 +103,7 @@ def test_whatever_is_done_nobody_stops_and_all_find_each_other_once_it_is_mended
             assert len(shown["html"]) < 30_000
             ElementTree.fromstring(shown["html"])
         for button in played.shown()["buttons"]:
-            if button["label"].startswith(("Mend", "Let", "Go on")):
+            if button["label"].startswith(("Mend", "Let", "Wake")):
                 played.do(button["do"])
         played.play(played.now_ms + 200_000)
         assert [status for status, _ in of_node_3(played).values()] == ["ALIVE"] * 4, played.trail

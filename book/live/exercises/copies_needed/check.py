@@ -43,7 +43,7 @@ def check(code: ModuleType) -> str:
     if played(mended, CUT, CUT_MS).victims():
         raise Wrong(f"Node-1 is cut off, and {of_three} of 3 disks is enough. So the customer of order-1 pays twice again.")
     if played(mended, DEATH, DEATH_MS).unfinished():
-        raise Wrong(f"Nobody pays twice. But node-2 is dead, and order-1 stands still: an entry must be on {of_three} of 3 disks.")
+        raise Wrong(f"Nobody pays twice. But node-2 is dead, and order-1 is stuck: an entry must be on {of_three} of 3 disks.")
     if of_five < 3:
         raise Wrong(f"Orders are safe now. But all 5 nodes keep the roster, and {of_five} of 5 are not a majority.")
     return "While node-1 is alone, it accepts nothing. While node-2 is dead, the other two are enough."

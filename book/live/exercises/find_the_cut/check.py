@@ -17,7 +17,7 @@ LATER_MS = 100_000  # by then, a node that nobody hears has been buried
 def check(code: ModuleType) -> str:
     given = moment(code.link, "dead-or-slow")
     if not given.get("do"):
-        raise Wrong("This link holds no cut. Cut a way in the figure, press “Link” there, and paste the address here.")
+        raise Wrong("This link holds no cut. Cut a path in the figure, press “Link” there, and paste the address here.")
     try:
         played = Stage("who_is_there.WhoIsThere", int(given.get("seed", 1)), given["do"])
         pressed = [what for _, what in parsed(given["do"])]

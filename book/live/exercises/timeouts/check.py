@@ -56,4 +56,4 @@ def paused(swarm: Swarm) -> None:
     swarm.run(PAUSE_S)
     for death in swarm.false_deaths:
         after = f"After {death.at - began_s:.1f} s, {death.observer} believes that {death.member.node_id} is dead"
-        raise Wrong(f"node-3 stands still for {PAUSE_S:g} s. {after} (seed {swarm.seed}).")
+        raise Wrong(f"node-3 freezes for {PAUSE_S:g} s. {after} (seed {swarm.seed}).")
