@@ -53,7 +53,7 @@ def test_what_is_quoted_is_there(chapter: Path) -> None:
             assert defined(source, wanted), f"{path} has no {wanted}"
         for edge in ("start-at", "end-at", "start-after", "end-before"):
             if text := options.get(edge):
-                assert text in source, f"{path} has no line with {text!r}"
+                assert text.strip('"') in source, f"{path} has no line with {text!r}"
 
 
 def test_every_page_is_in_the_table_of_contents() -> None:
