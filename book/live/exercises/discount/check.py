@@ -44,5 +44,5 @@ def check(code: ModuleType) -> str:
     world = shop.begin()
     run(sell(code), start=datetime.now(UTC) + timedelta(days=2))  # new orders come later, also for code that asks for the date
     if world.balance() != CENTS:
-        raise Wrong(f"The old orders can go on. A new one costs {world.balance() / 100:.2f}, and should cost {CENTS / 100:.2f}.")
+        raise Wrong(f"The old orders still fit. A new one costs {world.balance() / 100:.2f}, and should cost {CENTS / 100:.2f}.")
     return "New orders are cheaper, and each of the three old ones goes on as it began."

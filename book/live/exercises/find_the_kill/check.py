@@ -24,5 +24,5 @@ def check(code: ModuleType) -> str:
     runs = {step: sum(work.step == step for work in workflow.work) for step in ("charge", "ship")}
     if runs["ship"] < 2:
         again = "`charge` runs again" if runs["charge"] > 1 else "no function runs again"
-        raise Wrong(f"After what this link holds, {again}, and `ship` runs once. Kill the machine while the workflow ships.")
+        raise Wrong(f"With this link, {again}, and `ship` runs once. Kill the machine while the workflow ships.")
     return "The process died before the journal had the answer, so `ship` ran again. The carrier knew the key, so one parcel left."

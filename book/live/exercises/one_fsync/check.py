@@ -27,5 +27,5 @@ def check(code: ModuleType) -> str:
     if sorted(world.parcels.values()) != ORDERS:
         raise Wrong(f"There are {len(ORDERS)} orders, and {len(world.parcels)} of them have left. Each needs a call of its own.")
     if syncs > SYNCS_MAX:
-        raise Wrong(f"That took {syncs} fsyncs, because calls wait for the answers of others. None of them needs to.")
+        raise Wrong(f"That took {syncs} fsyncs, because the calls wait for one another. None of them needs to.")
     return f"{len(ORDERS)} calls, {syncs} fsyncs: they went to the disk together, and so did their answers."

@@ -15,9 +15,9 @@ def check(code: ModuleType) -> str:
         raise Wrong(f"Nothing stands in the way of `order-7`, and it is not both paid and shipped. It ends as {ending}")
     ending, worlds, more = everywhere(code.process_order, "order-13", shop.begin)
     if any(world.balance() > 0 for world in worlds):
-        raise Wrong(f"The lorry has no place for `order-13`, and the bank keeps the customer's money. The order ends as {ending}")
+        raise Wrong(f"The lorry has no room for `order-13`, and the bank keeps the customer's money. The order ends as {ending}")
     if any(world.balance() < 0 for world in worlds):
         raise Wrong("The customer of `order-13` gets back more than he has paid.")
     if problems or more:
         raise Wrong(f"The ledger is right, but a crash changes how an order ends. {(problems or more)[0]}")
-    return f"Every customer without a parcel gets the money back, also in {len(worlds) - 1} runs with a crash."
+    return f"Every customer without a parcel gets the money back, even in {len(worlds) - 1} runs with a crash."

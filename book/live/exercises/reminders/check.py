@@ -19,7 +19,7 @@ PATIENCE_S = 3 * DAY_S
 
 
 async def asked(code: ModuleType, answer: bool) -> object:
-    """Let the clerk answer after nine days and a half, and return what the workflow makes of it."""
+    """Let the clerk answer after nine and a half days, and return what the workflow makes of it."""
     async with durable.open("memory:") as runtime:
         handle = await runtime.submit(code.approval, "order-7")
         await asyncio.sleep(ANSWER_S)
@@ -40,5 +40,5 @@ def check(code: ModuleType) -> str:
         days = [round(at_s / DAY_S, 1) for at_s in world.reminders]
         if days not in ([*range(10)], [*range(1, 10)]):
             told = f"on day {', '.join(f'{day:g}' for day in days[:12])}" if days else "never"
-            raise Wrong(f"The clerk answers after nine days and a half. Until then he was reminded {told}.")
+            raise Wrong(f"The clerk answers after nine and a half days. Until then he was reminded {told}.")
     return f"{len(days)} reminders in ten days, and none after the answer. All that waited for him were rows on a disk."
