@@ -37,7 +37,7 @@ class FourNodes:
         self.incarnation = 0  # of node-3
         self.asked_for: dict[tuple[str, int], str] = {}  # whom a prober has asked the others to ping
         self.news, self.news_at = "", -NEWS_S
-        self.last = "All four are well. Each asks one other in every period."
+        self.last = "All four are healthy. Each pings one other in every period."
         self.swarm.start_converged(len(NAMES))
 
     @property

@@ -14,7 +14,7 @@ CHANGES = {  # what the button says, its key, and what to say when the order goe
     "patch": (
         "Add it with ctx.patched",
         "p",
-        "ctx.patched is False for this order, and True for new ones. So this one goes on as it began.",
+        "ctx.patched is False for this order, and True for new ones. So this one carries on as it began.",
     ),
     "swap": ("Swap two steps", "s", ""),
     "name": ("Rename a step", "n", ""),
@@ -67,13 +67,13 @@ class Replay(Figure):
         return [
             Goal(
                 "break",
-                "Change the code so that this order cannot go on.",
+                "Change the code so that this order cannot continue.",
                 any(replayed(version).line for version in self.ended),
-                "The order stops, and nothing is lost: when matching code comes, it goes on.",
+                "The order stops, and nothing is lost: when matching code is deployed, it continues.",
             ),
             Goal(
                 "mend",
-                "Add a step for new orders, and let this one go on as it began.",
+                "Add a step for new orders, and let this one carry on as it began.",
                 "patch" in self.ended,
                 "ctx.patched leaves a marker in the journals of new orders. This one has none.",
             ),

@@ -328,7 +328,7 @@ class Owner:
         lost = max(peer.promised for peer in self.peers.values()) > self.epoch if self.peers else False
         patience_s = tuning.owner_timeout_s if lost else max(tuning.rpc_timeout_s / 3, tuning.owner_timeout_s)
         if now - self.quorum_at > patience_s:
-            replica.step_down(f"{self.have} of its {replica.quorum()} copies can be reached")
+            replica.step_down(f"it needs {replica.quorum()} copies and can reach {self.have}")
         elif lost and now - self.since > SETTLED_INTERVALS * tuning.gossip_interval_s:
             # A follower has promised an epoch that nobody won. Only a still higher epoch can bring it back.
             replica.step_down("a copy has promised another epoch")

@@ -116,7 +116,7 @@ def test_an_owner_that_is_cut_off_from_its_replicas_resigns_and_another_owns_tho
     index = cluster[first].append(0, b"never")
     cluster.run(10)
     assert 0 not in cluster[first].owned and owner_of(cluster) == second
-    assert [why for _, partition, why in cluster[first].lost if partition == 0] == ["1 of its 2 copies can be reached"]
+    assert [why for _, partition, why in cluster[first].lost if partition == 0] == ["it needs 2 copies and can reach 1"]
     cluster[second].append(0, b"x")
     cluster.cuts.clear()
     cluster.run(10)

@@ -18,7 +18,7 @@ def check(code: ModuleType) -> str:
     if any("OutcomeUnknown" in problem for problem in problems):
         raise Wrong("The card is not charged twice. But after a crash the workflow fails with `OutcomeUnknown`, and nobody looks.")
     if not all(world.receipts for world in worlds):
-        raise Wrong("The process died before the card was charged. The workflow takes it for paid, and there is no receipt.")
+        raise Wrong("The process died before the card was charged. The workflow treats it as paid, and there is no receipt.")
     if problems:
         raise Wrong(f"A crash changes how the workflow ends. {problems[0]}")
     return "When the workflow cannot know whether the card was charged, a person looks before it is charged again."

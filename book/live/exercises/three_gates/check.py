@@ -26,7 +26,7 @@ def check(code: ModuleType) -> str:
         minutes = round(max(loaded.values()) / 60)
         raise Wrong(f"Loading takes {minutes} minutes. Nobody is in the way, but a gate stands empty while orders wait.")
     if problems and "different event loop" in problems[0]:
-        raise Wrong("What stands outside of the workflow belongs to one process, and the next one cannot use it. Make it inside.")
+        raise Wrong("An object outside the workflow belongs to one process, and the next one cannot use it. Make it inside.")
     if problems:
         raise Wrong(f"The gates are used well, but a crash changes how the workflow ends. {problems[0]}")
     return f"Never more than three, also in {len(worlds) - 1} runs with a crash: what is loaded again waits for a gate again."
