@@ -15,17 +15,20 @@ import pytest
 from databases import Schema
 from nodes import asynchronous, open_node
 from steered import OUTSIDE, failed, family, fresh_outside, pages, saga, steps, stock, totals
-from unit.test_host import with_nodes
 
 import durable
 from durable import (
     NodeConfig,
+    NodeStorage,
     Status,
     WorkflowError,
+    WorkflowNotFound,
 )
 from durable.cli import main
+from durable.cluster import ClusterConfig, ClusterNode
 from durable.journal.entries import FAILURES, OPEN
 from durable.runtime.unattended import unattended
+from durable.storage import InMemoryStore
 
 pytestmark = pytest.mark.usefixtures(fresh_outside.__name__)
 
@@ -48,7 +51,34 @@ async def tour(face: Any) -> None:
 
 
 def test_through_a_cluster() -> None:
-    with_nodes(3, lambda nodes: tour(nodes[0]))
+    async def story() -> None:
+        configs = [ClusterConfig.lan(f"node-{n}", bind_address="127.0.0.1:0", rpc_timeout=120) for n in range(3)]
+        nodes = [ClusterNode(config, NodeStorage.make(InMemoryStore.open())) for config in configs]
+        try:
+            seeds = [await node.start() for node in nodes]
+            await asyncio.gather(*(node.join(seeds=seeds) for node in nodes))
+            await tour(nodes[0])
+        finally:
+            await asyncio.gather(*(node.close() for node in nodes))
+
+    asyncio.run(asyncio.wait_for(story(), 180))
+
+
+def test_a_node_of_a_cluster_keeps_little_too() -> None:
+    async def story() -> None:
+        config, storage = ClusterConfig.lan("alone", bind_address="127.0.0.1:0"), NodeStorage.make(InMemoryStore.open())
+        node = ClusterNode(config, storage, node_config=NodeConfig(keep=0.001))
+        try:
+            await node.start()
+            await node.bootstrap()
+            handle, position = await node.submit(steps, []), None
+            with pytest.raises(WorkflowNotFound):
+                while True:
+                    position = (await handle.rows_after(position)).position
+        finally:
+            await node.close()
+
+    asyncio.run(asyncio.wait_for(story(), 180))
 
 
 @asynchronous
