@@ -25,19 +25,19 @@ class NodeConfig:
     node_id: str = "node-1"
     """The node that is named as an execution's owner. In a cluster it is that of the `ClusterConfig`."""
     max_concurrent_workflows: int = 100
-    """Executions with code or a function running; never those that wait for a timer, a message or a child."""
+    """The most executions that run code or functions at once. Waiting for a timer, a message or a child does not count."""
     max_pending: int = 100_000
-    """Executions accepted and neither finished nor parked; past it ``submit`` raises `Overloaded`."""
+    """The most executions that are neither finished nor parked. Beyond it, ``submit`` raises `Overloaded`."""
     park_after: float = 1.0
     """An execution that waits longer than this is dropped from memory, until it is needed."""
     max_waiting_in_memory: int = 1_000
-    """When more than so many wait, they are dropped from memory at once."""
+    """The most waiting executions kept in memory. Beyond it, the one that has waited longest is dropped at once."""
     max_threads: int = 32
     """Threads for functions that are not async."""
     value_bytes_max: int = 16 * 1024 * 1024
     """The largest input, result or message; a larger one is refused."""
     mailbox_max: int = 10_000
-    """Unread messages of one execution; past it a sender is refused."""
+    """The most unread messages for one execution. Further ones are refused."""
     observer: Observer | Sequence[Observer] | None = None
     """Hears of submits, attempts and ends: ``durable.otel.Tracing()``, ``durable.prometheus.Metrics()``, or a list of several."""
     keyring: Keyring | None = None

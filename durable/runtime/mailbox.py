@@ -1,9 +1,8 @@
 """The unread messages of one execution.
 
-A message is a row as soon as it is accepted, and stays one until a RECEIVE takes it; the row goes in the same batch in
-which the received value enters the journal. So it is received exactly once. What a sender sent before is remembered by
-the number of its last envelope: a smaller or equal one is a repetition, and one whose ``previous`` is unknown here leaves
-a gap.
+A message is stored as a row from when it is accepted until a RECEIVE takes it. The batch that puts its value into the
+journal also deletes that row, so it is received exactly once. The mailbox remembers the number of each sender's last
+envelope. An envelope whose number is not higher is a duplicate, and one with an unknown ``previous`` reveals a gap.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ class Mailbox:
             self._keep(arrival, mail)
 
     def accept(self, mail: Mail) -> Write:
-        """Keep a message; the write that makes it durable."""
+        """Add a message, and return the write that stores it."""
         arrival = self._next
         self._keep(arrival, mail)
         return self._key(arrival), pack(mail)

@@ -1,4 +1,4 @@
-"""Who waits for the end of an execution: told once it is durable, or why it will not be seen here."""
+"""The callers that wait for an execution to end. Each gets the durable result, or an error if this node cannot supply it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from durable.journal.entries import StatusRow
 
 
 class Waiters:
-    """Futures by workflow id. An execution that has stopped (DIVERGED) is an end to whoever waits."""
+    """Futures by workflow id. They also resolve when an execution diverges."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, list[asyncio.Future[StatusRow]]] = {}
@@ -32,7 +32,7 @@ class Waiters:
                 waiter.set_result(row)
 
     def drop(self, partition: int, why: BaseException) -> None:
-        """These executions end elsewhere."""
+        """Fail the waiters of a partition that this node no longer runs."""
         for workflow_id in [each for each in self._waiting if keys.partition_of(each) == partition]:
             self._break(workflow_id, why)
 
