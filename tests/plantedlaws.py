@@ -36,10 +36,10 @@ from durable.replication.replica import Replica
 from durable.replication.replication import Replication
 from durable.replication.voters import Voters
 from durable.runtime import calls
-from durable.runtime.answer import Answer
 from durable.runtime.batches import PartitionBatch
-from durable.runtime.desk import LocalDesk
 from durable.runtime.execution import Execution
+from durable.runtime.localdesk import LocalDesk
+from durable.runtime.operations import Answer
 from durable.runtime.state import NodeState
 
 

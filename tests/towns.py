@@ -24,9 +24,9 @@ from durable.membership.member import Member, MemberStatus, NodeAddress, NodeId
 from durable.routing.partitions import PartitionRing
 from durable.routing.router import Router
 from durable.rpc.remote import RemoteDesk
-from durable.rpc.requests import Owned
-from durable.runtime.desk import LocalDesk
+from durable.rpc.wire import Owned
 from durable.runtime.engine import Engine
+from durable.runtime.localdesk import LocalDesk
 from durable.storage import InMemoryStore
 from durable.storage.log import LocalLog
 from durable.world import SystemClock, SystemEntropy

@@ -24,8 +24,8 @@ from durable.journal import keys
 from durable.journal.entries import Envelope, Failure
 from durable.ports import Clock
 from durable.rpc.by_name import ByName
-from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
+from durable.runtime.localdesk import LocalDesk
 from durable.storage import InMemoryStore
 
 

@@ -44,7 +44,7 @@ STOPPED_BY = {-getattr(signal, name) for name in ("SIGHUP", "SIGINT", "SIGTERM")
 """Return codes of processes that were told to stop, probably together with this one."""
 
 
-class Running(Protocol):
+class RunningBody(Protocol):
     """The attempt whose body a task runs."""
 
     def never_began(self, task: BodyTask) -> None: ...
@@ -64,7 +64,7 @@ class BodyTask(asyncio.Task[Any]):
     __slots__ = ("call", "running")
 
     call: Call | None
-    running: Running
+    running: RunningBody
     interrupted = False
 
     def cancel(self, msg: Any | None = None) -> bool:

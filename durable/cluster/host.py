@@ -68,8 +68,8 @@ from durable.rpc.frames import ANSWER, REPLICATION, REQUEST
 from durable.rpc.peers import Peers
 from durable.rpc.remote import SLICE_S, RemoteDesk
 from durable.runtime.config import NodeConfig
-from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
+from durable.runtime.localdesk import LocalDesk
 from durable.storage.diskstore import on_disk
 from durable.storage.folder import distrust
 from durable.storage.node import NodeStorage

@@ -16,7 +16,7 @@ effects are carried out together: one batch for the store, one frame for each pe
 An append is done when it is committed *and* applied here, so whoever waited for it can read it.
 
 A frame that a link refuses is lost, as any frame may be, and the rest of the turn is still carried out. The same holds if the
-`Owner` raises. A partition is given up if the engine can't begin to run it, or if one of its batches is too large: later batches
+`Listener` raises. A partition is given up if the engine can't begin to run it, or if one of its batches is too large: later batches
 may depend on that one, so none can be appended.
 
 **Limits.** If the store fails, this node sends nothing more and no longer votes. If an fsync takes more than about six gossip
@@ -69,7 +69,7 @@ SLOW_INTERVALS = 4
 WARN_EVERY_S = 60.0
 
 
-class Owner(Protocol):
+class Listener(Protocol):
     """The listener that the log tells which partitions this node owns."""
 
     def owned(self, partition: int, epoch: Epoch) -> None:
@@ -102,7 +102,7 @@ class ReplicatedLog:
         store: Store,
         syncer: Syncs,
         post: Callable[[NodeId, bytes], bool],
-        owner: Owner,
+        owner: Listener,
         pulses: Pulses | None = None,
     ) -> None:
         self.core = core

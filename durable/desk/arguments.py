@@ -18,7 +18,7 @@ from typing import TypeAlias
 from durable.errors import WorkflowError
 from durable.journal import keys
 from durable.journal.entries import FAILURES, OPEN, Status
-from durable.workflows.work import plain, seconds
+from durable.workflows.operation import plain, seconds
 
 Since: TypeAlias = float | timedelta | datetime | None
 """A moment, or how long ago it was."""

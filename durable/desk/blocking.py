@@ -22,7 +22,7 @@ from durable.journal.codec import ANY, MISSING, ValueType
 from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
 from durable.journal.journal import Journal
 from durable.workflows.definition import Workflow
-from durable.workflows.work import seconds
+from durable.workflows.operation import seconds
 
 if TYPE_CHECKING:
     from durable.workflows.schedules import Schedule

@@ -46,8 +46,8 @@ from durable.journal import failures
 from durable.journal.codec import ValueType, encode_value, undeclared_type
 from durable.journal.entries import JournalEntry, Row, Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import Journal, entries
+from durable.workflows.operation import seconds
 from durable.workflows.questions import Asked, Reply
-from durable.workflows.work import seconds
 
 if TYPE_CHECKING:
     from durable.desk.face import Face

@@ -9,9 +9,9 @@ argument says what the answer is. The desks in between (a guest's, a cluster's, 
 `OfMany`    goes to the owners of many partitions, whose answers are then merged
 =========== ==============================================================================================
 
-To add a question, declare it here and give `durable.runtime.desk.LocalDesk` a method that is named like its tag. If it only reads,
-`durable.postgres.desk.PostgresDesk` needs that method too. Other versions decode these structs, so a new field goes last and has a
-default. Values are JSON, and times are milliseconds since 1970.
+To add a question, declare it here and give `durable.runtime.localdesk.LocalDesk` a method that is named like its tag. If it only
+reads, `durable.postgres.sqldesk.PostgresDesk` needs that method too. Other versions decode these structs, so a new field goes
+last and has a default. Values are JSON, and times are milliseconds since 1970.
 
 Read next: `durable.desk.desk`.
 """

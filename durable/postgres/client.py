@@ -7,7 +7,7 @@
         durable.postgres.submit(connection, "process_order", 7, "order-7")
 
 ``connection`` is a blocking connection of psycopg 3, or a wrapper of one, such as ``django.db.connection``. Nothing here commits. A
-worker finds a request within `durable.postgres.requests.LOOK_S` of the commit. Nobody waits for its answer, so a worker that
+worker finds a request within `durable.postgres.slips.LOOK_S` of the commit. Nobody waits for its answer, so a worker that
 refuses one logs a warning.
 """
 
@@ -31,9 +31,9 @@ from durable.journal.codec import ANY, MISSING, VALUE_BYTES_MAX, encode_value
 from durable.postgres.chores import PAUSE_MAX_S, PAUSE_MIN_S
 from durable.postgres.database import Arguments, in_schema
 from durable.postgres.reading import Reading
-from durable.postgres.requests import INSERT, Slip, columns
 from durable.postgres.rows import LOAD
 from durable.postgres.schema import check_version
+from durable.postgres.slips import INSERT, Slip, columns
 from durable.workflows.definition import Workflow
 from durable.world import SystemEntropy
 

@@ -15,9 +15,9 @@ from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import ENCODING, Start, Status, StatusRow
 from durable.postgres import rows
-from durable.postgres.requests import value_of
-from durable.runtime.desk import difference, not_found, purged_lately
+from durable.postgres.slips import value_of
 from durable.runtime.execution import PYTHON
+from durable.runtime.localdesk import difference, not_found, purged_lately
 from durable.storage.memory import InMemoryStore
 from durable.storage.node import TOMBSTONE_MS, NodeStorage, journal_prefix
 from durable.world import SystemClock

@@ -7,7 +7,7 @@ or its task was cancelled, says `Withdraw`, and the far side stops too.
 =================================  ==========================================================================================
 what happens                       what the caller sees
 =================================  ==========================================================================================
-an error over there                the same error here (`requests.fault_of`)
+an error over there                the same error here (`wire.fault_of`)
 nobody could be called             `Unreachable`: it was not sent
 the node has no room for a client  nothing, if another node passes the request on; otherwise `TooManyClients`
 the link was lost, or the          `Unanswered`, an `Unreachable`: it was sent, and may have been done
@@ -43,7 +43,7 @@ from durable.desk.requests import Outcome, Request, Wait
 from durable.errors import ClusterError, DurableError, EncodingError, Overloaded, TooManyClients, Unanswered, Unreachable
 from durable.rpc.frames import ANSWER, REQUEST
 from durable.rpc.peers import Peers
-from durable.rpc.requests import ANSWERS, Answer, Ask, Fault, Numbered, Owned, Owners, Withdraw, error_of, fault_of
+from durable.rpc.wire import ANSWERS, Ask, Numbered, Owned, Owners, Response, WireError, Withdraw, error_of, fault_of
 from durable.world import begin_later
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ log = logging.getLogger("durable")
 _encoder = msgspec.msgpack.Encoder()
 _asks = msgspec.msgpack.Decoder(Ask)
 _numbers = msgspec.msgpack.Decoder(Numbered)
-_answers = msgspec.msgpack.Decoder(Answer)
+_answers = msgspec.msgpack.Decoder(Response)
 _values: dict[type, msgspec.msgpack.Decoder[Any]] = {kind: msgspec.msgpack.Decoder(of) for kind, of in ANSWERS.items()}
 _NOTHING = msgspec.Raw(_encoder.encode(None))
 _BROKEN = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
@@ -261,7 +261,7 @@ class RpcServer:
             self._dropped["request repeated"] += 1
         elif full := tasks.full(ask.request):
             why = Overloaded(f"{full} are under way on this link. Nothing was accepted: ask again later")
-            self._say(link, Answer(ask.number, _NOTHING, fault_of(why)))
+            self._say(link, Response(ask.number, _NOTHING, fault_of(why)))
         else:
             task = begin_later(self._serve(link, ask))
             tasks.begin(ask.number, ask.request, task)
@@ -289,18 +289,18 @@ class RpcServer:
             return
         if number not in self._under_way.get(link, {}):
             why = ClusterError(f"the request cannot be read: {error}. Nothing was done. Do all run one version of durable?")
-            self._say(link, Answer(number, _NOTHING, fault_of(why)))
+            self._say(link, Response(number, _NOTHING, fault_of(why)))
 
     async def _serve(self, link: Link, ask: Ask) -> None:
         try:
             answer = self._answer(ask.request) if ask.to is None or self._relay is None else self._relay(ask.to, ask.request)
             value = msgspec.Raw(_encoder.encode(await answer))
-            self._say(link, Answer(ask.number, value))
+            self._say(link, Response(ask.number, value))
         except DurableError as error:
-            self._say(link, Answer(ask.number, _NOTHING, fault_of(error)))
+            self._say(link, Response(ask.number, _NOTHING, fault_of(error)))
         except Exception as error:
             log.exception("a request could not be answered")
-            self._say(link, Answer(ask.number, _NOTHING, Fault("", (), f"{type(error).__name__}: {error}")))
+            self._say(link, Response(ask.number, _NOTHING, WireError("", (), f"{type(error).__name__}: {error}")))
 
     async def _answer(self, request: Request[Any]) -> Any:
         if isinstance(request, Owners):
@@ -311,15 +311,15 @@ class RpcServer:
                 return row
         return await self._desk.ask(request)
 
-    def _say(self, link: Link, answer: Answer) -> None:
+    def _say(self, link: Link, answer: Response) -> None:
         try:
             said = link.send(ANSWER + _encoder.encode(answer))
         except ValueError as error:
             why = ClusterError(f"the answer cannot be sent, it is too long: {error}. Ask for less at once")
-            said = link.send(ANSWER + _encoder.encode(Answer(answer.number, _NOTHING, fault_of(why))))
+            said = link.send(ANSWER + _encoder.encode(Response(answer.number, _NOTHING, fault_of(why))))
         if not said:  # too many long answers at once
             busy = Overloaded("the answer has to wait until others have been sent. Ask again later")
-            said = link.send(ANSWER + _encoder.encode(Answer(answer.number, _NOTHING, fault_of(busy))))
+            said = link.send(ANSWER + _encoder.encode(Response(answer.number, _NOTHING, fault_of(busy))))
         if not said:
             link.abort()  # a caller that reads nothing: it is to know that no answer comes
 
@@ -332,7 +332,7 @@ def refuse(link: Link, data: bytes, who: str) -> bool:
         return False
     if not isinstance(ask.request, Withdraw):
         why = Unreachable(f"{who} keeps no journals, and runs nothing. Nothing was done")
-        link.send(ANSWER + _encoder.encode(Answer(ask.number, _NOTHING, fault_of(why))))
+        link.send(ANSWER + _encoder.encode(Response(ask.number, _NOTHING, fault_of(why))))
     return True
 
 

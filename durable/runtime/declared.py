@@ -21,9 +21,9 @@ from durable.journal import keys
 from durable.journal.codec import encode_value
 from durable.journal.entries import CANCEL
 from durable.runtime import births, purging
-from durable.runtime.answer import Answer
+from durable.runtime.operations import Answer
 from durable.workflows.definition import REGISTRY
-from durable.workflows.schedules import NEW_PLAN, Plan, Progress, keep_time
+from durable.workflows.schedules import NEW_PLAN, Bookmark, Declaration, keep_time
 
 if TYPE_CHECKING:
     from durable.runtime.engine import Engine
@@ -46,7 +46,7 @@ def install(engine: Engine, workflow_id: str) -> None:
         log.error("%r cannot be updated: %s", workflow_id, error)
 
 
-def _install(engine: Engine, workflow_id: str, plan: Plan | None) -> None:
+def _install(engine: Engine, workflow_id: str, plan: Declaration | None) -> None:
     partition = keys.partition_of(workflow_id)
     start = births.start_of(engine, workflow_id)
     if start is not None and start.workflow != keep_time.name:
@@ -57,7 +57,7 @@ def _install(engine: Engine, workflow_id: str, plan: Plan | None) -> None:
         if execution is not None:
             engine.answer(execution, Answer(CANCEL, recorded=lambda: log.info("%r has ended", workflow_id)))
     elif start is None:
-        input_json = keep_time.encode_input(Progress(plan, engine.now_ms(partition) // 1000))
+        input_json = keep_time.encode_input(Bookmark(plan, engine.now_ms(partition) // 1000))
         births.create(engine, births.new_start(engine, keep_time.name, 1, input_json, workflow_id), workflow_id)
     elif execution is not None and not execution.cancelled:
         if refused := engine.post.accept(execution, workflow_id, NEW_PLAN, encode_value(plan), ""):

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any
 from durable.errors import ReplayError, WorkflowError
 from durable.journal import failures, keys
 from durable.journal.entries import EntryType
-from durable.runtime.answer import Answer
 from durable.runtime.crashes import Crashes, Probation
 from durable.runtime.execution import Execution
 from durable.runtime.limits import Limits, Ticket
+from durable.runtime.operations import Answer
 from durable.runtime.state import NodeState
 from durable.workflows.operation import Operation
 

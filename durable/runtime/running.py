@@ -16,8 +16,8 @@ from durable.errors import StoreError
 from durable.journal import keys
 from durable.ports import Clock, Entropy, Log, Store
 from durable.runtime.config import NodeConfig
-from durable.runtime.desk import LocalDesk
 from durable.runtime.engine import Engine
+from durable.runtime.localdesk import LocalDesk
 from durable.runtime.slices import Slices
 from durable.sharing.program import own_card
 from durable.sharing.succession import HostCard

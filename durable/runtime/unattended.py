@@ -20,7 +20,7 @@ from durable.journal import keys
 from durable.journal.entries import Envelope, EnvelopeKind
 from durable.runtime import operations
 from durable.runtime.config import NodeConfig
-from durable.runtime.desk import LocalDesk
+from durable.runtime.localdesk import LocalDesk
 from durable.runtime.post import FROM_OUTSIDE
 from durable.runtime.running import Running
 from durable.runtime.state import Tenure

@@ -1,4 +1,4 @@
-"""`Host`: the host's end of the links to its guests.
+"""`FolderHost`: the host's end of the links to its guests.
 
 How it works: a guest sends its card, and the host answers with a `Welcome`. All other frames are requests and their answers
 (`durable.rpc.calls`). A host that is leaving does not answer requests: its links end in a moment, and each guest asks the next
@@ -35,7 +35,7 @@ class Welcome(msgspec.Struct, frozen=True):
     """Whether the host means to hand over because of this guest."""
 
 
-class Host(LinksOnly, RpcServer):
+class FolderHost(LinksOnly, RpcServer):
     """Answers guests from ``running``. ``describe`` returns this process's card; ``notify`` is called when a guest sends its
     own."""
 

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from durable.ports import Entropy, Place, Receiver, Store
     from durable.runtime.running import Running
     from durable.sharing.guest import Guest
-    from durable.sharing.host import Host
+    from durable.sharing.host import FolderHost
 
 log = logging.getLogger("durable")
 LOOK_S, LOOK_S_MAX = 0.01, 0.1
@@ -81,7 +81,7 @@ class Seat:
         self._describe = describe
         self._run = run
         self._opened = False
-        self._host: Host | None = None
+        self._host: FolderHost | None = None
         self._task: asyncio.Task[None] | None = None
         self._news = asyncio.Event()
 
@@ -243,12 +243,12 @@ class Seat:
     async def _greet(self) -> Receiver:
         """Return what answers guests, once the executions are taken up."""
         with no_fork:
-            from durable.sharing.host import Host
+            from durable.sharing.host import FolderHost
 
         while self.running is None:
             await self._news.wait()
         if self._host is None:
-            self._host = Host(self.running, self.card, self.notify)
+            self._host = FolderHost(self.running, self.card, self.notify)
             self._begin()
         return self._host
 

@@ -19,7 +19,7 @@ first proof      the datagram itself                                   the accep
 
 A datagram: ``version (1) | key id (4) | session (16) | number (8) | sealed packet | tag (16)``: 45 bytes more.
 
-**Rotation.** A `Keyring` seals with its first secret and opens with any of them. So a new one is brought in without a pause,
+**Rotation.** A `Secrets` seals with its first secret and opens with any of them. So a new one is brought in without a pause,
 in three rounds over all nodes: ``old,new``, then ``new,old``, then ``new``.
 
 **Limits.** All nodes share one secret, and anyone who has it is a member. There is no forward secrecy: a secret that is stolen
@@ -91,7 +91,7 @@ class _Key:
     root: bytes
 
 
-class Keyring:
+class Secrets:
     """The secrets of a cluster: the first one seals, any of them opens.
 
     Args:
@@ -135,7 +135,7 @@ class Sealed:
         entropy: where sessions and greetings come from.
     """
 
-    def __init__(self, keyring: Keyring, entropy: Entropy) -> None:
+    def __init__(self, keyring: Secrets, entropy: Entropy) -> None:
         self._keyring = keyring
         self._entropy = entropy
         self._session = entropy.random_bytes(SESSION_BYTES)

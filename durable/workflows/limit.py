@@ -10,7 +10,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from itertools import count
 
 from durable.workflows.definition import is_async
-from durable.workflows.work import plain
+from durable.workflows.operation import plain
 
 
 @dataclass(frozen=True, eq=False)

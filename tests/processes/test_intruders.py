@@ -25,7 +25,7 @@ from durable.cluster import ClusterConfig, ClusterNode, LocalCluster, MemberStat
 from durable.errors import ProtocolError, Unreachable
 from durable.membership.member import Claim, NodeId
 from durable.membership.messages import Packet, Ping, decode, encode
-from durable.transports.seal import HELLO_BYTES, Keyring, Sealed
+from durable.transports.seal import HELLO_BYTES, Sealed, Secrets
 from durable.transports.sockets import SocketTransport
 from durable.transports.tcp import FRAME_BYTES_MAX
 from durable.world import SystemEntropy
@@ -45,7 +45,7 @@ class Recorder(Sealed):
     """A true seal that writes down what arrives, as it was on the wire."""
 
     def __init__(self) -> None:
-        super().__init__(Keyring((SECRET,), "durable"), SystemEntropy())
+        super().__init__(Secrets((SECRET,), "durable"), SystemEntropy())
         self.recorded: list[tuple[bytes, Packet]] = []
         self.heard = asyncio.Event()
 
@@ -257,8 +257,8 @@ async def made_up_datagrams(to: NodeAddress, count: int) -> None:
     chance = random.Random(count)
     dead = Claim(NodeId("node-2"), NodeAddress("127.0.0.1", 1), 2**52, 9, DEAD, NodeId("node-3"))
     packet = encode(Packet("durable", NodeId("node-3"), 2**52, Ping(1, NodeId("node-1")), (dead,)))
-    foreign = [Sealed(Keyring((key,), name), SystemEntropy()) for key, name in ((OTHER_SECRET, "durable"), (SECRET, "other"))]
-    true = Sealed(Keyring((SECRET,), "durable"), SystemEntropy())
+    foreign = [Sealed(Secrets((key,), name), SystemEntropy()) for key, name in ((OTHER_SECRET, "durable"), (SECRET, "other"))]
+    true = Sealed(Secrets((SECRET,), "durable"), SystemEntropy())
     made: list[bytes] = []
     while len(made) < count:
         sealed = bytearray(true.seal(packet))

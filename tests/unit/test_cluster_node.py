@@ -21,7 +21,7 @@ from durable.membership.messages import Packet, Ping, encode
 from durable.rpc.frames import MEMBERSHIP
 from durable.storage.memory import InMemoryStore
 from durable.storage.node import NodeStorage
-from durable.transports.seal import Keyring, Sealed
+from durable.transports.seal import Sealed, Secrets
 from durable.transports.sockets import SocketTransport
 from durable.world import SystemEntropy
 
@@ -188,7 +188,7 @@ def test_intruders_change_nothing_and_are_counted() -> None:
                 before = [(one.node_id, one.status, one.incarnation) for one in a.members()]
                 chance = random.Random(1)
                 packet = encode(Packet("durable", NodeId("b"), 2**52, Ping(1, NodeId("a"))))
-                foreign = Sealed(Keyring(("another-secret-of-tests",), "durable"), SystemEntropy())
+                foreign = Sealed(Secrets(("another-secret-of-tests",), "durable"), SystemEntropy())
                 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as intruder:
                     for count in range(300):
                         junk = chance.randbytes(chance.randrange(1_500))

@@ -34,8 +34,8 @@ from durable.membership.member import NodeAddress
 from durable.rpc import calls as rpc
 from durable.rpc import peers
 from durable.rpc.frames import ANSWER, REQUEST
-from durable.rpc.requests import ANSWERS, KINDS, AnyRequest, Fault, Owners, error_of, fault_of
-from durable.runtime.desk import LocalDesk
+from durable.rpc.wire import ANSWERS, KINDS, AnyRequest, Owners, WireError, error_of, fault_of
+from durable.runtime.localdesk import LocalDesk
 
 SOON = 10.0
 
@@ -145,11 +145,11 @@ ARGUMENTS = st.none() | st.text() | st.integers(-(2**63), 2**63) | st.floats()
 @settings(deadline=None)
 @given(kind=st.sampled_from(sorted(KINDS)) | st.text(), args=st.lists(ARGUMENTS))
 def test_any_fault_becomes_an_error(kind: str, args: list[Any]) -> None:
-    error = error_of(Fault(kind, tuple(args), "what it said"))
+    error = error_of(WireError(kind, tuple(args), "what it said"))
     assert isinstance(error, DurableError)
     assert str(error) is not None
     again = fault_of(error)
-    assert msgspec.msgpack.decode(msgspec.msgpack.encode(again), type=Fault).kind == again.kind
+    assert msgspec.msgpack.decode(msgspec.msgpack.encode(again), type=WireError).kind == again.kind
 
 
 @asynchronous
@@ -195,7 +195,7 @@ async def test_only_so_many_are_under_way_on_a_link(monkeypatch: pytest.MonkeyPa
         a.client.frame = lambda link, data: heard.append(data)  # type: ignore[method-assign]
         link.send(REQUEST + msgspec.msgpack.encode(rpc.Ask(99, Cancel("5"))))  # a caller that does not count
         await until(lambda: heard)
-        assert isinstance(error_of(msgspec.msgpack.decode(heard[0], type=rpc.Answer).fault), Overloaded)  # type: ignore[arg-type]
+        assert isinstance(error_of(msgspec.msgpack.decode(heard[0], type=rpc.Response).fault), Overloaded)  # type: ignore[arg-type]
         del a.client.frame
         gate.set_result(None)
         await asyncio.gather(*calls)
@@ -222,7 +222,7 @@ async def test_waits_for_results_are_in_nobodys_way_and_nobody_is_in_theirs(monk
         for number, one in ((98, Outcome("x", None)), (99, Cancel("4"))):  # a caller that does not count
             link.send(REQUEST + msgspec.msgpack.encode(rpc.Ask(number, one)))
         await until(lambda: len(heard) == 2)
-        faults = [msgspec.msgpack.decode(data, type=rpc.Answer).fault for data in heard]
+        faults = [msgspec.msgpack.decode(data, type=rpc.Response).fault for data in heard]
         assert [fault.kind for fault in faults if fault] == ["Overloaded"] * 2
         assert [fault.text.split(" are ")[0] for fault in faults if fault] == ["3 waits for results", "2 requests"]
         del a.client.frame
@@ -422,11 +422,11 @@ async def test_an_answer_that_nobody_asked_for_or_of_a_wrong_type_is_not_believe
         call = asyncio.create_task(a.client.call(b.address, Metadata("x"), SOON))
         await until(lambda: b.links)
         value = msgspec.Raw(msgspec.msgpack.encode({"workflow_id": 7}))
-        b.links[0].send(ANSWER + msgspec.msgpack.encode(rpc.Answer(12345, value)))
+        b.links[0].send(ANSWER + msgspec.msgpack.encode(rpc.Response(12345, value)))
         await turns(5)
         assert not call.done()
         number = next(iter(a.client._under_way.values())).copy().popitem()[0]
-        b.links[0].send(ANSWER + msgspec.msgpack.encode(rpc.Answer(number, value)))
+        b.links[0].send(ANSWER + msgspec.msgpack.encode(rpc.Response(number, value)))
         with pytest.raises(Unanswered, match="lost"):
             await call
         assert a.transport.dropped["unreadable answer"] == 1

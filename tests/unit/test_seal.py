@@ -18,9 +18,9 @@ from durable.transports.seal import (
     RANDOM_BYTES,
     TAG_BYTES,
     WELCOME_BYTES,
-    Keyring,
     Rejected,
     Sealed,
+    Secrets,
     Unsealed,
 )
 
@@ -39,7 +39,7 @@ class Entropy:
 
 
 def sealed(name: str, *secrets: str, cluster: str = "durable") -> Sealed:
-    return Sealed(Keyring(secrets or (SECRET,), cluster), Entropy(name))
+    return Sealed(Secrets(secrets or (SECRET,), cluster), Entropy(name))
 
 
 def why(seal: Sealed | Unsealed, datagram: bytes) -> str:
@@ -120,7 +120,7 @@ def test_a_new_secret_comes_in_without_a_pause() -> None:
 @pytest.mark.parametrize("secrets", [(), ("short",), (SECRET,) * 9])
 def test_a_keyring_wants_a_few_long_secrets(secrets: tuple[str, ...]) -> None:
     with pytest.raises(ValueError, match="secret"):
-        Keyring(secrets, "durable")
+        Secrets(secrets, "durable")
 
 
 # Streams

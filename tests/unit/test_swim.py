@@ -15,7 +15,7 @@ from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
 from durable.membership.messages import Ack, Exchange, Message, Nack, Packet, Ping, PingReq, encode
 from durable.membership.swim import Swim
 from durable.membership.tuning import Tuning
-from durable.transports.seal import Keyring, Sealed
+from durable.transports.seal import Sealed, Secrets
 from durable.world import SystemEntropy
 
 ALIVE, SUSPECT, DEAD, LEFT = MemberStatus
@@ -134,7 +134,7 @@ def test_every_kind_of_datagram_fits_a_tunnel_however_long_the_names(letter: str
     swim.start(0.0)
     suspect = about(2, SUSPECT)
     swim.receive(0.0, about(1).address, Packet(cluster, long(1), 2**52, None, (*map(about, range(1, 200)), suspect)))
-    seal, kinds = Sealed(Keyring(["a-secret-of-the-tests"], cluster), SystemEntropy()), set()
+    seal, kinds = Sealed(Secrets(["a-secret-of-the-tests"], cluster), SystemEntropy()), set()
     for tick in range(60):
         now = tick / 10
         accused = Claim(long(0), about(0).address, 2**52, 2**52, SUSPECT, long(2))

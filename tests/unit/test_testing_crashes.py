@@ -21,7 +21,7 @@ from durable.runtime.operations import BEGIN, begin_call
 from durable.storage import InMemoryStore
 from durable.testing import Send, crash_everywhere, crash_everywhere_async, virtual
 from durable.testing.lives import MortalLog, Scenario, Witness, live
-from durable.workflows.work import CallWork
+from durable.workflows.operation import CallWork
 
 world: dict[str, int] = {}
 

@@ -26,7 +26,7 @@ from durable.postgres.database import Line
 from durable.postgres.log import GROUP_BYTES, PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.rows import text
-from durable.rpc.requests import ANSWERS, Answer, AnyRequest, error_of, fault_of
+from durable.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
 from durable.runtime.engine import Engine
 from durable.world import SystemClock
 
@@ -85,7 +85,7 @@ def columns(table: Sequence[tuple[Any, ...]]) -> list[list[Any]]:
 
 def value_of(answer: bytes, kind: type[Request[Any]]) -> Any:
     """Return the value of an answer, or raise its error."""
-    said = msgpack.decode(answer, type=Answer)
+    said = msgpack.decode(answer, type=Response)
     if said.fault is not None:
         raise error_of(said.fault)
     return msgpack.decode(said.value, type=ANSWERS[kind])
@@ -182,7 +182,7 @@ class Serving:
                 if asker is None:
                     log.warning("a queued request for %r was refused: %s", workflow_id, error)
             is_wanted = asker is not None or fault is not None
-            answer = msgpack.encode(Answer(number, msgspec.Raw(msgpack.encode(value)), fault)) if is_wanted else None
+            answer = msgpack.encode(Response(number, msgspec.Raw(msgpack.encode(value)), fault)) if is_wanted else None
             await self._answers.add((number, answer))
         finally:
             self._under_way.discard(number)

@@ -41,11 +41,11 @@ from durable.postgres.database import Line
 from durable.postgres.log import PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.reading import Reading
-from durable.postgres.requests import Asking, Slip, value_of
 from durable.postgres.rows import EXCERPT, LOAD, text, whole_tables
-from durable.runtime import admin, by_time, following, purging
-from durable.runtime.desk import LocalDesk
+from durable.postgres.slips import Asking, Slip, value_of
+from durable.runtime import admin, by_time, followers, purging
 from durable.runtime.engine import Engine
+from durable.runtime.localdesk import LocalDesk
 from durable.runtime.slices import Slices
 from durable.workflows.definition import REGISTRY
 from durable.world import SystemClock, check_loop
@@ -226,11 +226,11 @@ class PostgresDesk:
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         async def look(after: Position | None = position) -> Recorded | None:
             await self._own_writes([keys.partition_of(workflow_id)])
-            reading = Reading(await self._line.run(EXCERPT, [[workflow_id], after.rows if after else 0, following.ROWS_MAX + 1]))
+            reading = Reading(await self._line.run(EXCERPT, [[workflow_id], after.rows if after else 0, followers.ROWS_MAX + 1]))
             row = reading.existing(workflow_id)
-            if after is not None and after.edition != following.edition_of(reading, workflow_id, row):
+            if after is not None and after.edition != followers.edition_of(reading, workflow_id, row):
                 return await look(None)
-            return following.recorded(reading, workflow_id, row, after)
+            return followers.recorded(reading, workflow_id, row, after)
 
         return await self._poll(look, timeout_s)
 
@@ -238,7 +238,7 @@ class PostgresDesk:
         async def look() -> bytes | None:
             row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may reply and then finish
             found = await self._line.run(_REPLY, [workflow_id, keys.reply(workflow_id, row.incarnation, key)])
-            return following.replied(workflow_id, row, found[0][0] if found else None)
+            return followers.replied(workflow_id, row, found[0][0] if found else None)
 
         return await self._poll(look, timeout_s)
 

@@ -49,10 +49,10 @@ from durable.journal.entries import (
     StatusRow,
     WorkflowMetadata,
 )
-from durable.runtime import admin, births, by_time, following, purging, retries
-from durable.runtime.answer import Answer
+from durable.runtime import admin, births, by_time, followers, purging, retries
 from durable.runtime.engine import Engine
 from durable.runtime.execution import Execution
+from durable.runtime.operations import Answer
 from durable.runtime.slices import Slices
 from durable.runtime.state import Tenure
 from durable.runtime.transitions import Event
@@ -194,11 +194,11 @@ class LocalDesk:
 
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         storage = self._engine.storage
-        return await self._follow(workflow_id, timeout_s, lambda row: following.recorded(storage, workflow_id, row, position))
+        return await self._follow(workflow_id, timeout_s, lambda row: followers.recorded(storage, workflow_id, row, position))
 
     async def reply_to(self, workflow_id: str, timeout_s: float | None, key: str) -> bytes | None:
         def read(row: StatusRow) -> bytes | None:
-            return following.replied(workflow_id, row, self._engine.storage.reply(workflow_id, row.incarnation, key))
+            return followers.replied(workflow_id, row, self._engine.storage.reply(workflow_id, row.incarnation, key))
 
         return await self._follow(workflow_id, timeout_s, read)
 

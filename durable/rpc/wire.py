@@ -3,7 +3,7 @@
 Bytes from a network are decoded into these types, or refused. No name in them is ever looked up, imported or called unless it is in
 one of the tables here. Two requests are not meant for a desk: `Owners` and `Withdraw`.
 
-An error travels as a `Fault`: the name of a class of `durable.errors`, and its arguments. Any other error arrives as a
+An error travels as a `WireError`: the name of a class of `durable.errors`, and its arguments. Any other error arrives as a
 `ClusterError` with its text.
 
 Read next: `durable.rpc.calls`.
@@ -63,7 +63,7 @@ class Numbered(msgspec.Struct, frozen=True, array_like=True):
 Argument: TypeAlias = str | int | float | bool | None
 
 
-class Fault(msgspec.Struct, frozen=True, array_like=True):
+class WireError(msgspec.Struct, frozen=True, array_like=True):
     """An error, as it travels."""
 
     kind: str
@@ -71,12 +71,12 @@ class Fault(msgspec.Struct, frozen=True, array_like=True):
     text: str
 
 
-class Answer(msgspec.Struct, frozen=True, array_like=True):
+class Response(msgspec.Struct, frozen=True, array_like=True):
     """The answer to a request: a value in msgpack, or a fault."""
 
     number: int
     value: msgspec.Raw
-    fault: Fault | None = None
+    fault: WireError | None = None
 
 
 KINDS: dict[str, type[DurableError]] = {
@@ -85,7 +85,7 @@ KINDS: dict[str, type[DurableError]] = {
 """Every error that can travel as itself."""
 
 
-def fault_of(error: Exception) -> Fault:
+def fault_of(error: Exception) -> WireError:
     """How an error travels.
 
     >>> fault_of(errors.WorkflowNotFound("there is no order-7")).kind
@@ -95,16 +95,16 @@ def fault_of(error: Exception) -> Fault:
     if isinstance(error, FunctionFailed):
         args = (error.error_type, error.message)
     if KINDS.get(kind.__name__) is not kind or not all(isinstance(one, str | int | float | None) for one in args):
-        return Fault("", (), f"{kind.__name__}: {error}")
-    return Fault(kind.__name__, args, str(error))
+        return WireError("", (), f"{kind.__name__}: {error}")
+    return WireError(kind.__name__, args, str(error))
 
 
-def error_of(fault: Fault) -> DurableError:
+def error_of(fault: WireError) -> DurableError:
     """The error again.
 
-    >>> error_of(Fault("NotOwner", (7, "node-2", 3), "")).owner
+    >>> error_of(WireError("NotOwner", (7, "node-2", 3), "")).owner
     'node-2'
-    >>> error_of(Fault("KeyboardInterrupt", (), "who would send that?"))
+    >>> error_of(WireError("KeyboardInterrupt", (), "who would send that?"))
     ClusterError('who would send that?')
     """
     kind = KINDS.get(fault.kind)
