@@ -35,7 +35,7 @@ class Clock(Protocol):
     def now_ms(self) -> int: ...
 
     def at_least(self, now_ms: int) -> None:
-        """Never be behind this moment: an earlier process on the same store has seen it."""
+        """Never return a time before this one, which an earlier process has already used with the same store."""
 
 
 class Entropy(Protocol):
@@ -45,7 +45,7 @@ class Entropy(Protocol):
 
 
 class Reader(Protocol):
-    """Ordered reads: of a store as it is, or of one instant of it."""
+    """Ordered reads from a store or a snapshot."""
 
     def get(self, key: bytes) -> bytes | None:
         """The value of the key, or None. Raises `StoreError` when the store cannot be read."""
@@ -94,28 +94,26 @@ class Log(Protocol):
     which they were made. A failure means that this batch and every later one of the partition was not acknowledged. The
     answer is a future, and batches that become durable together may share one: then one callback serves them all.
 
-    What is durable can also be read from the store: not before, in a cluster, and at the latest then.
+    A batch can be read from the store once it is durable. In a cluster, it cannot be read any earlier.
 
-    A future that fails with a `StoreError` stops the node. With a `ClusterError` (`NotOwner`, `NoQuorum`) it concerns that one
-    partition: the node lets go of it and runs the others on, until it is given the partition again.
+    A future that fails with a `StoreError` stops the node. A `ClusterError` (`NotOwner`, `NoQuorum`) affects only its
+    partition: the node drops that one until it is assigned again, and keeps running the others.
     """
 
     @property
     def batch_bytes_max(self) -> int:
-        """No batch has more bytes of keys and values than this; one that has is refused, and not appended."""
+        """The most bytes of keys and values in one batch. A larger batch is refused."""
 
     def append(self, partition: int, batch: Batch) -> asyncio.Future[None]: ...
 
     def check(self, partition: int) -> None:
-        """Whether a new request may be begun: appended now, it would become durable soon. Raises a `ClusterError`; nothing was
-        appended then. On one node it never does.
-        """
+        """Raises `ClusterError` if a new request could not become durable soon. A single node never raises it."""
 
     def confirm(self, partition: int) -> asyncio.Future[None]:
-        """Done when it is certain that, at some moment since this call, nobody else owned the partition.
+        """Return a future that is done once this node is known to have been the only owner at some moment after this call.
 
-        What was read from memory or the store before it is done is then the truth of that moment, and can be told. On one
-        node it is done at once. Fails with a `ClusterError`.
+        Whatever the caller read while it waited can then be reported as current (Raft's read index). On a single node the
+        future is done at once. It can fail with a `ClusterError`.
         """
 
 
@@ -123,35 +121,37 @@ class Courier(Protocol):
     """Brings envelopes to executions that other nodes own."""
 
     def carry(self, envelope: Envelope) -> Awaitable[Failure | None]:
-        """One try: None when the envelope is durable at the owner of its receiver, or why the owner refuses it.
+        """Try once. Returns None when the envelope is durable at its receiver's owner, or else the owner's reason for refusing it.
 
-        Raises a `ClusterError` when nothing is known; then it is carried again. Never two of one sender to one receiver at once.
+        Raises `ClusterError` if the outcome is unknown, and the caller then tries again. Only one envelope at a time is
+        carried from a given sender to a given receiver.
         """
 
 
 class Receiver(Protocol):
-    """Whom a `Transport` hands what arrives. The bytes come from outside: they are to be decoded with suspicion."""
+    """Handles whatever arrives on a `Transport`. The bytes come from outside, and must not be trusted."""
 
     def datagram(self, sender: NodeAddress, data: bytes) -> None:
-        """One datagram. ``sender`` is where an answer reaches it."""
+        """Handle a datagram. Replies go to ``sender``."""
 
     async def question(self, sender: NodeAddress, data: bytes) -> bytes | None:
-        """One question on a stream; what is returned travels back, None closes without an answer. ``sender`` names the
-        connection, not where the peer listens.
+        """Return the answer to a question on a stream, or None to close it. ``sender`` is the connection's address, not the
+        one at which the peer listens.
         """
 
     def frame(self, link: Link, data: bytes) -> None:
-        """The next frame of a link, dialled or accepted. The first frame of an accepted link is the first that is heard of it."""
+        """Handle the next frame of a link. An accepted link is announced only by its first frame."""
 
     def link_lost(self, link: Link) -> None:
-        """No more will come from this link, whoever ended it, and nothing goes to it. Told once for each link."""
+        """Called once when a link ends, whichever side ended it."""
 
 
 class Link(Protocol):
-    """A standing connection: frames both ways, in order, none missing between two that arrive.
+    """A lasting connection that carries frames both ways, in order and without gaps.
 
-    ``peer`` is where the other side listens: whom `Transport.connect` was told to call or, of an accepted link, what the caller
-    says of itself (one that listens nowhere is named by its end of the connection). Links can be told apart and hashed.
+    ``peer`` is the address at which the other side listens: the one given to `Transport.connect`, or the one that the
+    caller of an accepted link reports. For a caller that does not listen, it is its end of the connection. Links are
+    hashable.
     """
 
     @property
@@ -161,7 +161,7 @@ class Link(Protocol):
     def closed(self) -> bool: ...
 
     def send(self, frame: bytes) -> bool:
-        """Queue one frame. Never waits. False: the link is closed, or too much waits already; nothing was queued.
+        """Queue a frame without waiting. Returns False, and queues nothing, if the link is closed or its queue is full.
 
         Raises `ValueError` for a frame that is empty or longer than any link takes (40 MiB).
         """
@@ -177,25 +177,25 @@ class Link(Protocol):
 class Transport(Protocol):
     """Bytes between processes: datagrams, which may be lost, streams of one question and its answer, and links.
 
-    What is forged, replayed, foreign or too long never reaches the `Receiver`: it is counted in ``dropped``, by reason.
+    Forged, replayed, foreign and oversized data never reaches the `Receiver`. It is counted in ``dropped``, by reason.
     """
 
     dropped: Counter[str]
 
     async def open(self, receiver: Receiver) -> NodeAddress:
-        """Begin to listen. The address that was bound, its port chosen if it was 0. Raises `OSError`."""
+        """Start listening, and return the bound address. Port 0 picks a free port. Raises `OSError`."""
 
     def send(self, to: NodeAddress, data: bytes) -> None:
-        """One datagram. Never waits, never raises: what cannot be sent is lost."""
+        """Send a datagram, or drop it if that is impossible. Never waits or raises."""
 
     async def ask(self, to: NodeAddress, data: bytes) -> bytes:
-        """One question; its answer. Raises `Unreachable` if none comes, for whatever reason and within a bounded time."""
+        """Send a question, and return its answer. Raises `Unreachable` if none comes within a bounded time."""
 
     async def connect(self, to: NodeAddress) -> Link:
-        """A link to whoever listens there. Raises `Unreachable`, within a bounded time."""
+        """Open a link to this address. Raises `Unreachable` within a bounded time."""
 
     async def close(self) -> None:
-        """Stop to listen, and let go of every connection. Closing twice is fine."""
+        """Stop listening, and close every connection. Closing twice is fine."""
 
 
 class Place(Protocol):

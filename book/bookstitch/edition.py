@@ -79,7 +79,7 @@ def git(root: Path, *arguments: str) -> str:
 
 
 def day() -> str:
-    """The day of this build, in UTC. Raises BookError for a `SOURCE_DATE_EPOCH` that is no time."""
+    """The day of this build, in UTC. Raises BookError for a `SOURCE_DATE_EPOCH` that is not a time."""
     epoch = os.environ.get("SOURCE_DATE_EPOCH")
     try:
         moment = datetime.fromtimestamp(int(epoch), UTC) if epoch else datetime.now(UTC)

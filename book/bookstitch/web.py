@@ -107,7 +107,7 @@ def read_json(path: Path) -> dict[str, Any]:
     except (OSError, ValueError) as error:
         raise BookError([f"{path.parent.name}/{path.name}: cannot be read: {error}"]) from error
     if not isinstance(content, dict):
-        raise BookError([f"{path.parent.name}/{path.name}: is no JSON object"])
+        raise BookError([f"{path.parent.name}/{path.name}: is not a JSON object"])
     return content
 
 

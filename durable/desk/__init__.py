@@ -1,6 +1,7 @@
 """Chapter 3: everything that one can ask of an execution, and the face that asks it.
 
-In reading order: `requests` (the questions, as plain data), `desk` (where they are answered), `face` (the same with Python values:
-submit, list, export), `handle` (one execution, seen from outside), `blocking` (both, for callers that are not async). On one node,
-the answers come from `durable.runtime`.
+In reading order: `requests` (the questions, as plain data), `desk` (where they are answered), `face` (the same with Python
+values: submit, list, export), `arguments` (its checks), `listing` (its lists), `handle` (one execution, seen from outside),
+`following` (its progress), `blocking` (for callers that are not async). On one node, the answers come from
+`durable.runtime.localdesk`.
 """

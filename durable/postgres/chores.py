@@ -1,4 +1,4 @@
-"""Background tasks, and two ways to serve many callers with one query: `Gathering` asks once, and `Watch` asks until it is so."""
+"""Background tasks, and two ways to serve many callers with one query: `Gathering` asks once, and `Watch` polls."""
 
 from __future__ import annotations
 

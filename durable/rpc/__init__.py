@@ -1,7 +1,7 @@
-"""Chapter 5: asking another process, and finding the one to ask.
+"""Chapter 5: sending a request to another process, and finding the right one.
 
-Read in this order: `frames` (what travels), `peers` (one link to each), `wire` (what can be asked), `calls` (many questions
-at once, with a deadline each), `tries` (what an answer means for the next try), `remote` (`RemoteDesk`: the whole cluster as one
-desk), `asker` (what a program that only asks does with its links). Who is asked is a `durable.desk.Desk`; how bytes get there is
-`durable.transports`' business.
+Read in this order: `frames` (the kinds of frame), `peers` (one link to each), `wire` (requests, responses and errors as
+bytes), `calls` (concurrent requests with deadlines), `tries` (which node to try next), `remote` (the whole cluster as one
+desk), `by_name` (its older methods), `asker` (a client's end of its links). A `durable.desk.desk.Desk` answers the
+requests, and `durable.transports` carries the bytes.
 """

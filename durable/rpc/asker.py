@@ -1,4 +1,4 @@
-"""`Asker`: what a program that only asks does with its links.
+"""`Asker`: receives the responses for a program that sends requests and serves none.
 
 Read next: `durable.cluster.client`, which asks a cluster.
 """
@@ -13,28 +13,28 @@ from durable.rpc.peers import Peers
 
 
 class LinksOnly:
-    """The part of a `durable.ports.Receiver` that is the same for all that use nothing but links."""
+    """A base for each `durable.ports.Receiver` that uses only links."""
 
     def datagram(self, sender: NodeAddress, data: bytes) -> None:
-        """Nobody sends any."""
+        """Ignore it."""
 
     async def question(self, sender: NodeAddress, data: bytes) -> bytes | None:
-        """Nobody asks."""
+        """Close the stream without an answer."""
         return None
 
 
 class Asker(LinksOnly):
-    """The `durable.ports.Receiver` of whoever is asked nothing itself."""
+    """A client's `durable.ports.Receiver`."""
 
     _calls: RpcClient
     _peers: Peers
 
     def frame(self, link: Link, data: bytes) -> None:
-        """An answer."""
+        """Pass a response to its caller."""
         if data[:1] == ANSWER:
             self._calls.frame(link, data[1:])
 
     def link_lost(self, link: Link) -> None:
-        """Whoever waits on it is told."""
+        """Fail the requests that are waiting on this link."""
         self._calls.link_lost(link)
         self._peers.link_lost(link)

@@ -1,8 +1,8 @@
-"""Requests and answers over links: many under way at once, each with a deadline, none in the way of another.
+"""Concurrent requests and responses over links, each with its own deadline.
 
-**How it works.** The caller numbers its requests on a link; an answer bears the number of its request and comes whenever it is
-ready, so the result of an hour's work waits beside questions of a millisecond. Who waits no more, because its deadline has come
-or its task was cancelled, says `Withdraw`, and the far side stops too.
+**How it works.** The caller numbers its requests on a link. A response carries that number and is sent as soon as it is
+ready, so an hour's wait for a result does not delay a quick request. A caller that times out or is cancelled sends
+`Withdraw`, and the server stops working on the request.
 
 =================================  ==========================================================================================
 what happens                       what the caller sees
@@ -23,8 +23,8 @@ membership holds the node dead     `Unanswered`: it may have been done (`RpcClie
 `RpcClient.end`                    `ClusterError`: it may have been done
 =================================  ==========================================================================================
 
-**Limits.** An answer is a frame: one that is longer than a link takes comes as a `ClusterError`. Requests of one link are begun
-in order, and then go their own ways.
+**Limits.** A response must fit in one frame, or the caller gets a `ClusterError`. The requests on a link start in order,
+but can finish in any order.
 
 Read next: `durable.rpc.remote`, which knows whom to ask.
 """
@@ -66,14 +66,14 @@ _BROKEN = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 
 
 class _UnderWay(dict[int, T], Generic[T]):
-    """What is under way on one link, by number. Waits for results are counted apart from all else."""
+    """The requests in progress on one link, by number. Waits for results have their own limit."""
 
     def __init__(self) -> None:
         super().__init__()
         self._waits: set[int] = set()
 
     def full(self, request: Request[Any]) -> str:
-        """Of what there is too much for one more; empty if there is room."""
+        """Describe the limit that this request would exceed. Empty if there is room."""
         if isinstance(request, Wait):
             return f"{WAITS_MAX:,} waits for results" if len(self._waits) >= WAITS_MAX else ""
         return f"{CALLS_MAX:,} requests" if len(self) - len(self._waits) >= CALLS_MAX else ""
@@ -97,7 +97,7 @@ class Questions:
         self._under_way: dict[Link, _UnderWay[tuple[type, asyncio.Future[Any]]]] = {}
 
     async def ask(self, link: Link, request: Request[Any], within_s: float) -> Any:
-        """Return the answer, of the type that `ANSWERS` says. Raises what the table above says."""
+        """Return the answer, whose type is in `ANSWERS`. The module's table lists the errors."""
         number, future = self._send(link, request)
         try:
             async with asyncio.timeout(within_s):
@@ -130,7 +130,7 @@ class Questions:
             link.send(REQUEST + _encoder.encode(Ask(number, Withdraw())))
 
     def frame(self, link: Link, data: bytes) -> None:
-        """An answer, without its first byte."""
+        """Handle a response, given without its first byte."""
         try:
             answer = _answers.decode(data)
             waiting = self._under_way.get(link)
@@ -140,7 +140,7 @@ class Questions:
             value = None if answer.fault else _values[kind].decode(answer.value)
         except _BROKEN:
             self._dropped["unreadable answer"] += 1
-            link.abort()  # whoever waits is told when it is lost
+            link.abort()  # losing the link fails its waiting requests
             return
         waiting.end(answer.number)
         if future.done():
@@ -151,14 +151,14 @@ class Questions:
             future.set_result(value)
 
     def link_lost(self, link: Link) -> None:
-        """Whoever waits for an answer on it is told."""
+        """Fail the requests that are waiting on this link."""
         for _, future in self._under_way.pop(link, _UnderWay()).values():
             if not future.done():
                 future.set_exception(Unanswered(f"the link to {link.peer} was lost; it may have done what it was asked"))
 
 
 class RpcClient(Questions):
-    """Asks by address, and dials if it has to. ``refuses`` is why nothing is asked; empty: it is."""
+    """Sends requests to addresses, and dials when needed. Unless ``refuses`` is empty, it is the reason why every call fails."""
 
     def __init__(self, peers: Peers) -> None:
         super().__init__(peers.dropped)
@@ -166,7 +166,7 @@ class RpcClient(Questions):
         self._peers = peers
 
     async def call(self, to: NodeAddress, request: Request[Any], within_s: float) -> Any:
-        """The answer, of the type that `ANSWERS` says. Raises what the table above says."""
+        """Return the answer, whose type is in `ANSWERS`. The module's table lists the errors."""
         self.check()
         sent: tuple[Link, int] | None = None
         try:
@@ -194,12 +194,12 @@ class RpcClient(Questions):
             return other, to
 
     def check(self) -> None:
-        """Raises `ClusterError` if nothing is asked."""
+        """Raises `ClusterError` if this client refuses calls."""
         if self.refuses:
             raise ClusterError(self.refuses)
 
     def end(self, why: str) -> None:
-        """Ask nothing any more: whoever waits, or calls from now on, gets a `ClusterError` that says why."""
+        """Fail all current and future calls with a `ClusterError` that gives this reason."""
         self.refuses = why
         for waiting in self._under_way.values():
             for _, future in waiting.values():
@@ -207,7 +207,7 @@ class RpcClient(Questions):
                     future.set_exception(ClusterError(why))
 
     def gone(self, to: NodeAddress) -> None:
-        """Nobody is thought to be alive there: whoever waits for its answer gets `Unanswered` now, and can ask somebody else."""
+        """Fail the calls to a node that is believed dead with `Unanswered`, so that their callers can try another."""
         for link, waiting in self._under_way.items():
             if link.peer == to:
                 for _, future in waiting.values():
@@ -216,13 +216,13 @@ class RpcClient(Questions):
 
 
 class RpcServer:
-    """Answers, from a desk. Frames that begin with `REQUEST` are for `frame`.
+    """Serves requests from a desk. Pass the frames that begin with `REQUEST` to `frame`.
 
     Args:
-        desk: who is asked.
-        dropped: where what cannot be read is counted.
-        owners: which partitions are whose, as far as this node knows.
-        copy: how an execution ended, if this node has rows that may say it, whoever owns them.
+        desk: answers the requests.
+        dropped: counts unreadable requests.
+        owners: returns the owner of each partition, as far as this node knows.
+        copy: returns how an execution ended, if the local copy can tell without the owner.
         relay: passes a request on to another member, and returns its answer.
     """
 
@@ -246,7 +246,7 @@ class RpcServer:
         return sum(len(tasks) for tasks in self._under_way.values())
 
     def frame(self, link: Link, data: bytes) -> None:
-        """A request, without its first byte."""
+        """Handle a request, given without its first byte."""
         try:
             ask = _asks.decode(data)
         except _BROKEN as error:
@@ -265,10 +265,10 @@ class RpcServer:
         else:
             task = begin_later(self._serve(link, ask))
             tasks.begin(ask.number, ask.request, task)
-            task.add_done_callback(lambda _: tasks.end(ask.number))  # also of one that is cancelled before it begins
+            task.add_done_callback(lambda _: tasks.end(ask.number))  # even if it is cancelled before it starts
 
     def link_lost(self, link: Link) -> None:
-        """Nobody waits for its answers any more."""
+        """Cancel the requests that came on this link."""
         for task in self._under_way.pop(link, _UnderWay()).values():
             task.cancel()
 
@@ -280,7 +280,7 @@ class RpcServer:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _unreadable(self, link: Link, data: bytes, error: Exception) -> None:
-        """Whoever asked is told, if it can be seen who; the others on the link go on."""
+        """Send an error back if the request's number is readable. Other requests on the link then continue."""
         self._dropped["unreadable request"] += 1
         try:
             number = _numbers.decode(data).number
@@ -321,11 +321,11 @@ class RpcServer:
             busy = Overloaded("the answer has to wait until others have been sent. Ask again later")
             said = link.send(ANSWER + _encoder.encode(Response(answer.number, _NOTHING, fault_of(busy))))
         if not said:
-            link.abort()  # a caller that reads nothing: it is to know that no answer comes
+            link.abort()  # the caller is not reading: let it know that no answer will come
 
 
 def refuse(link: Link, data: bytes, who: str) -> bool:
-    """Say no to a request (without its first byte) where no desk is. False: it cannot be read."""
+    """Refuse a request (without its first byte) on a node that has no desk. Returns False if it is unreadable."""
     try:
         ask = _asks.decode(data)
     except _BROKEN:

@@ -1,10 +1,10 @@
-"""What travels on a node's streams and links: one byte that says for whom, then the rest.
+"""The frames on a node's streams and links. The first byte of each gives its kind.
 
 =========  ======  =====================================================================  ==============================
 on         byte    what                                                                   is answered by
 =========  ======  =====================================================================  ==============================
 stream     ``m``   a packet of the membership core (`durable.membership.messages`)        one of the same kind
-stream     ``v``   what does your node see? (also from those who are no members, with     a `NodeView`, in msgpack
+stream     ``v``   what does your node see? (anybody may ask, member or not, who has      a `NodeView`, in msgpack
                    the key)
 stream     ``h``   the same, with the details that ``durable health`` needs               a `NodeView` with a `Report`
 stream     ``d``   a `Dismissal`: an operator takes a node out of the cluster             why not; empty if it has begun

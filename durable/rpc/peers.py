@@ -1,14 +1,13 @@
-"""`Peers`: one link to each peer, for everybody in this node who has something to say to it.
+"""`Peers`: one link to each peer, shared by all parts of a node.
 
-**How it works.** Who wants a link to an address gets the one that is there. Is there none, it is dialled, once for all who wait
-for it. `send` waits for nobody: what is said while a link is dialled is kept, in order, and lost if nobody answers; whoever
-must know says it again.
+**How it works.** A caller gets the existing link to an address. If there is none, all callers share one attempt to dial it.
+`send` never waits: its frames are queued in order while the link is dialled, and dropped if that fails. Senders that need
+delivery must retry.
 
-A peer that did not answer is not dialled again for `REDIAL_S`: who has thousands of things to say to one that is down must not
-knock thousands of times.
+A peer that did not answer is not dialled again for `REDIAL_S`, so that a thousand frames do not cause a thousand attempts.
 
-**Limits.** `PEER_BYTES_MAX` are kept for a peer that is being dialled. A link that was lost is dialled again when somebody has
-something to say, and not before. Links that others dialled are not used: each side keeps its own.
+**Limits.** At most `PEER_BYTES_MAX` bytes are queued for a peer that is being dialled. A lost link is dialled again only
+when it is needed. Each side sends on the links that it has dialled itself.
 
 Read next: `durable.rpc.calls`.
 """
@@ -56,7 +55,7 @@ class Peers:
         if (failed := self._just_failed(to)) is not None:
             raise type(failed)(str(failed))
         dialling = self._dial(to)
-        await asyncio.wait([dialling])  # what it raises is the caller's own cancellation, also if the dial was cancelled with it
+        await asyncio.wait([dialling])  # raises only if the caller is cancelled, whatever happens to the dial
         if dialling.cancelled():
             raise Unreachable(f"{to} is not called any more: this node closes")
         return dialling.result()
@@ -74,7 +73,7 @@ class Peers:
         return link
 
     def send(self, to: NodeAddress, frame: bytes) -> bool:
-        """Say it, if the peer can be reached; after everything that was said to it before. False: it was not taken."""
+        """Send a frame after all earlier ones, if the peer can be reached. Returns False if the frame was refused."""
         link = self._links.get(to)
         if link is not None and not link.closed:
             return self._give(link, frame)
@@ -98,7 +97,7 @@ class Peers:
             return False
 
     def link_lost(self, link: Link) -> None:
-        """It is not to be given out any more."""
+        """Forget a link, so that the next caller dials a new one."""
         if self._links.get(link.peer) is link:
             del self._links[link.peer]
 
@@ -145,6 +144,6 @@ class Peers:
 
 
 def _seen(task: asyncio.Task[Link]) -> None:
-    """Its error was for those who waited, and there may have been none."""
+    """Mark the task's error as retrieved, in case no caller was waiting for it."""
     with contextlib.suppress(asyncio.CancelledError):
         task.exception()

@@ -1,9 +1,9 @@
-"""`Tries`: one question about a partition, asked of one node after the other: whom next, when, and what it all means at the end.
+"""`Tries`: decides which node to ask next about a partition, when to ask, and which error to raise in the end.
 
-**How it works.** The route comes first, then the other nodes of the ring, each once a round; between rounds a pause that grows
-from `PAUSE_S` to `PAUSE_S_MAX`. The owner that a `NotOwner` names is learned, and so is the next to be asked. Who was silent
-lately (`Doubts`), whatever the question, comes last: that it is the owner is known from before, and the others know more. The table
-of what follows what is in `durable.rpc.remote`. Pure, but for the event loop's clock.
+**How it works.** Each round tries the routed node first, then the other nodes of the ring. The pause between rounds grows
+from `PAUSE_S` to `PAUSE_S_MAX`. If a `NotOwner` names the owner, that node is asked next. A node that has recently failed
+to answer (`Doubts`) is asked last, even if it is the known owner, because the others may know of a newer one.
+`durable.rpc.remote` has the table of outcomes. This module is pure, except that it reads the event loop's clock.
 
 Read next: `durable.rpc.remote`.
 """
@@ -29,40 +29,40 @@ from durable.routing.router import Local, Router
 PAUSE_S, PAUSE_S_MAX = 0.02, 1.0
 CANDIDATES_MAX = 16
 PATIENCE_SHARE, PATIENCE_S_MAX = 3, 3.0
-"""A node that says nothing for a third of the whole time, or so long, is left, and the next is asked."""
+"""The next node is tried after a third of the whole timeout, or after this many seconds if that is sooner."""
 
 
 DOUBT_S = 10.0
-"""How long who was silent is asked last: about as long as it takes until it is found dead, and another owns what it had."""
+"""How long a silent node is asked last: about the time that it takes to declare it dead and move its partitions."""
 DOUBTS_MAX = 1_024
 
 
 class Doubts:
-    """Who has not answered lately."""
+    """The nodes that have recently failed to answer."""
 
     def __init__(self) -> None:
         self._until: dict[NodeId, float] = {}
 
     def silent(self, node: NodeId) -> None:
-        """It was asked, and has not answered."""
+        """Note that a node did not answer."""
         self._until.pop(node, None)
         self._until[node] = asyncio.get_running_loop().time() + DOUBT_S
         if len(self._until) > DOUBTS_MAX:
             del self._until[next(iter(self._until))]
 
     def answered(self, node: NodeId) -> None:
-        """Whatever it said."""
+        """Note that a node answered, even if with an error."""
         self._until.pop(node, None)
 
     def about(self, node: NodeId) -> bool:
-        """Whether it is better asked last."""
+        """Whether this node should be asked last."""
         return self._until.get(node, 0.0) > asyncio.get_running_loop().time()
 
 
 class Tries:
     """The tries of one question until ``deadline`` (of the event loop's clock).
 
-    ``request_id``: of a request that writes; None if it only reads, or is numbered otherwise.
+    ``request_id`` identifies a write. It is None for a read, and for a request that is numbered in another way.
     """
 
     def __init__(
@@ -83,7 +83,7 @@ class Tries:
 
     @property
     def late(self) -> bool:
-        """Whether no more should be tried."""
+        """Whether it is time to give up."""
         return asyncio.get_running_loop().time() + self.pause_s >= self._deadline
 
     def patience_s(self, timeout_s: float) -> float:
@@ -92,7 +92,7 @@ class Tries:
         return max(0.001, min(left_s, timeout_s / PATIENCE_SHARE, PATIENCE_S_MAX))
 
     def next_node(self) -> NodeId | None:
-        """Whom to ask now. None: everybody was asked, and the round is over; or nobody is there to be asked."""
+        """Return the node to ask next, or None if no node is left in this round."""
         self.pause_s = 0.0
         try:
             route = self._router.route_partition(self.partition)
@@ -109,7 +109,7 @@ class Tries:
         return None
 
     def heard(self, error: Exception) -> None:
-        """What a node said instead of an answer; if it is one after all, it is raised."""
+        """Note the error from a try. Raises it if it is the final answer."""
         match error:
             case NotOwner():
                 if error.owner is not None:
@@ -129,12 +129,12 @@ class Tries:
         self._last = error
 
     def put_off(self, error: Overloaded) -> None:
-        """Nothing was done there, and elsewhere perhaps: it is asked again after a pause."""
+        """Retry after a pause. The overloaded node did nothing, but an earlier try may have taken effect."""
         self._last = error
         self._rest()
 
     def again(self) -> None:
-        """The node was not asked about this partition after all: it is to be asked once more."""
+        """Put the node back into the round, because it was not asked about this partition after all."""
         self._round.clear()
 
     def verdict(self, replicas: int) -> DurableError:
@@ -153,7 +153,7 @@ class Tries:
         return self._no_quorum(replicas)
 
     def _no_quorum(self, replicas: int) -> NoQuorum:
-        """As it was refused, or as nobody has answered."""
+        """Return the `NoQuorum` that a node sent, or make one if none did."""
         said = self._refused or NoQuorum(self.partition, 0, replicas // 2 + 1)
         if self._request_id is None:
             said = NoQuorum(said.partition, said.have, said.need, said.retry_after_s, asked=True)

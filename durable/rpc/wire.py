@@ -86,7 +86,7 @@ KINDS: dict[str, type[DurableError]] = {
 
 
 def fault_of(error: Exception) -> WireError:
-    """How an error travels.
+    """Encode an error.
 
     >>> fault_of(errors.WorkflowNotFound("there is no order-7")).kind
     'WorkflowNotFound'
@@ -100,7 +100,7 @@ def fault_of(error: Exception) -> WireError:
 
 
 def error_of(fault: WireError) -> DurableError:
-    """The error again.
+    """Rebuild an error.
 
     >>> error_of(WireError("NotOwner", (7, "node-2", 3), "")).owner
     'node-2'

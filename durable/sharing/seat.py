@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("durable")
 LOOK_S, LOOK_S_MAX = 0.01, 0.1
-"""The pause between two looks at the place grows from the first to the second."""
+"""The shortest and the longest pause between two checks of the place."""
 UNSHARED_S = 1.0
 """How long a store must look unshared before `Seat.open` gives up. A host that has just taken the lock looks like that too."""
 RETRY_S = 1.0
@@ -241,7 +241,7 @@ class Seat:
     # --- the two ends of links
 
     async def _greet(self) -> Receiver:
-        """Return what answers guests, once the executions are taken up."""
+        """Return the receiver for guests, once the executions have been resumed."""
         with no_fork:
             from durable.sharing.host import FolderHost
 

@@ -29,7 +29,7 @@ CALM_S = 0.25
 
 
 class HostCard(msgspec.Struct, frozen=True, kw_only=True):
-    """What a process that uses a store says about itself."""
+    """A process's description of itself, for the others that use its store."""
 
     id: str
     """Random, because every container has a pid 1."""

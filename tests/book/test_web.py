@@ -111,7 +111,7 @@ def test_a_file_that_the_package_lacks_is_named(folder: Path) -> None:
         ("package.json", "{}", "web/package.json: needs"),
         ("package.json", '{"bookstitch": {"a": "b"}}', "web/package.json: needs"),
         ("package-lock.json", None, "web/package-lock.json: cannot be read"),
-        ("package-lock.json", "[]", "web/package-lock.json: is no JSON object"),
+        ("package-lock.json", "[]", "web/package-lock.json: is not a JSON object"),
         ("package-lock.json", "{}", "web/package-lock.json: has no version and checksum of @j/manager"),
     ],
 )
