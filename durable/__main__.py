@@ -1,4 +1,7 @@
-"""``python -m durable`` is ``durable``."""
+"""``python -m durable`` is ``durable``.
+
+Read next: `durable.ui`.
+"""
 
 from durable.cli import main
 

@@ -7,7 +7,7 @@ seeded faults). Nothing else in ``durable`` reads a clock, draws a number at ran
 and ``tests/test_house.py`` holds it to that. It knows two exceptions, which the engine never meets: the command line reads the
 journals that it is given, and a `LocalCluster` makes folders for its nodes.
 
-Read next: `durable.journal`, the idea that everything else serves.
+Read next: `durable.world`.
 """
 
 from __future__ import annotations

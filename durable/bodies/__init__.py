@@ -2,4 +2,6 @@
 
 In reading order: `runner` (attempts, timeouts, cancellation), `endings`, `threads`, `processes`, `still` (the warning about
 a stuck queue). `durable.runtime.calls` decides what happens to a result.
+
+Read next: `durable.bodies.runner`.
 """

@@ -5,7 +5,7 @@ body has started, an executor accepts no more work. The exception that a body ra
 the server does not mean that the payment was declined. So such an ending is doubtful, and nothing is recorded until the program has
 run for another `LIVES_ON_S`. If the program ends before that, the next process runs the call again, as after a crash.
 
-Read next: `durable.bodies.runner`, which waits and decides.
+Read next: `durable.bodies.threads`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Warns about a queue that does not move: once, and again only after the queue has been empty."""
+"""Warns about a queue that does not move: once, and again only after the queue has been empty.
+
+Read next: `durable.storage`.
+"""
 
 from __future__ import annotations
 

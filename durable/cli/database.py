@@ -1,6 +1,6 @@
 """The commands that only a database has, and the way the others reach one.
 
-Read next: `durable.postgres`.
+Read next: `durable.cli.cluster`.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 It listens on loopback only, and checks ``Host``, so that a foreign name which resolves to 127.0.0.1 gets no answer.
 
-Read next: `durable.ui`.
+Read next: `durable.cli.database`.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Keys come only from the environment, because every user of the machine can read a command line.
 
-Read next: `durable.storage.sealed`.
+Read next: `durable.cli.page`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The output of the command line: tables for people, one JSON document for programs, errors on standard error.
 
-Read next: `durable.cli`.
+Read next: `durable.cli.operating`.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ an envelope leaves  it goes to the owner of its receiver's partition, until some
 **Limits.** There are always 256 partitions, because a store's keys are laid out for that number. ``value_bytes_max`` is bounded by
 what a link can carry.
 
-Read next: `durable.cluster.node`.
+Read next: `durable.cluster.folder`.
 """
 
 from __future__ import annotations

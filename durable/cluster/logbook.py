@@ -11,7 +11,7 @@ WARNING  a voter that is down or lags; blocked TCP or UDP; another version; a wr
 ERROR    a lost majority
 =======  ===========================================================================================================
 
-Read next: `durable.cli.cluster`.
+Read next: `durable.postgres`.
 """
 
 from __future__ import annotations

@@ -16,7 +16,9 @@ no longer a member, on the roster             kept: it is expected back
 neither                                       forgotten
 ============================================  ==============================================
 
-**Limits.** `REMEMBERED_MAX` addresses, those of voters first. Read next: `durable.cluster.founding`.
+**Limits.** `REMEMBERED_MAX` addresses, those of voters first.
+
+Read next: `durable.cluster.founding`.
 """
 
 from __future__ import annotations

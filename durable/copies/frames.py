@@ -7,7 +7,7 @@ fit in a frame must never enter a log, because it could not be replicated.
 alone. Only entries make a message large, and an oversized message holds just one. So the largest frame is about the size of
 the largest entry, `ENTRY_BYTES_MAX`.
 
-Read next: `rows`.
+Read next: `durable.copies.rows`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The settings of replication. Timeouts are derived from ``gossip_interval_s`` and ``rpc_timeout_s``.
 
-Read next: `effects`.
+Read next: `durable.copies.effects`.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ The checks are on the caller's side, so the error is the same on every store, an
 Traceback (most recent call last):
 TypeError: key is 7; it must be a str, or None
 
-Read next: `durable.desk.face`.
+Read next: `durable.desk.listing`.
 """
 
 from __future__ import annotations

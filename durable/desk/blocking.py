@@ -3,7 +3,7 @@ is answered.
 
 Every method asks the async one of the same name. Where that runs is the business of ``_wait``: see `durable.runtime.thread`.
 
-Read next: `durable.runtime.opening`.
+Read next: `durable.runtime`.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 It holds nothing but the id; every question goes to the desk of whoever owns the execution, and is answered only with what is
 durable.
+
+Read next: `durable.desk.following`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Listings of executions, and how those of several partitions become one."""
+"""Listings of executions, and how those of several partitions become one.
+
+Read next: `durable.desk.handle`.
+"""
 
 from __future__ import annotations
 

@@ -14,6 +14,8 @@ pauses                      slow members bury no healthy ones               Life
 ==========================  ==============================================  ==================================
 
 **Limits.** Packets take 0.5 to 2.5 ms and computation takes no time. Real clusters add their own delays.
+
+Read next: `durable.figures.transcript`.
 """
 
 from __future__ import annotations

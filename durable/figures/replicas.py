@@ -15,7 +15,7 @@ one partition    number 0, three copies; the roster's own partition beside it
 
 **Limits.** Faults are injected explicitly, never at random. `durable.sim.world` plays storms on whole nodes.
 
-Read next: `replicascript`.
+Read next: `durable.figures.replicascript`.
 """
 
 from __future__ import annotations

@@ -6,7 +6,9 @@
 **How it works.** After calling the core, the driver iterates over `Station.carry_out` and delivers each `Send`. It brackets an
 fsync with `begin_sync` and `end_sync`, then sends the messages that were waiting for it and calls `Replication.synced`.
 
-The production shell is `durable.cluster.replicated`. Read next: `replicas`.
+The production shell is `durable.cluster.replicated`.
+
+The tour of the source ends here.
 """
 
 from __future__ import annotations

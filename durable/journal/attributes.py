@@ -10,7 +10,7 @@ cookies are left out, and so are request headers, because they may hold a key.
 `durable.journal.forms` writes the names of classes without their modules, ``{"Approved": {…}}``: the declared type says which class
 is meant. Here, no type is declared.
 
-Read next: `durable.journal.failures`, which records the exception itself.
+Read next: `durable.journal.failures`.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Nothing here looks at a value. Each answer is worked out once for a type, and cached.
 
-Read next: `durable.journal.forms`, which uses the answers to write and read values.
+Read next: `durable.journal.moments`.
 """
 
 from __future__ import annotations

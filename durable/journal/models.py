@@ -3,6 +3,8 @@
 pydantic writes JSON for others to read, and omits or masks what they must not see, but a journal needs all of it. So every
 value is read back as soon as it is written, and refused if it has changed: a `SecretStr` comes back as asterisks, and a
 field with ``exclude=True`` is missing. The error names the field.
+
+Read next: `durable.journal.first_encoding`.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ Displaced          stops with an error, because another process has our name and
 Left               may close, because our departure has been announced
 =================  ============================================================================
 
-Read next: `swim`.
+Read next: `durable.membership.swim`.
 """
 
 from __future__ import annotations

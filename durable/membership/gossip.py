@@ -11,7 +11,9 @@ different accusers are queued separately, because each is a confirmation (`suspi
 the exchange of whole lists every 30 s repairs that. The queue holds at most one claim per member and accuser, and a member
 has at most four accusers.
 
-Source: SWIM, section 4.1 (piggyback, lambda log n, prefer the less gossiped). Read next: `suspicion`.
+Source: SWIM, section 4.1 (piggyback, lambda log n, prefer the less gossiped).
+
+Read next: `durable.membership.suspicion`.
 """
 
 from __future__ import annotations

@@ -23,7 +23,9 @@ Exchange  stream    here is my member list; send me yours          Exchange
 packet that has another version or does not match the declared types raises `ProtocolError` and changes nothing.
 
 Source: SWIM, sections 3.1 and 4.1; Nack from Lifeguard (Dadgar, Phillips, Currey 2017), "Local Health Aware
-Probe". Read next: `gossip`.
+Probe".
+
+Read next: `durable.membership.gossip`.
 """
 
 from __future__ import annotations

@@ -9,13 +9,12 @@ the fault may lie in the path rather than the target, so k helpers try their own
     Ping target     no Ack: PingReq to         helpers send  neither Ack: suspect the target
                     k = 3 helpers              Nack
 
-`ProbeOrder` cycles through a shuffled list instead of drawing at random. That guarantees that every member is probed within
-2n - 1 periods.
-
 **Limits.** A member runs one probe at a time. A large cluster finds a dead member quickly only because it has many probers.
 
 Source: SWIM, section 3.1 (ping, ping-req), section 4.3 (round robin, insertion at random); nacks from
-Lifeguard, "Local Health Aware Probe". Read next: `view`.
+Lifeguard, "Local Health Aware Probe".
+
+Read next: `durable.membership.probeorder`.
 """
 
 from __future__ import annotations
@@ -32,6 +31,7 @@ if TYPE_CHECKING:
     from random import Random
 
     from durable.membership.outbox import Outbox
+    from durable.membership.probeorder import ProbeOrder
     from durable.membership.timers import Timers
     from durable.membership.tuning import Tuning
     from durable.membership.view import View
@@ -41,39 +41,6 @@ NACK, RELAY = "nack", "relay"
 
 RELAYS_MAX = 1_024
 """The most indirect probes that may be pending at once. Further PingReqs are dropped; their senders have other helpers."""
-
-
-class ProbeOrder:
-    """Cycles through the live members, and shuffles them after each round."""
-
-    def __init__(self, random: Random) -> None:
-        self._random = random
-        self._order: list[NodeId] = []
-        self._next = 0
-
-    def insert(self, node_id: NodeId) -> None:
-        """Add a member at a random place, so that those who join together are not probed together."""
-        index = self._random.randrange(len(self._order) + 1)
-        self._order.insert(index, node_id)
-        if index < self._next:
-            self._next += 1
-
-    def remove(self, node_id: NodeId) -> None:
-        """Forget a member. It must be in the order."""
-        index = self._order.index(node_id)
-        del self._order[index]
-        if index < self._next:
-            self._next -= 1
-
-    def next(self) -> NodeId | None:
-        """Return the next member to probe, or None if there are no others."""
-        if not self._order:
-            return None
-        if self._next >= len(self._order):
-            self._random.shuffle(self._order)
-            self._next = 0
-        self._next += 1
-        return self._order[self._next - 1]
 
 
 @dataclass(slots=True)

@@ -29,8 +29,9 @@ suspect, and considers itself less healthy.
 **Limits.** It says who seems alive, to within seconds, and is sometimes wrong; it never says who may commit
 (`durable.replication`).
 
-Source: Das, Gupta, Motivala, "SWIM" (DSN 2002); Dadgar, Phillips, Currey, "Lifeguard" (2017). Read next:
-`durable.routing.ring`.
+Source: Das, Gupta, Motivala, "SWIM" (DSN 2002); Dadgar, Phillips, Currey, "Lifeguard" (2017).
+
+Read next: `durable.routing`.
 """
 
 from __future__ import annotations
@@ -56,7 +57,8 @@ from durable.membership.messages import (
     Refused,
 )
 from durable.membership.outbox import Outbox
-from durable.membership.probe import NACK, PERIOD, RELAY, ProbeOrder, Prober
+from durable.membership.probe import NACK, PERIOD, RELAY, Prober
+from durable.membership.probeorder import ProbeOrder
 from durable.membership.timers import Timers
 from durable.membership.tuning import Tuning
 from durable.membership.view import GOSSIP, REAP, SUSPECT, View

@@ -4,7 +4,7 @@
 earliest first. Ties go to the timer that was set first, so the order is the same in every run. Moved and cancelled entries
 stay in the heap and are skipped when they reach the top.
 
-Read next: `tuning`.
+Read next: `durable.membership.tuning`.
 """
 
 from __future__ import annotations

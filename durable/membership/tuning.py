@@ -1,6 +1,6 @@
 """The settings of membership. The remaining timeouts are derived from ``interval_s``.
 
-Read next: `effects`.
+Read next: `durable.membership.effects`.
 """
 
 from __future__ import annotations

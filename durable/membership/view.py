@@ -20,7 +20,7 @@ LEFT         the same as for DEAD
 address, so that it can be tried again. Beyond ``members_max`` tombstones the oldest is dropped, and a rumour about that
 member would then be believed until its suspicion timed out.
 
-Read next: `joining`.
+Read next: `durable.membership.joining`.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from collections import Counter
 
     from durable.membership.gossip import GossipQueue
-    from durable.membership.probe import ProbeOrder
+    from durable.membership.probeorder import ProbeOrder
     from durable.membership.timers import Timers
     from durable.membership.tuning import Tuning
 

@@ -1,6 +1,8 @@
 """The delays between attempts, beside the policy that gives them.
 
 The band is what the policy allows; each dot is a delay that it gave under a seed; a ring is a delay that a journal recorded.
+
+Read next: `durable.notebook.states`.
 """
 
 from __future__ import annotations

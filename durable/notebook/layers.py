@@ -7,6 +7,8 @@ edge runs through a box.
 
 The source: K. Sugiyama, S. Tagawa and M. Toda, "Methods for visual understanding of hierarchical system structures", 1981.
 Pure and deterministic; its limit is size: beyond about 30 edges nobody can read the result.
+
+Read next: `durable.notebook.player`.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ the dataclass, and the descriptions from the docstring below each field.
 
 **Limits.** The source file must be available, which rules out zip files and classes defined at a prompt.
 
-Read next: `durable.cluster.config`.
+Read next: `durable.notebook.looks`.
 """
 
 from __future__ import annotations

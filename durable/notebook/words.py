@@ -2,6 +2,8 @@
 
 Everything is rounded as far as a reader cares, and relative to the start: neither the date nor the last millisecond of a
 run is worth a line, and two runs should read alike.
+
+Read next: `durable.notebook.tables`.
 """
 
 from __future__ import annotations

@@ -16,6 +16,8 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 6. `runtime` wires these together. `client` and `transactions` share a transaction with the application.
 
 `database` and `chores` are the plumbing: connections that reconnect, and background tasks.
+
+Read next: `durable.postgres.schema`.
 """
 
 try:

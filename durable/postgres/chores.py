@@ -1,4 +1,7 @@
-"""Background tasks, and two ways to serve many callers with one query: `Gathering` asks once, and `Watch` polls."""
+"""Background tasks, and two ways to serve many callers with one query: `Gathering` asks once, and `Watch` polls.
+
+Read next: `durable.cli`.
+"""
 
 from __future__ import annotations
 

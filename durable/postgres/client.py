@@ -9,6 +9,8 @@
 ``connection`` is a blocking connection of psycopg 3, or a wrapper of one, such as ``django.db.connection``. Nothing here commits. A
 worker finds a request within `durable.postgres.slips.LOOK_S` of the commit. Nobody waits for its answer, so a worker that
 refuses one logs a warning.
+
+Read next: `durable.postgres.transactions`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """`Reading`: what the database says about some executions at one instant. It needs no worker, and is true as committed.
 
 An execution exists as soon as its submit has committed. Until a worker takes that request, it is PENDING with an empty journal.
+
+Read next: `durable.postgres.sqldesk`.
 """
 
 from __future__ import annotations

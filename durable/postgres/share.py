@@ -2,6 +2,8 @@
 
 After each beat of its session, a worker claims free partitions up to its fair share, or releases those above it. Nobody ever takes
 a partition from a live session. Adopting one takes as long as its current work needs, however long its history is.
+
+Read next: `durable.postgres.slips`.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ every verb recognises a repetition.
 
 Notifications only save time, because both sides also poll. They are never part of a transaction that waits for the disk: NOTIFY
 holds a lock of the whole server until its commit is over, so all such commits would queue behind each other.
+
+Read next: `durable.postgres.reading`.
 """
 
 from __future__ import annotations

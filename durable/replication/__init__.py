@@ -29,6 +29,28 @@ The messages, the disk format and the effects are in `durable.copies`. Read this
 3. Messages that cover many partitions: `digests` (heartbeats), `quiet` (keeping them small), `reads`.
 4. Reconfiguration: `moving`, `roster`, `birth`, `rosterlog`, `voters`. For operators: `roles`, `progress`.
 5. `replication`, which puts it all together in the class that a shell drives.
+
+**The life of an append**, on three nodes.
+These are the main stops, in the order in which a real run first reaches them. Helpers and repeat visits are left out.
+``python tests/tour.py`` traces that run and writes this list::
+
+    cluster/replicated.py       owner ReplicatedLog.append       The shell takes a batch, and returns a future.
+    replication/replication.py  owner Replication.append         The core checks that it owns the partition.
+    replication/owner.py        owner Owner.append               Encodes the batch as the next entry.
+    replication/replica.py      owner Replica.extend             Adds it to the log, and asks for a write.
+    replication/owner.py        owner Owner.flush                At the end of the turn, makes an Append for the followers.
+    cluster/replicated.py       owner ReplicatedLog._carry_out   Writes, sends, and only then starts the fsync.
+    replication/owner.py        owner Owner.own_durable          After the fsync, the owner's own copy counts.
+    cluster/replicated.py       follower ReplicatedLog.receive   Decodes the frame for the core.
+    replication/following.py    follower on_append               Checks the epoch, and that the entry leaves no gap.
+    replication/replica.py      follower Replica.extend          Adds it to the log, and asks for a write.
+    replication/replica.py      follower Replica.flush           Makes an Ack, which has to wait for the disk.
+    cluster/replicated.py       follower ReplicatedLog._on_disk  After the fsync, sends the Ack.
+    replication/owner.py        owner Owner.on_ack               Notes the second copy of three: a majority.
+    replication/replica.py      owner Replica.apply              Turns the committed entry into rows that can be read.
+    cluster/replicated.py       owner ReplicatedLog._committed   Completes the future.
+
+Read next: `durable.replication.replica`.
 """
 
 from durable.copies.messages import ZERO, Epoch, Message, Roster, decode, encode

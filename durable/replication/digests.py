@@ -13,7 +13,7 @@ a different checksum           it forgets all lines and says so without waiting 
                                once
 =============================  ===================================================================================================
 
-Read next: `quiet`.
+Read next: `durable.replication.quiet`.
 """
 
 from __future__ import annotations

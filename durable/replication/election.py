@@ -23,7 +23,9 @@ Hand-overs back off too. A node that became owner after failed elections, or got
 keeps it longer before the next hand-over, and then gives its successor longer before it campaigns again.
 
 **Limits.** An election takes three fsyncs in a row: the promise, the winner's swap and the followers' swap. If each takes
-more than five gossip intervals, the election may never finish. Read next: `owner`.
+more than five gossip intervals, the election may never finish.
+
+Read next: `durable.replication.owner`.
 """
 
 from __future__ import annotations

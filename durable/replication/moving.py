@@ -23,7 +23,9 @@ A member that knows a later generation does not confirm the one that it is asked
 **Limits.** A copy that nobody confirms stays on the disk, and is reported once (`Kept`). Between the seal and the next election
 nobody owns the partition: a few round trips, because copies are made before the seal is written.
 
-Source: the reconfiguration of Viewstamped Replication Revisited, section 7. Read next: `roster`.
+Source: the reconfiguration of Viewstamped Replication Revisited, section 7.
+
+Read next: `durable.replication.roster`.
 """
 
 from __future__ import annotations

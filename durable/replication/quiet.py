@@ -20,7 +20,7 @@ once.
 lines have a one in four billion chance of sharing a count and sum. A silent replica then counts as alive until something
 changes.
 
-Read next: `reads`.
+Read next: `durable.replication.reads`.
 """
 
 from __future__ import annotations

@@ -7,7 +7,9 @@ serves all partitions and all readers in a turn.
 **Limits.** Nothing is cached, and there are no leases, because clocks are not trusted. An unanswered round is repeated
 every gossip interval and dropped after ``rpc_timeout``, by which time its readers have given up too.
 
-Source: the ReadIndex of Ongaro, "Consensus: Bridging Theory and Practice" (2014), section 6.4. Read next: `moving`.
+Source: the ReadIndex of Ongaro, "Consensus: Bridging Theory and Practice" (2014), section 6.4.
+
+Read next: `durable.replication.moving`.
 """
 
 from __future__ import annotations

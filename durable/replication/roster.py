@@ -26,7 +26,9 @@ ordinary traffic. The plan does not wait for a partition without an owner, which
 no progress for a third of ``rpc_timeout`` is postponed until the others have had their turn, and then gets twice as long.
 
 **Limits.** Recovering from a lost majority takes an operator (`durable.storage.recovery`). Requests are kept only in
-memory, so nodes repeat them until they are granted. Read next: `birth`.
+memory, so nodes repeat them until they are granted.
+
+Read next: `durable.replication.birth`.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ its own partitions  replicates to the members that the roster or a plan adds, an
 the roster's log    plans the next change, if it owns this log (`roster`)
 ==================  =================================================================================================
 
-Read next: `roles`.
+Read next: `durable.replication.roles`.
 """
 
 from __future__ import annotations

@@ -13,7 +13,9 @@ as many as are left over             there are too few other nodes
 `place` walks the ring of voters from the partition's first hash value, and skips any witness over the limit. As on any
 ring, a node that joins or leaves changes at most one member of a set.
 
-**Limits.** With R = 2 a witness keeps nothing as long as there are two other nodes. Read next: `router`.
+**Limits.** With R = 2 a witness keeps nothing as long as there are two other nodes.
+
+Read next: `durable.routing.router`.
 """
 
 from __future__ import annotations

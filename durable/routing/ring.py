@@ -21,7 +21,9 @@ two nodes, one point   the smaller name comes first (so the order of joining nev
 The ring knows only names. `durable.membership` says who is alive, and `durable.replication` who may commit.
 
 Source: Karger et al., "Consistent Hashing and Random Trees" (STOC 1997), sections 4 and 5; virtual nodes as
-in DeCandia et al., "Dynamo" (SOSP 2007), section 4.2. Read next: `durable.routing.partitions`.
+in DeCandia et al., "Dynamo" (SOSP 2007), section 4.2.
+
+Read next: `durable.routing.partitions`.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ heard.
 
 **Limits.** A route is a hint, never a permission. A wrong one costs one extra request.
 
-Read next: `durable.rpc.remote`, which sends requests and follows redirects.
+Read next: `durable.copies`.
 """
 
 from __future__ import annotations

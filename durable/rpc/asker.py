@@ -1,6 +1,6 @@
 """`Asker`: receives the responses for a program that sends requests and serves none.
 
-Read next: `durable.cluster.client`, which asks a cluster.
+Read next: `durable.sharing`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The requests of version 0.1.0 as methods, for programs that call them on a `RemoteDesk`. Newer requests get no method here."""
+"""The requests of version 0.1.0 as methods, for programs that call them on a `RemoteDesk`. Newer requests get no method here.
+
+Read next: `durable.rpc.asker`.
+"""
 
 from __future__ import annotations
 

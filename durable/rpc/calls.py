@@ -26,7 +26,7 @@ membership holds the node dead     `Unanswered`: it may have been done (`RpcClie
 **Limits.** A response must fit in one frame, or the caller gets a `ClusterError`. The requests on a link start in order,
 but can finish in any order.
 
-Read next: `durable.rpc.remote`, which knows whom to ask.
+Read next: `durable.rpc.tries`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Describes, lists and exports executions."""
+"""Describes, lists and exports executions.
+
+Read next: `durable.runtime.by_time`.
+"""
 
 from __future__ import annotations
 

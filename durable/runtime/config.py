@@ -1,4 +1,7 @@
-"""The settings of a node. Each has a default that suits a laptop and a small server."""
+"""The settings of a node. Each has a default that suits a laptop and a small server.
+
+Read next: `durable.runtime.runtime`.
+"""
 
 from __future__ import annotations
 

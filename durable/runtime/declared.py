@@ -9,6 +9,8 @@ has ended          it is deleted, and started again       nothing happens
 ================== ====================================== ===================
 
 Only the owner of a partition does this, so it works the same in a folder, in a cluster and on PostgreSQL.
+
+Read next: `durable.runtime.post`.
 """
 
 from __future__ import annotations

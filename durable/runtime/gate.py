@@ -5,7 +5,7 @@ the next process asks again. When its turn comes, the call continues as if the t
 
 A node loads this module with its first limited call, or if `NodeConfig.max_crashes` is set.
 
-Read next: `durable.runtime.limits`.
+Read next: `durable.runtime.turnstile`.
 """
 
 from __future__ import annotations

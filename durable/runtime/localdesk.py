@@ -7,7 +7,7 @@ A node that was replaced while it was cut off must not answer from stale rows. A
 If nothing was written, the log confirms it (`Log.confirm`), which costs nothing on a single node. Only a result needs no
 such proof (`NodeStorage.final`).
 
-Read next: `durable.runtime.engine`.
+Read next: `durable.runtime.births`.
 """
 
 from __future__ import annotations

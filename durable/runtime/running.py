@@ -2,7 +2,7 @@
 
 A `NodeRuntime` can outlive it: a process that shares a folder has one only while it hosts.
 
-Read next: `durable.runtime.engine`.
+Read next: `durable.runtime.localdesk`.
 """
 
 from __future__ import annotations

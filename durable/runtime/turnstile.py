@@ -12,7 +12,7 @@ counts from the moment at which the body begins.
 >>> turnstile.admit(b"ann", now=3), turnstile.next_look(b"ann")
 ([], 62)
 
-Read next: `durable.runtime.limits`, which puts turnstiles in front of calls.
+Read next: `durable.runtime.limits`.
 """
 
 from __future__ import annotations

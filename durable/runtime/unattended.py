@@ -4,7 +4,7 @@ How it works: it takes the folder for a moment, with an engine whose scheduler i
 host finds what was written as it would after a crash. A cancel needs the workflow's code, which may have to clean up, so it waits
 in the execution's outbox.
 
-Read next: `durable.cli`.
+Read next: `durable.bodies`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The callers that wait for an execution to end. Each gets the durable result, or an error if this node cannot supply it."""
+"""The callers that wait for an execution to end. Each gets the durable result, or an error if this node cannot supply it.
+
+Read next: `durable.runtime.state`.
+"""
 
 from __future__ import annotations
 

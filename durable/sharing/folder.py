@@ -4,7 +4,7 @@
 Limits: one folder serves one machine. If a program may not listen, because its system or a test forbids it, its folder is not
 shared.
 
-Read next: `durable.transports.door`.
+Read next: `durable.cluster`.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ How it works: a request that gets no answer is repeated, with the same id, to wh
 `Unreachable`       in all other cases; nothing was done
 ==================  ================================================================
 
-Read next: `host`.
+Read next: `durable.sharing.host`.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ How it works: a guest sends its card, and the host answers with a `Welcome`. All
 (`durable.rpc.calls`). A host that is leaving does not answer requests: its links end in a moment, and each guest asks the next
 host.
 
-Read next: `folder`.
+Read next: `durable.sharing.folder`.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ first and the link second, so a dead host's address means nothing, and a host th
 
 A host without guests has no such task, and has imported neither `guest` nor `host`.
 
-Read next: `guest`.
+Read next: `durable.sharing.guest`.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ has all the host's workflows, and one that an execution waits for          the n
 A host that was told to host yields only to a guest that was told so too. No two processes are each better than the other, so the
 folder never goes back and forth.
 
-Read next: `seat`.
+Read next: `durable.sharing.program`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Tables as plain text and HTML, so that reports can be displayed without any dependencies."""
+"""Tables as plain text and HTML, so that reports can be displayed without any dependencies.
+
+Read next: `durable.testing.replays`.
+"""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ the other.
 
 **Limits.** For the loopback address, where only an administrator can read along or change what is sent.
 
-Read next: `durable.sharing`.
+Read next: `durable.rpc`.
 """
 
 from __future__ import annotations

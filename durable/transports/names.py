@@ -9,7 +9,7 @@ Meanwhile the old address is used; if there is none, the datagram is lost, as an
 **Limits.** At most `NAMES_MAX` names are kept; past that the oldest goes. If a name has several addresses, the first one of the
 family that the node listens on is used, or else the very first.
 
-Read next: `sockets`.
+Read next: `durable.transports.sockets`.
 """
 
 from __future__ import annotations

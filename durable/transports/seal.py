@@ -27,7 +27,7 @@ tomorrow opens the traffic recorded today. Without a secret (`Unsealed`), anyone
 `durable.cluster.config` allows that only on the loopback address. A datagram doesn't name its receiver, so a recorded one can be
 delivered once to each other member; its claims are no newer for that.
 
-Read next: `windows`.
+Read next: `durable.transports.windows`.
 """
 
 from __future__ import annotations

@@ -18,7 +18,9 @@ below the window                       too old
 dropped a session, accepts an old packet once. Newer claims outrank the ones in it (`durable.membership.member`), so at worst a
 member has to refute one.
 
-Source: the sliding window of IPsec, RFC 4303, section 3.4.3. Read next: `udp`.
+Source: the sliding window of IPsec, RFC 4303, section 3.4.3.
+
+Read next: `durable.transports.udp`.
 """
 
 from __future__ import annotations

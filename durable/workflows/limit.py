@@ -1,6 +1,6 @@
 """`Limit`: how many calls of a function may run at once, and how many may begin in a second or a minute.
 
-Read next: `durable.runtime.turnstile`, which decides when a call may begin.
+Read next: `durable.workflows.schedules`.
 """
 
 from __future__ import annotations

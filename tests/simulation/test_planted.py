@@ -22,7 +22,7 @@ import pytest
 
 from durable.figures.measures import first_detection_rounds, message_load, spread_s
 from durable.figures.swarm import Swarm
-from durable.membership import gossip, member, probe, view
+from durable.membership import gossip, member, probe, probeorder, view
 from durable.membership.member import MemberStatus, NodeId
 from durable.membership.swim import Swim
 from durable.sim.checks import Law, LawBroken, Membership, missing
@@ -123,7 +123,7 @@ def test_a_fixed_order_of_probes_makes_members_probe_together(monkeypatch: pytes
         return sum(found) / len(found)
 
     at_random = mean()
-    monkeypatch.setattr(probe.ProbeOrder, "insert", lambda self, node_id: self._order.append(node_id))
+    monkeypatch.setattr(probeorder.ProbeOrder, "insert", lambda self, node_id: self._order.append(node_id))
     monkeypatch.setattr(Random, "shuffle", lambda self, order: order.sort())
     assert mean() > 2 * at_random
 

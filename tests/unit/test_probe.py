@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 from durable.membership.effects import Send
 from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
 from durable.membership.messages import Ack, Message, Nack, Packet, Ping, PingReq
-from durable.membership.probe import RELAYS_MAX, ProbeOrder
+from durable.membership.probe import RELAYS_MAX
+from durable.membership.probeorder import ProbeOrder
 from durable.membership.swim import Swim
 from durable.membership.tuning import Tuning
 

@@ -11,7 +11,7 @@ from durable.membership.effects import Effect, MemberChanged
 from durable.membership.gossip import GossipQueue
 from durable.membership.health import LocalHealth
 from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
-from durable.membership.probe import ProbeOrder
+from durable.membership.probeorder import ProbeOrder
 from durable.membership.timers import Timers
 from durable.membership.tuning import Tuning
 from durable.membership.view import GOSSIP, OWN_NAME, REAP, SUSPECT, View
