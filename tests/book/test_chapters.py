@@ -163,6 +163,9 @@ def test_the_first_workflow_survives_as_its_page_says(tmp_path: Path) -> None:
 def test_every_program_of_the_book_runs(program: Path, tmp_path: Path) -> None:
     if program.stem == "look":
         subprocess.run([sys.executable, program.with_name("orders.py")], cwd=tmp_path, check=True, timeout=60)
+    if program.stem == "killer":  # it gives up after three deaths
+        for _ in range(3):
+            assert subprocess.run([sys.executable, program], cwd=tmp_path, check=False, timeout=60).returncode == 1
     subprocess.run([sys.executable, program], cwd=tmp_path, check=True, timeout=60)
 
 
