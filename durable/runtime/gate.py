@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 class Permit:
-    """The places that one attempt holds or waits for. Implements `durable.bodies.runner.Watcher`."""
+    """The places that one attempt holds or waits for. Implements `durable.bodies.runner.BodyWatcher`."""
 
     __slots__ = ("_gate", "_has_begun", "is_aside", "probation", "ticket")
 
