@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from unittest.mock import ANY
 
 import pytest
 from replicacluster import FSYNC_S, Cluster
 
 from durable.cluster.host import Host
+from durable.cluster.stamps import LIFE
 from durable.copies.rows import applied_key, log_key
 from durable.ports import Batch
 from durable.sim.process import SimProcess
@@ -91,7 +93,7 @@ def test_an_append_is_one_fsync_of_one_batch_and_is_confirmed_when_that_ends(alo
     assert alone.append(b"v") == [began + SYNC_S]
     entry, rows = alone.batches
     last = alone.host.core.replicas[PARTITION].log.last
-    assert entry == (began, [log_key(PARTITION, last)])
+    assert entry == (began, [log_key(PARTITION, last), ANY]) and entry[1][1].startswith(LIFE), "the entry, and the disk's stamp"
     assert rows == (began + SYNC_S, [key_of(b"v"), applied_key(PARTITION)])
     alone.world.run(10 * SYNC_S)
     assert (alone.syncs, len(alone.batches), alone.said) == (1, 2, 0)
@@ -101,7 +103,7 @@ def test_appends_of_one_moment_share_the_batch_and_the_fsync(alone: Alone) -> No
     began = alone.world.now
     values = [b"%d" % number for number in range(20)]
     assert alone.append(*values) == [began + SYNC_S] * 20
-    assert [(at, len(keys)) for at, keys in alone.batches] == [(began, 20), (began + SYNC_S, 20 + 1)]
+    assert [(at, len(keys)) for at, keys in alone.batches] == [(began, 20 + 1), (began + SYNC_S, 20 + 1)]
     assert (alone.syncs, alone.said) == (1, 0)
 
 
