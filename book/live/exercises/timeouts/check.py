@@ -29,7 +29,7 @@ def check(code: ModuleType) -> str:
         slowest_s = max(slowest_s, killed(swarm))
         swarm.run(1.0)
         paused(swarm)
-    return f"In {len(SEEDS)} runs a dead node was known to all after {slowest_s:.1f} s at most, and a pause got nobody declared dead."
+    return f"In {len(SEEDS)} runs every node knew of a death within {slowest_s:.1f} s, and no pause was taken for death."
 
 
 def killed(swarm: Swarm) -> float:
