@@ -80,6 +80,8 @@ def article(html: BeautifulSoup, page: Page, names: Collection[str]) -> Tag:
         widget.replace_with(html.new_tag("small", string="This output is interactive: see the web edition."))
     for each in body.select(FOR_SCREENS):
         each.extract()
+    for cell in body.select("details.hide"):
+        cell.unwrap()
     for folded in body.select("details"):
         folded["open"] = ""
     for image in body.select("img[src]"):
