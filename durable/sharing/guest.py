@@ -84,6 +84,8 @@ class Guest(LinksOnly):
                     "%s runs the workflows of %s with older code: %s was changed after that process had started. Restart it.",
                     welcome.host, self._seat.place, ", ".join(files),
                 )  # fmt: skip
+            if self.welcome is None and not welcome.host.has_keyring and self._seat.card().has_keyring:
+                log.warning("%s is not encrypted, because its host, %s, has no keyring", self._seat.place, welcome.host)
             self.welcome = self.latest = welcome
             self._seat.notify()
 

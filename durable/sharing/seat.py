@@ -184,11 +184,14 @@ class Seat:
         turn_s = wait_s(me.id, self.place.heir(), invited=guest.invited, lacks_code=lacks_code)
         if (self._opened and not me.is_candidate) or free_for_s < turn_s:
             return False
+        failed_before = self.place.failure is not None
         try:
             return await self._take()
-        except StoreError:
+        except StoreError as error:
             if not self._opened:
                 raise
+            if not failed_before:
+                log.error("this process cannot take over %s: %s", self.place, error)
             await asyncio.sleep(RETRY_S)
             return False
 

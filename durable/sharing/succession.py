@@ -50,6 +50,7 @@ class HostCard(msgspec.Struct, frozen=True, kw_only=True):
     """The names of the workflows whose executions it cannot continue as a host, for lack of the right code."""
     changed: dict[str, int] = {}
     """The source files of its workflows and functions that were changed after ``began_ms``, and when."""
+    has_keyring: bool = False
 
     def __str__(self) -> str:
         return f"pid {self.pid} on {self.machine} ({self.program})"

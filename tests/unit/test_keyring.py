@@ -8,7 +8,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from nodes import asynchronous
+from nodes import asynchronous, until
 from stores import DISK_ENGINES
 
 import durable
@@ -157,3 +157,14 @@ async def test_a_node_of_a_cluster_is_sealed_and_so_is_what_is_recovered_from_it
             await node.close()
     assert recover([tmp_path / "node"], tmp_path / "new", OLD).executions == 1
     assert not files_hold(tmp_path / "node") and not files_hold(tmp_path / "new")
+
+
+@asynchronous
+async def test_processes_that_disagree_about_keys_say_so(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async with durable.open(tmp_path) as plain, durable.open(tmp_path, NodeConfig(keyring=OLD)) as keyed:
+        assert "has no keyring" in caplog.text
+        await plain.close()
+        await keyed.totals()
+        async with durable.open(tmp_path):
+            await keyed.close()
+            await until(lambda: "cannot take over" in caplog.text and "is encrypted" in caplog.text)
