@@ -14,9 +14,10 @@ from nodes import held, in_virtual_time, open_node, own_schedules
 import durable
 from durable import Context, Status, WorkflowError, function, schedule, testing, workflow
 from durable.cli import main
+from durable.sharing.program import own_card
 from durable.storage import InMemoryStore
 from durable.workflows.definition import REGISTRY
-from durable.workflows.schedules import Timetable
+from durable.workflows.schedules import Timetable, keep_time
 
 HOUR, DAY = 3_600, 86_400
 runs: list[datetime] = []
@@ -185,6 +186,10 @@ def test_a_stored_schedule_is_listed_and_runs_without_its_declaration(tmp_path: 
     assert main(["schedules", "--store", str(tmp_path / "db")]) == 0
     assert "daily schedules-report 0 6 * * * (Europe/Berlin) WAITING 2025-01-01 05:00" in " ".join(capsys.readouterr().out.split())
     assert output_of(UNDECLARED, tmp_path / "db").split() == ["unused:", "[]", "2025-01-01T06:00:00+01:00"]
+    for is_marked in (True, False):
+        assert main(["schedules", "--store", str(tmp_path / "db")]) == 0
+        assert ("no longer declared" in capsys.readouterr().out) == is_marked
+        testing.run(declare())
 
 
 @pytest.mark.parametrize(
@@ -230,3 +235,10 @@ async def test_a_delayed_execution_is_parked_keeps_its_time_and_can_be_cancelled
             with pytest.raises(ValueError, match=r"it must be|not both"):
                 await node.submit(slow, 0, **mistake)
     assert [at.day for at in runs] == [1, 4, 9]
+
+
+def test_listing_schedules_does_not_make_a_process_a_better_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(REGISTRY, "workflows", {})
+    before = own_card()
+    REGISTRY.workflows[keep_time.name] = keep_time  # as importing its module does
+    assert not own_card().is_candidate and before.covers(own_card())
