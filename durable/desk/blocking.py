@@ -214,9 +214,9 @@ class BlockingHandle(Generic[R]):
         """End the execution at once, without running its code. See `WorkflowHandle.terminate`."""
         self._ask(lambda handle: handle.terminate(reason))
 
-    def retry(self, *, from_start: bool = False, request_id: str | None = None) -> None:
+    def retry(self, *, from_start: bool = False, force: bool = False, request_id: str | None = None) -> None:
         """Let a failed or cancelled execution continue. See `WorkflowHandle.retry`."""
-        self._ask(lambda handle: handle.retry(from_start=from_start, request_id=request_id))
+        self._ask(lambda handle: handle.retry(from_start=from_start, force=force, request_id=request_id))
 
     def forget(self) -> None:
         """Purge this execution. Raises `WorkflowError` unless it has finished."""

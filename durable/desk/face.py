@@ -30,12 +30,12 @@ from durable.desk.desk import Desk
 from durable.desk.handle import WorkflowHandle
 from durable.desk.listing import Executions, Latest, Purged, Retried, Totals, mark_of
 from durable.desk.requests import Count, Export, Listing, Purge, Search, Submit
-from durable.errors import DurableError, NotRegistered
+from durable.errors import DurableError, NotRegistered, WorkflowError
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.journal.retry import LONGEST_DELAY_S
 from durable.ports import Entropy
-from durable.workflows.definition import REGISTRY, Workflow
+from durable.workflows.definition import REGISTRY, SCHEDULE_ID, Workflow
 from durable.workflows.observer import Observers
 
 if TYPE_CHECKING:
@@ -182,7 +182,8 @@ class Face:
     ) -> Retried:
         """Retry every execution that matches, once, oldest first. See `latest` for the filters, and `WorkflowHandle.retry`.
 
-        A child whose parent matches too is left to that parent. One refusal does not stop the others: see `Retried.refused`.
+        A child whose parent matches too is left to that parent. Any other child is refused, except the run of a schedule, because
+        its parent may have made up for the failure. One refusal does not stop the others: see `Retried.refused`.
         """
         if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
             raise ValueError(f"status is {status!r}; only FAILED and CANCELLED executions can be retried")
@@ -196,6 +197,11 @@ class Face:
                 break
 
         async def retry_one(workflow_id: str) -> None:
+            if (parent := parents[workflow_id]) is not None and not parent.startswith(SCHEDULE_ID):
+                retried.refused[workflow_id] = WorkflowError(
+                    f"its parent {parent!r} may have dealt with the failure. Retry the parent, or retry this child by its id."
+                )
+                return
             try:
                 await self.handle(workflow_id).retry(from_start=from_start)
             except DurableError as error:

@@ -187,17 +187,19 @@ class WorkflowHandle(Generic[R]):
         check_text("reason", reason)
         await self._face._desk.ask(Terminate(self.workflow_id, reason))
 
-    async def retry(self, *, from_start: bool = False, request_id: str | None = None) -> None:
+    async def retry(self, *, from_start: bool = False, force: bool = False, request_id: str | None = None) -> None:
         """Let a failed or cancelled execution continue under its own id. Returns when that is recorded.
 
         Earlier results stay. The call that failed gets another attempt with the same idempotency key, and a child that failed is
-        retried in turn. Raises `WorkflowError` if the workflow has acted on the failure, for example with a refund.
+        retried in turn. Raises `WorkflowError` if the workflow has acted on the failure, for example with a refund. It also
+        refuses to repeat a ``once`` call whose outcome is unknown; ``force`` lifts only that refusal, and not for children.
 
         ``from_start`` begins a new run instead, which does everything again with new keys. A second retry with the same
         ``request_id`` does nothing.
         """
         check_text("request_id", request_id, or_none=True)
-        await self._face._desk.ask(Retry(self.workflow_id, bool(from_start), request_id or random_key(self._face._entropy)))
+        request_id = request_id or random_key(self._face._entropy)
+        await self._face._desk.ask(Retry(self.workflow_id, bool(from_start), request_id, bool(force)))
 
     async def forget(self) -> None:
         """Purge this execution, but not its children. Raises `WorkflowError` unless it has finished."""

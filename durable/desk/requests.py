@@ -222,6 +222,7 @@ class Retry(Change[None], frozen=True, tag="retry"):
     workflow_id: str
     from_start: bool
     request_id: str
+    force: bool = False
 
     @property
     def repeat_id(self) -> str:

@@ -289,13 +289,13 @@ class LocalDesk:
             engine.end_without_code(execution, failures.record(WorkflowCancelled(reason or "terminated")))
         await self._recorded(partition, workflow_id)
 
-    async def retry(self, workflow_id: str, from_start: bool, request_id: str) -> None:
+    async def retry(self, workflow_id: str, from_start: bool, request_id: str, force: bool) -> None:
         engine = self._engine
         partition = self._check(workflow_id)
         request = keys.request(workflow_id, b"\0retry\0" + request_id.encode())
         async with self._refusing(partition):
             if (row := await self._at_rest(workflow_id, lambda: engine.has_accepted(workflow_id, request))) is not None:
-                retries.retry(engine, workflow_id, row, request, from_start=from_start)
+                retries.retry(engine, workflow_id, row, request, from_start=from_start, force=force)
         await self._recorded(partition, request_id)
 
     async def purge_one(self, workflow_id: str, request_id: str) -> None:

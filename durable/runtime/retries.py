@@ -23,14 +23,16 @@ from durable.runtime.transitions import Event
 from durable.storage.node import attempt_write, journal_prefix
 
 
-def retry(engine: NodeState, workflow_id: str, row: StatusRow, request_key: bytes, *, from_start: bool = False) -> None:
+def retry(
+    engine: NodeState, workflow_id: str, row: StatusRow, request_key: bytes, *, from_start: bool = False, force: bool = False
+) -> None:
     """Retry an execution, which must be `NodeState.at_rest` if it has finished. Raises `WorkflowError`, and then writes nothing."""
     if row.status is Status.DIVERGED:
         raise WorkflowError(f"{workflow_id!r} has diverged and needs no retry: it continues once its code matches its journal")
     if row.status not in (Status.FAILED, Status.CANCELLED):
         raise WorkflowError(f"{workflow_id!r} is {row.status.value}: only a failed or cancelled execution can be retried")
     now_ms = engine.now_ms(keys.partition_of(workflow_id))
-    start, writes = (_new_run if from_start else _same_run)(engine, workflow_id, row, now_ms)
+    start, writes = _new_run(engine, workflow_id, row, now_ms) if from_start else _same_run(engine, workflow_id, row, now_ms, force)
     writes.append((journal_prefix(workflow_id, row.incarnation, start.run) + keys.number(0), pack(start)))
     if (size := size_of(writes)) > engine.log.batch_bytes_max:
         raise ValueTooLarge(
@@ -49,20 +51,23 @@ def retry(engine: NodeState, workflow_id: str, row: StatusRow, request_key: byte
     batch.effects.append((engine.scheduler.wake, execution))
 
 
-def _same_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int) -> tuple[Start, list[Write]]:
+def _same_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int, force: bool) -> tuple[Start, list[Write]]:
     address = workflow_id, row.incarnation, row.run
     rows, prefix = engine.storage.rows(*address), journal_prefix(*address)
-    plan = reopen(workflow_id, rows, row.error if row.status is Status.FAILED else None)
+    plan = reopen(workflow_id, rows, row.error if row.status is Status.FAILED else None, force=force)
     writes: list[Write] = [(prefix + keys.number(index), pack(kept)) for index, kept in enumerate(plan.kept, plan.cut)]
     writes += [(prefix + keys.number(index), None) for index in range(plan.cut + len(plan.kept), len(rows))]
     attempts = {attempt.sequence_number: attempt for attempt in engine.storage.attempts(*address)}
+    waiting = {number: replace(last, withdrawn=False) for number, last in attempts.items() if last.withdrawn}
     for command, failed in plan.calls:
         assert failed.error is not None
         number, last = failed.sequence_number, attempts.get(failed.sequence_number)
         count, began_ms = (1, command.timestamp) if last is None else (last.attempt + 1, last.next_at_ms)
-        writes.append(attempt_write(*address, Attempt(number, count, began_ms, now_ms, failed.error, failed.timestamp)))
+        waiting[number] = Attempt(number, count, began_ms, now_ms, failed.error, failed.timestamp)
+    for number, attempt in waiting.items():
+        writes.append(attempt_write(*address, attempt))
         # The timer shows that the next attempt has not begun. Without it, a call with once=True would get OutcomeUnknown.
-        writes.append((keys.timer(keys.partition_of(workflow_id), now_ms, workflow_id, row.run, number), b""))
+        writes.append((keys.timer(keys.partition_of(workflow_id), attempt.next_at_ms, workflow_id, row.run, number), b""))
     start = rows[0]
     assert isinstance(start, Start)
     return replace(start, retries=start.retries + 1, reopened=plan.children), writes

@@ -12,6 +12,7 @@ import pytest
 from nodes import asynchronous, held, in_virtual_time, open_node, until
 
 from durable import Context, Limit, NodeRuntime, RetryPolicy, TryAgain, WorkflowFailed, current_call, function, workflow
+from durable.prometheus import exposition
 from durable.storage import InMemoryStore
 
 PARKING = pytest.mark.parametrize("config", [{"park_after": 1e6}, {"park_after": 0.0}, {"max_waiting_in_memory": 0}], ids=str)
@@ -73,6 +74,7 @@ async def test_a_waiting_call_holds_no_slot_and_is_parked(once: bool) -> None:
         await submit(node, 10)
         await asyncio.sleep(5)
         assert [node.counts[name] for name in ("in_memory", "running", "queued", "limited")] == [1, 1, 0, 9]
+        assert b"durable_limit_wait_seconds 5.0" in await exposition(node)
 
 
 @pytest.mark.parametrize("verb", ["pause", "cancel", "terminate"])
