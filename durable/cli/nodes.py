@@ -126,9 +126,11 @@ class _Cluster:
 
 
 def _holds_up(node: NodeId, views: list[NodeView], *, was_voter: bool) -> str:
-    """Say why a node is not out of the cluster yet; empty if it is."""
+    """Say why a node is not out of the cluster yet; empty if it is. Raises `ClusterError` if it is going to stay."""
     for view in views:
         if view.node_id == node:
+            if node in view.voters and view.report and not view.report.waits_for:
+                raise ClusterError(f"{node} is no longer leaving: it has come back, or no node could take over. See its log")
             return (view.report and view.report.waits_for) or f"{node} is still running"
     if any(node in view.voters for view in views):
         return f"{node} is still a voter"

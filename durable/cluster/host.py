@@ -317,14 +317,14 @@ class Host:
                 mark,
             )
 
-    def _set_back(self, peer: NodeId) -> None:
+    def _set_back(self, peer: NodeId, its_roster_version: int) -> None:
         """R7. A peer has proved that this disk once held more. Give the disk a new id, and stop the node: raises `StoreError`."""
         store, new_id = self.engine.storage.store, self._entropy.random_bytes(STORE_ID_BYTES)
         what = (
             f"the store of {self._me} holds less than it had acknowledged to {peer}: it was restored from a backup, or cloned, or "
             "its disk has lost writes"
         )
-        if list(self.voters) == [self._me]:
+        if list(self.voters) == [self._me] and its_roster_version <= self.core.hello.roster_version:
             log.critical("%s. It carries on, because it knows no other voter that could fill it", what)
             return
         if disk := on_disk(store):
@@ -385,6 +385,11 @@ class Host:
             lacking = self.core.tuning.partitions  # any of them may turn out to be its share
         lagging = len(progress.adrift(self.core, asyncio.get_running_loop().time()))
         return {node: self.core.role(node) for node in named}, Copies(owned, complete - lagging, lacking, lagging)
+
+    def is_last_voter(self) -> bool:
+        """Whether the cluster has shrunk to this node alone."""
+        roster = self.core.roster
+        return roster is not None and roster.version > 1 and list(roster.voters) == [self._me]
 
     def report(self) -> Report:
         """Return what this node knows of its copies and its peers."""

@@ -24,6 +24,7 @@ import msgspec
 import durable
 from durable.cluster.ask import OLDER, Contact
 from durable.cluster.stamps import Stamp, Stamps
+from durable.copies.messages import Hello
 from durable.errors import ProtocolError
 from durable.membership.member import NodeId
 from durable.ports import Clock, Link
@@ -74,7 +75,8 @@ class Pulses:
     Args:
         core, stamps, clock: the node's own.
         link_to: returns the open link to a member, if there is one.
-        set_back: called with the peer whose stamp proves that this disk was set back. It raises to stop the node.
+        set_back: called with the peer whose stamp proves that this disk was set back, and the version of that peer's roster. It
+            raises to stop the node.
     """
 
     def __init__(
@@ -83,7 +85,7 @@ class Pulses:
         stamps: Stamps,
         clock: Clock,
         link_to: Callable[[NodeId], Link | None],
-        set_back: Callable[[NodeId], None],
+        set_back: Callable[[NodeId, int], None],
     ) -> None:
         self.stamps = stamps
         self._core = core
@@ -114,25 +116,27 @@ class Pulses:
         )
         return msgspec.msgpack.encode(pulse)
 
-    def heard(self, now: float, sender: NodeId, data: bytes) -> None:
+    def heard(self, now: float, sender: NodeId, hello: Hello) -> None:
         """Take note of a frame, and of its pulse if it has one. Raises `ProtocolError`, `StoreError`."""
         peer = self._peer(sender)
         peer.heard_at, peer.unreadable = now, ""
         if now - self._heard_at > self._late_s:
             self._heard_since = now
         self._heard_at = now
-        if not data:
+        if not hello.pulse:
             peer.version = peer.version or OLDER  # a newer node's first frame has a pulse
             return
         try:
-            pulse = _decode(data)
+            pulse = _decode(hello.pulse)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise ProtocolError(f"a pulse was dropped: {error}") from error
         is_checked = peer.pulse is not None and peer.pulse.your_stamp == pulse.your_stamp
-        if pulse.your_stamp is not None and not is_checked and self.stamps.lacks(pulse.your_stamp):
-            self._set_back(sender)
+        if pulse.your_stamp is not None and not is_checked:
+            if self.stamps.lacks(pulse.your_stamp):
+                self._set_back(sender, hello.roster_version)
+            self.stamps.write_off(pulse.your_stamp)
         peer.pulse, peer.version, peer.lead_ms = pulse, pulse.version, max(0, pulse.now_ms - self._clock.now_ms())
-        if self._core.roster is not None and sender in self._core.roster.voters:
+        if self._core.roster is not None and self._core.roster.voters.get(sender) == pulse.stamp.disk:
             self.stamps.keep(sender, pulse.stamp, pulse.checked)
 
     def unreadable(self, sender: NodeId, why: str) -> None:

@@ -192,7 +192,7 @@ class ReplicatedLog:
         now = self._loop.time()
         if self._pulses is not None and messages and isinstance(messages[0], Hello):
             try:
-                self._pulses.heard(now, sender, messages[0].pulse)
+                self._pulses.heard(now, sender, messages[0])
             except StoreError as error:  # perhaps the disk was set back: then it must not answer even this frame
                 self._fail(error)
                 return

@@ -9,7 +9,7 @@ the node before it says anything else on a link (`durable.cluster.pulses`). A di
 was set back.
 
 A peer replaces the stamp of one life by that of another only after the node has checked it. Otherwise a restored node would wipe
-out the evidence by speaking first.
+out the evidence by speaking first. For the same reason, a peer ignores the stamps of a new disk until the roster names that disk.
 
 **Limits.** It takes a peer that heard the node after the backup was made, and a peer's stamp can be a gossip interval old. Until
 such a peer is up, the folder is believed. Each life leaves one row of some 30 bytes.
@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import msgspec
 
-from durable.journal.keys import NODE
+from durable.journal.keys import NODE, STORE_ID
 from durable.membership.member import NodeId
 from durable.ports import Store, Write
 
@@ -62,7 +62,18 @@ class Stamps:
 
     def lacks(self, stamp: Stamp) -> bool:
         """Whether this disk once gave out the stamp, and no longer holds what it stands for."""
-        return stamp.disk == self._disk and stamp.writes > int.from_bytes(self._store.get(_key_of(stamp.life)) or b"")
+        return stamp.disk == self._disk and stamp.writes > self._writes_of(stamp.life)
+
+    def write_off(self, stamp: Stamp) -> None:
+        """In a folder that is marked as distrusted, count a stamp of its original id as held.
+
+        This matters only if an operator decides to believe the folder, and deletes the mark: it must not be marked again.
+        """
+        if stamp.disk != self._disk and stamp.disk == self._store.get(STORE_ID) and stamp.writes > self._writes_of(stamp.life):
+            self._store.write([(_key_of(stamp.life), stamp.writes.to_bytes(8))])
+
+    def _writes_of(self, life: int) -> int:
+        return int.from_bytes(self._store.get(_key_of(life)) or b"")
 
     def keep(self, peer: NodeId, stamp: Stamp, checked: Stamp | None) -> None:
         """Remember a peer's stamp. ``checked`` is the last one that the peer was shown by this node, and found on its disk."""

@@ -56,7 +56,7 @@ class Peer:
 
     def __init__(self, now: float) -> None:
         self.goal, self.goal_at = 0, now
-        """A commit index, and when it was current. A copy whose ``match`` is below it has lagged since then (`progress`)."""
+        """An index, and when it was the last. A copy whose ``match`` is below it has lagged since then (`progress`)."""
         self.listed = 0
         """The checksum of the last digest line that was sent to the peer."""
         self.match = NOT_ADOPTED
@@ -322,7 +322,7 @@ class Owner:
         self.have = 1
         for node, peer in self.peers.items():
             if peer.match >= peer.goal:
-                peer.goal, peer.goal_at = replica.commit, now
+                peer.goal, peer.goal_at = replica.log.last, now
             if replica.is_member(node) and peer.promised <= self.epoch:
                 self.have += now - self.heard(node, peer) <= tuning.owner_timeout_s
         if self.have >= replica.quorum():

@@ -292,6 +292,12 @@ class Replication:
         self.home.electable = False
         self._hand_over(len(self.replicas))
 
+    def stay(self, now: float) -> None:
+        """Undo this node's `ask_out` and `hand_over_all`."""
+        self.ask_in(now)
+        self.home.electable = not self._voters.witness
+        self.home.changes += 1
+
     def distrust(self, now: float, why: str) -> None:
         """R7. Stop voting, acknowledging and campaigning, because the disk may have lost data."""
         self.home.now = now
