@@ -246,7 +246,7 @@ def test_an_answer_that_is_no_view_is_said_so() -> None:
     async def body() -> None:
         other = SocketTransport(NodeAddress("127.0.0.1", 0))
         address = await other.open(Other())
-        with pytest.raises(ProtocolError, match="no view"):
+        with pytest.raises(ProtocolError, match="unreadable view"):
             await ask_node(address)
         await other.close()
 
