@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from databases import Schema
 from nodes import asynchronous, open_node
-from steered import OUTSIDE, failed, family, fresh_outside, pages, saga, steps, stock, totals
+from steered import OUTSIDE, failed, family, fresh_outside, pages, saga, step, step_once, steps, stock, totals
 
 import durable
 from durable import (
@@ -166,3 +166,27 @@ async def test_a_wrong_filter_is_refused_by_its_name(wrong: dict[str, Any]) -> N
 def test_a_wrong_time_to_keep_is_refused(wrong: Any) -> None:
     with pytest.raises(ValueError, match="keep_failed must be a positive duration"):
         NodeConfig(keep_failed=wrong)
+
+
+@durable.workflow("every-day-buggy-saga")
+async def buggy_saga(ctx: durable.Context, then: str) -> None:
+    try:
+        async with ctx.saga() as undo:
+            await ctx.call(step, "charge")
+            undo.on_rollback(step_once, "refund")
+            raise KeyError("a bug")
+    except KeyError:
+        if then == "raises":
+            raise
+        if then == "wraps":
+            raise RuntimeError("no sale") from None
+    raise ValueError("an unrelated bug")
+
+
+@asynchronous
+async def test_a_saga_that_rolled_back_after_its_own_code_raised_is_not_retried() -> None:
+    async with await open_node() as node:
+        for then in ("raises", "wraps"):
+            with pytest.raises(WorkflowError, match=r"did more after the failure \(steered-step-once\)"):
+                await (await failed(node, buggy_saga, then)).retry()
+        await (await failed(node, buggy_saga, "carries on")).retry()
