@@ -17,6 +17,7 @@ from durable.runtime.opening import connect
 from durable.storage.names import is_database, without_password
 
 T = TypeVar("T")
+CONFIG = "a durable.NodeConfig with further settings, such as observer and keep, e.g. shop:config"
 MAX_CRASHES = "fail a call that has killed the process N times in a row; at least 3 (default: never)"
 _WORKERS = """
     select name, count(partition), extract(epoch from clock_timestamp() - renewed_at)::float
@@ -38,6 +39,7 @@ def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> N
     what_app = "modules with the workflows, e.g. package.module"
     worker.add_argument("--app", metavar="MODULE,...", required=True, type=_modules, help=what_app)
     worker.add_argument("--max-crashes", type=int, metavar="N", help=MAX_CRASHES)
+    worker.add_argument("--config", metavar="MODULE:NAME", help=CONFIG)
     worker.set_defaults(command=serve)
     migrating = commands.add_parser("migrate", help="create or upgrade durable's schema in PostgreSQL")
     migrating.add_argument("store", metavar="URL", help=what)
