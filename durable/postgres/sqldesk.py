@@ -127,6 +127,8 @@ class PostgresDesk:
         self._chores = chores
         self._entropy = entropy
         self._patience_s = patience_s
+        self._counts = Gathering(chores, self._read_counts)
+        """The page stops waiting for a slow count. That must not cancel the statement, which would close the connection."""
         self._heads = Gathering(chores, partial(self._load, whole=False))
         self._journals = Gathering(chores, partial(self._load, whole=True))
         self._owners = Gathering(chores, self._load_owners)
@@ -218,12 +220,16 @@ class PostgresDesk:
     async def count(self, partitions: Sequence[int] | None) -> Totals:
         async with self._patiently():
             await self._own_writes()
-            counts = await self._line.run(_COUNT, {"partitions": partitions})
+            wanted = None if partitions is None else tuple(partitions)
+            counts = (await self._counts.add(wanted))[wanted]
 
         def total(statuses: Iterable[Status]) -> int:
             return sum(count for status in statuses for name, count in counts if name == status.value)
 
         return Totals(total(Status), total(OPEN), total(FAILURES))
+
+    async def _read_counts(self, wanted: list[tuple[int, ...] | None]) -> dict[tuple[int, ...] | None, list[Any]]:
+        return {each: await self._line.run(_COUNT, {"partitions": None if each is None else [*each]}) for each in {*wanted}}
 
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         async def look(after: Position | None = position) -> Recorded | None:

@@ -34,8 +34,13 @@ if TYPE_CHECKING:
 
 
 @asynccontextmanager
-async def unattended(folder: Path, keyring: Keyring | None = None) -> AsyncIterator[Face]:
-    """Raises `StoreLocked` if another process has the folder, and `StoreError` if there is no store in it."""
+async def unattended(
+    folder: Path, keyring: Keyring | None = None, counts: dict[int, dict[bytes, int]] | None = None
+) -> AsyncIterator[Face]:
+    """Raises `StoreLocked` if another process has the folder, and `StoreError` if there is no store in it.
+
+    ``counts`` carries each partition's `Tenure.counts` from one visit to the next. Empty it if another process has had the folder.
+    """
     kind = engine_of(folder) if folder.is_dir() else None  # noqa: ASYNC240
     if kind is None:
         raise StoreError(f"nobody runs the workflows of {folder}, and there is no store there. Check the path.")
@@ -47,15 +52,22 @@ async def unattended(folder: Path, keyring: Keyring | None = None) -> AsyncItera
         engine.scheduler.close()
         for partition in range(keys.PARTITIONS):
             engine.begin_tenure(partition, 0)
+            if counts and partition in engine.batches.indexed:
+                engine.here[partition].counts.update(counts.pop(partition, {}))
+        tenures = dict(engine.here)
         try:
             yield Face(_Desk(engine), engine.entropy, engine.config.value_bytes_max, runs_code=False)
         finally:
             await running.close()
+            if counts is not None and engine.failure is None:
+                counts.update({partition: tenure.counts for partition, tenure in tenures.items()})
     finally:
         store.close()
 
 
 class _Desk(LocalDesk):
+    _has_found_active = False
+
     async def submit(self, workflow: str, *others: Any) -> None:
         try:
             await super().submit(workflow, *others)
@@ -75,7 +87,9 @@ class _Desk(LocalDesk):
     async def _indexed(self, partitions: Sequence[int] | None) -> dict[int, Tenure]:
         """Executions with work to do are found in memory, and nothing has brought them there."""
         tenures = await super()._indexed(partitions)
-        for workflow_id in [each for partition in tenures for each in self._engine.storage.active(partition)]:
-            with suppress(JournalCorrupted):
-                self._engine.find(workflow_id)
+        if not self._has_found_active:
+            self._has_found_active = True
+            for workflow_id in [each for partition in self._engine.here for each in self._engine.storage.active(partition)]:
+                with suppress(JournalCorrupted):
+                    self._engine.find(workflow_id)
         return tenures

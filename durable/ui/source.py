@@ -18,6 +18,7 @@ from durable.errors import StoreLocked
 from durable.runtime.opening import Opening, connect
 from durable.runtime.runtime import NodeRuntime
 from durable.runtime.unattended import unattended
+from durable.storage.card import Card, read_card
 from durable.storage.holding import is_held
 
 if TYPE_CHECKING:
@@ -60,6 +61,9 @@ class Folder:
         self._guest: NodeRuntime | None = None
         self._turn = asyncio.Lock()
         self._has_folder = False
+        self._counts: dict[int, dict[bytes, int]] = {}
+        self._card: Card | None = None
+        """The card that the last visit left in the folder. While it is there, nobody else has written, and `_counts` hold."""
 
     @property
     def is_unattended(self) -> bool:
@@ -77,7 +81,10 @@ class Folder:
     async def _ask_alone(self, question: Callable[[Face], Coroutine[Any, Any, T]]) -> T:
         self._has_folder = True
         try:
-            async with unattended(self._folder, self._keyring) as face:
+            if self._card is None or read_card(self._folder) != self._card:
+                self._counts.clear()
+            async with unattended(self._folder, self._keyring, self._counts) as face:
+                self._card = read_card(self._folder)
                 return await question(face)
         finally:
             self._has_folder = False
