@@ -317,11 +317,18 @@ class Purge(OfMany[list[str]], frozen=True, tag="purge"):
     request_id: str = ""
     failed_older_than_s: float | None = None
     """Takes the place of ``older_than_s`` for FAILED executions. Either may be infinite."""
+    by_workflow: dict[str, float] = {}
+    """Takes the place of ``older_than_s`` for these workflows. Their failures are kept at least as long."""
 
-    def until_ms(self, now_ms: int) -> tuple[int, int]:
+    def until_ms(self, now_ms: int, workflow: str | None = None) -> tuple[int, int]:
         """The latest end that is old enough: in general, and for a failure."""
-        failed_s = self.older_than_s if self.failed_older_than_s is None else self.failed_older_than_s
-        return round(max(-1, now_ms - self.older_than_s * 1000)), round(max(-1, now_ms - failed_s * 1000))
+        if workflow in self.by_workflow:
+            kept_s = self.by_workflow[workflow]
+            failed_s = max(kept_s, self.failed_older_than_s or 0)
+        else:
+            kept_s = self.older_than_s
+            failed_s = kept_s if self.failed_older_than_s is None else self.failed_older_than_s
+        return round(max(-1, now_ms - kept_s * 1000)), round(max(-1, now_ms - failed_s * 1000))
 
     @property
     def repeat_id(self) -> str:

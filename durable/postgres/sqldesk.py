@@ -9,6 +9,7 @@ Read next: `durable.postgres.runtime`.
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
@@ -97,7 +98,7 @@ _WORTH_PURGING = """
 _TO_PURGE = """
     select workflow_id from durable.executions
     where partition = %s and status in ('COMPLETED', 'FAILED', 'CANCELLED')
-      and updated_at <= case when status <> 'FAILED' then %s else %s end
+      and updated_at <= (coalesce(%s::text::jsonb -> workflow, %s::text::jsonb) ->> (status = 'FAILED')::int)::bigint
     union
     select workflow_id from durable.ranges(%s::bytea[], %s::bytea[]) where substr(key, 3, 1) = 'p' or value <= %s"""
 
@@ -384,7 +385,8 @@ class WorkerDesk(PostgresDesk):
         """The engine purges only what is at hand, so bring the candidates, and what earlier purges have left, page by page."""
         now_ms, purged = self._engine.now_ms(partition), dict[str, None]()
         remains = *whole_tables([partition], keys.PURGE, keys.TOMBSTONE), keys.number(max(0, now_ms - purging.FORGOTTEN_MS), 8)
-        found = await self._line.run(_TO_PURGE, [partition, *request.until_ms(now_ms), *remains])
+        own = {text(name): request.until_ms(now_ms, name) for name in request.by_workflow}
+        found = await self._line.run(_TO_PURGE, [partition, json.dumps(own), json.dumps(request.until_ms(now_ms)), *remains])
         for begin in range(0, len(found), AT_ONCE_MAX):
             ids = [workflow_id for (workflow_id,) in found[begin : begin + AT_ONCE_MAX]]
             with self._near.holding(ids + self._near.ids(partition)):
