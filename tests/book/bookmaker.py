@@ -109,9 +109,5 @@ def copy_of_this_book(target: Path) -> Book:
     for name in ("_config.yml", "_toc.yml", "README.md"):
         shutil.copy(REPOSITORY / name, target)
     shutil.copytree(REPOSITORY / "book", target / "book", ignore=shutil.ignore_patterns("__pycache__"))
-    for quoted in ("durable", "tests/scenarios"):
-        shutil.copytree(REPOSITORY / quoted, target / quoted, ignore=shutil.ignore_patterns("__pycache__"))
-    for quoted in ("tests/replicamutations.py", "tests/simulation/test_replication_model.py"):  # tables that a chapter shows
-        (target / quoted).parent.mkdir(exist_ok=True)
-        shutil.copy(REPOSITORY / quoted, target / quoted)
+    shutil.copytree(REPOSITORY / "durable", target / "durable", ignore=shutil.ignore_patterns("__pycache__"))
     return Book(target)
