@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from children import child
-from stores import DISK_ENGINES, LEVELDB, NO_LEVELDB, open_engine
+from stores import DISK_ENGINES, LEVELDB, LOG_ENGINES, NO_LEVELDB, open_engine
 
 from durable.errors import StoreClosed, StoreCorrupted, StoreError
 from durable.storage import beside, open_read_only
@@ -81,6 +81,7 @@ def test_while_the_owner_writes_at_full_speed_it_shows_one_instant(engine: str, 
 
 
 @pytest.mark.parametrize("just_before", [".log", "MANIFEST-"])
+@pytest.mark.parametrize("engine", LOG_ENGINES)
 def test_when_the_owner_changes_its_files_in_mid_copy_it_begins_again(
     engine: str, just_before: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -152,6 +153,7 @@ def test_where_there_is_no_store_it_says_so_and_makes_none(tmp_path: Path) -> No
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.parametrize("engine", LOG_ENGINES)
 def test_a_manifest_that_is_missing_is_damage(engine: str, tmp_path: Path) -> None:
     store = open_engine(engine, tmp_path)
     store.write([(b"k", b"v")])

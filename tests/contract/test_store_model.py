@@ -10,7 +10,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule
-from stores import LEVELDB, NO_LEVELDB, open_engine
+from stores import DISK_ENGINES, open_engine
 
 from durable.ports import Batch, Snapshot, Store
 from durable.sim.disk import SimDisk
@@ -102,14 +102,6 @@ def _scan_of(
     return [(key, value) for key, value in rows if (key <= start if reverse else key >= start)]
 
 
-class RocksDBMachine(StoreMachine):
-    engine = "rocksdb"
-
-
-class LevelDBMachine(StoreMachine):
-    engine = "leveldb"
-
-
 class SimulatedMachine(StoreMachine):
     """On a simulated disk, whose process is killed after each sync."""
 
@@ -136,7 +128,12 @@ TestMemoryAgainstADict = StoreMachine.TestCase
 TestMemoryAgainstADict.settings = settings(_FEW, max_examples=100)
 TestSimulatedAgainstADict = SimulatedMachine.TestCase
 TestSimulatedAgainstADict.settings = settings(_FEW, max_examples=50)
-TestRocksDBAgainstADict = RocksDBMachine.TestCase
-TestRocksDBAgainstADict.settings = _FEW
-TestLevelDBAgainstADict = pytest.mark.skipif(LEVELDB is None, reason=NO_LEVELDB)(LevelDBMachine.TestCase)
-TestLevelDBAgainstADict.settings = _FEW
+
+
+@pytest.mark.parametrize("scheme", DISK_ENGINES)
+def test_a_disk_engine_behaves_like_a_dict(scheme: str) -> None:
+    class DiskMachine(StoreMachine):
+        engine = scheme
+
+    DiskMachine.TestCase.settings = _FEW
+    DiskMachine.TestCase().runTest()
