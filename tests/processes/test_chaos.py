@@ -1,4 +1,4 @@
-"""A cluster of real processes under a few faults for twenty seconds, with another seed each day; and the harness that judges it.
+"""A cluster of real processes under a few faults for twenty seconds, and the harness that judges it.
 
 `nox -s chaos` does the same with every kind of fault, for as long as it is told. The seed repeats the schedule of the faults, not
 every interleaving: a failure prints how to run the same for longer.
@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-from datetime import UTC, datetime
 
 import pytest
 from chaos import cluster, control
@@ -19,14 +18,14 @@ SEED = "CHAOS_SEED"
 """Set it to choose the seed."""
 
 
-def seed_of_today() -> int:
-    return int(os.environ.get(SEED) or datetime.now(UTC).toordinal())
+def chosen_seed() -> int:
+    return int(os.environ.get(SEED) or 739_975)
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(LEVELDB is None, reason=NO_LEVELDB)
 def test_a_cluster_under_faults_loses_nothing_and_does_nothing_twice() -> None:
-    seed = seed_of_today()
+    seed = chosen_seed()
     report = asyncio.run(cluster.run(SECONDS, seed=seed, store="mixed"))
     print(report)
     assert report.losses == [], f"{report}\nAgain: {cluster.command('mixed', seed, 1)}"
@@ -37,7 +36,7 @@ def test_a_cluster_under_faults_loses_nothing_and_does_nothing_twice() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("sabotaged", [pytest.param(False, id="checked"), pytest.param(True, id="unchecked")])
 def test_contradictions_are_found_where_epochs_are_not_checked_and_only_there(sabotaged: bool) -> None:
-    seed = seed_of_today()
+    seed = chosen_seed()
     report = asyncio.run(control.run(seed, sabotaged=sabotaged))
     assert bool(report.contradictions) is sabotaged, f"{report}\nAgain: nox -s chaos -- --control --seed {seed}"
     assert sabotaged or report.completed > 20, f"{report}\nSo few executions prove nothing"

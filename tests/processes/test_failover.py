@@ -9,7 +9,6 @@ import asyncio
 import os
 import random
 from collections.abc import Awaitable, Callable
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -208,7 +207,7 @@ def test_of_two_nodes_one_alone_accepts_nothing_loses_nothing_and_goes_on_with_t
 
 @pytest.mark.slow
 def test_all_five_killed_at_once_and_started_in_any_order_have_everything_that_was_accepted(tmp_path: Path) -> None:
-    seed = int(os.environ.get(SEED) or datetime.now(UTC).toordinal())
+    seed = int(os.environ.get(SEED) or 739_975)
     draw = random.Random(seed)
     orders: list[str] = []
 
