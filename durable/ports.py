@@ -170,7 +170,7 @@ class Link(Protocol):
         """Send what is queued, for a bounded time, and end. Closing twice is fine."""
 
     def abort(self) -> None:
-        """End at once; what is queued is lost."""
+        """Close at once, and discard any queued data."""
 
 
 

@@ -73,7 +73,9 @@ class ClusterConfig:
     advertise_address: NodeAddress | None = None
     """Where others reach this node; required if it binds a wildcard. None: where it binds."""
     secret_key: str | Sequence[str] | None = field(default=None, repr=False)
-    """What the cluster's keys are derived from: random, at least 16 characters. Several: the first seals, any opens."""
+    """The secret for the cluster's keys: random, at least 16 characters. If there are several, the first encrypts, and any can
+    decrypt.
+    """
     cluster_name: str = "durable"
     """Packets of a cluster with another name are dropped; the keys are derived from it too."""
     insecure: bool = False

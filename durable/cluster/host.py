@@ -194,7 +194,7 @@ class Host:
         )
         self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final, relay=self._relay)
 
-    # What the transport brings
+    # Events from the transport
 
     def frame(self, link: Link, data: bytes) -> None:
         """Dispatch a frame by its first byte."""
@@ -250,7 +250,7 @@ class Host:
         name = self._me.encode()
         return self.peers.send(address, REPLICATION + bytes([len(name)]) + name + frame)
 
-    # What the membership tells
+    # Events from membership
 
     def seen(self, member: Member) -> None:
         """Pass on a change in a member's status."""
@@ -262,7 +262,7 @@ class Host:
                 self.core.withdraw(member.node_id)  # an order to remove it was meant for a dead node
             self.log.seen(member.node_id, member.status.is_live)
 
-    # What the log tells
+    # Events from the log
 
     def owned(self, partition: int, epoch: Epoch) -> None:
         self.router.learn(partition, self._me, epoch[0])
@@ -344,7 +344,7 @@ class Host:
         for stream in self.streams:
             stream.put_latest(dict(self.owned_now))
 
-    # What others ask
+    # Incoming requests
 
     def owners(self) -> list[tuple[int, str, int]]:
         """Return (partition, owner, epoch) for every partition that can have an owner now, as far as this node knows."""

@@ -182,7 +182,7 @@ class ReplicatedLog:
             self._touch()
         return done
 
-    # What the node tells
+    # Events from the node
 
     def receive(self, sender: NodeId, frame: bytes) -> None:
         """Take a peer's frame. Raises `ProtocolError`, and does nothing, if it can't be read."""
@@ -402,7 +402,7 @@ class ReplicatedLog:
             for partition in {**self._waiting, **self._queued, **self._rounds}:
                 self._let_go(partition, error)
 
-    # What the core tells
+    # Events from the core
 
     def _tell(self, effect: Effect) -> None:
         match effect:

@@ -1,4 +1,4 @@
-"""Chapter 3: everything that one can ask of an execution, and the face that asks it.
+"""Chapter 3: the requests about executions. A *face* is the public API that makes them, and a *desk* answers them.
 
 In reading order: `requests` (the questions, as plain data), `desk` (where they are answered), `face` (the same with Python
 values: submit, list, export), `arguments` (its checks), `listing` (its lists), `handle` (one execution, seen from outside),

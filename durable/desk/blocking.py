@@ -1,7 +1,7 @@
 """The face and the handle for callers that are not async. They have the same methods, and each call blocks its thread until it
 is answered.
 
-Every method asks the async one of the same name. Where that runs is the business of ``_wait``: see `durable.runtime.thread`.
+Every method calls the async one of the same name. ``_wait`` decides where that runs: see `durable.runtime.thread`.
 
 Read next: `durable.runtime`.
 """
@@ -73,7 +73,8 @@ class BlockingFace(ABC):
         return BlockingHandle(self, handle.workflow_id, handle._result_type)
 
     def handle(self, workflow_id: str) -> BlockingHandle[Any]:
-        """A handle of an execution that may or may not exist; asking it raises `WorkflowNotFound` if it does not."""
+        """Return a handle, without checking that the execution exists. If it does not, using the handle raises `WorkflowNotFound`.
+        """
         check_id(workflow_id)
         return BlockingHandle(self, workflow_id, ANY)
 
@@ -203,11 +204,11 @@ class BlockingHandle(Generic[R]):
         self._ask(lambda handle: handle.cancel())
 
     def pause(self) -> None:
-        """Stop running its code. Functions under way end, and their results are recorded."""
+        """Stop running the workflow's code. Running functions finish, and their results are recorded."""
         self._ask(lambda handle: handle.pause())
 
     def resume(self) -> None:
-        """Go on after `pause`."""
+        """Continue after `pause`."""
         self._ask(lambda handle: handle.resume())
 
     def terminate(self, reason: str = "") -> None:

@@ -90,9 +90,9 @@ class Face:
     ) -> WorkflowHandle[Any]:
         """Start an execution; returns when it is durable.
 
-        With an id that exists, the same workflow and input give the existing execution, so a submit can be repeated;
-        another workflow or input raises `WorkflowAlreadyExists`. Raises `Overloaded` past ``max_pending``, `NotRegistered`,
-        and `EncodingError` for an input that cannot be recorded; then nothing was accepted.
+        A submit is safe to repeat: the same id, workflow and input return the existing execution. The same id with another
+        workflow or input raises `WorkflowAlreadyExists`. Also raises `Overloaded` past ``max_pending``, `NotRegistered`, or
+        `EncodingError` if the input cannot be recorded. In these cases, nothing is started.
 
         With ``delay`` (seconds) or ``at``, the execution sleeps before its code begins. A repeated submit does not move that time.
         """
@@ -105,7 +105,8 @@ class Face:
         return WorkflowHandle(self, request.workflow_id, result_type)
 
     def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
-        """A handle of an execution that may or may not exist; asking it raises `WorkflowNotFound` if it does not."""
+        """Return a handle, without checking that the execution exists. If it does not, using the handle raises `WorkflowNotFound`.
+        """
         check_id(workflow_id)
         return WorkflowHandle(self, workflow_id, ANY)
 

@@ -30,7 +30,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Recorded(msgspec.Struct, frozen=True, array_like=True):
-    """What an execution has recorded after a position."""
+    """The rows and heartbeats that an execution has recorded after a position."""
 
     position: Position
     """Where to continue."""

@@ -72,8 +72,9 @@ class WorkflowHandle(Generic[R]):
     async def result(self, timeout: float | timedelta | None = None) -> R:
         """Wait for the result.
 
-        Raises `WorkflowFailed` (its ``__cause__`` is what the workflow raised), `WorkflowCancelled`, `NonDeterminismError` or
-        `JournalCorrupted` when the execution has stopped, and `TimeoutError` after ``timeout`` seconds; it goes on then.
+        Raises `WorkflowFailed` (its ``__cause__`` is what the workflow raised), `WorkflowCancelled`, `NonDeterminismError`
+        or `JournalCorrupted` if the execution has stopped. Raises `TimeoutError` after ``timeout`` seconds, but the
+        execution continues.
         """
         row = await self._face._desk.ask(Outcome(self.workflow_id, None if timeout is None else seconds(timeout)))
         if row is None:
@@ -160,7 +161,7 @@ class WorkflowHandle(Generic[R]):
     async def send(self, channel: str, value: Any = None, key: str | None = None) -> None:
         """Send a message from outside; returns when it is durable in the mailbox. Raises `MailRefused`.
 
-        With a ``key`` a repetition is recognised: sending again with the same key does nothing.
+        Sending again with the same ``key`` does nothing.
         """
         check_text("channel", channel)
         check_text("key", key, or_none=True)
@@ -172,11 +173,11 @@ class WorkflowHandle(Generic[R]):
         await self._face._desk.ask(Cancel(self.workflow_id))
 
     async def pause(self) -> None:
-        """Stop running its code. Functions under way end, and their results are recorded."""
+        """Stop running the workflow's code. Running functions finish, and their results are recorded."""
         await self._face._desk.ask(Pause(self.workflow_id))
 
     async def resume(self) -> None:
-        """Go on after `pause`."""
+        """Continue after `pause`."""
         await self._face._desk.ask(Resume(self.workflow_id))
 
     async def terminate(self, reason: str = "") -> None:
@@ -211,7 +212,7 @@ class WorkflowHandle(Generic[R]):
         With a ``workflow_id``, it is safe to repeat: the same fork returns the existing execution. If anything else has
         that id, it raises `WorkflowAlreadyExists`. Without one, every call makes a new fork.
 
-        Work in flight at that place is done again under new idempotency keys; unread messages stay behind.
+        Work that was in progress at that point runs again with new idempotency keys. Unread messages are not copied.
         """
         check_number("at", at)
         new_id = f"{self.workflow_id}.fork-{self._face._entropy.random_bytes(4).hex()}" if workflow_id is None else workflow_id

@@ -17,7 +17,7 @@ from durable.journal.entries import Command, WorkflowMetadata
 
 
 class Executions(list[WorkflowMetadata]):
-    """What ``runtime.list`` gives: a list, which a notebook shows as a table.
+    """The result of ``runtime.list``: a list that a notebook shows as a table.
 
     ``missing`` has an error for each partition that did not answer in time, and whose executions are therefore not in the
     list. It is always empty on a single node.
@@ -57,7 +57,7 @@ class Found(msgspec.Struct):
 
 
 class Latest(Executions):
-    """What ``runtime.latest`` returns: executions, newest first."""
+    """The result of ``runtime.latest``: executions, newest first."""
 
     def __init__(self, found: Found) -> None:
         super().__init__(found.rows, found.missing)
@@ -86,7 +86,7 @@ class Totals(msgspec.Struct, frozen=True):
 
 
 class Retried(list[str]):
-    """What ``runtime.retry`` returns: the ids that run again."""
+    """The result of ``runtime.retry``: the ids of the executions that run again."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -97,7 +97,7 @@ class Retried(list[str]):
 
 
 class Purged(list[str]):
-    """What ``runtime.purge`` gives: the ids.
+    """The result of ``runtime.purge``: the ids of the deleted executions.
 
     ``missing`` has an error for each partition that did not answer in time; something may have been deleted there too.
     Another purge with the same ``request_id`` also returns the ids that this one deleted.

@@ -50,7 +50,7 @@ class Request(msgspec.Struct, Generic[A], frozen=True, array_like=True):
         return self
 
     def of(self, answerer: object) -> Coroutine[Any, Any, A]:
-        """Call the method that is named like this request's tag, with the fields as its arguments."""
+        """Call the method of ``answerer`` that the tag names, with the fields as arguments: `Submit` calls ``answerer.submit``."""
         answer: Coroutine[Any, Any, A] = getattr(answerer, _METHODS[type(self)])(*astuple(self))
         return answer
 
@@ -161,7 +161,8 @@ class Export(OfOne[str], frozen=True, tag="export"):
 
 
 class RowsAfter(Wait[Recorded | None], frozen=True, tag="rows_after"):
-    """What the execution has recorded after a position, as soon as there is anything. Without a position, the whole run."""
+    """Wait for anything that the execution records after a position. Without a position, the answer starts at the run's first row.
+    """
 
     position: Position | None
 

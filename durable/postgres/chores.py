@@ -95,7 +95,7 @@ class Chores:
 
 
 class Gathering(Generic[K, V]):
-    """Calls ``work`` once for all items of a moment. While it runs, the next items gather."""
+    """Calls ``work`` once for all items that arrive together. Items that arrive while it runs wait for the next call."""
 
     def __init__(self, chores: Chores, work: Callable[[list[K]], Awaitable[V]]) -> None:
         self._chores = chores
@@ -124,7 +124,7 @@ class Gathering(Generic[K, V]):
 
 
 class Watch(Generic[K, V]):
-    """Polls for all keys that a process awaits, at growing pauses. ``look(keys)`` returns the values of those that are ready."""
+    """Polls for all keys that a process awaits, at growing intervals. ``look(keys)`` returns the values that are ready."""
 
     def __init__(self, chores: Chores, look: Callable[[list[K]], Awaitable[Mapping[K, V]]]) -> None:
         self.bell = asyncio.Event()

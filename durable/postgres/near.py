@@ -33,7 +33,7 @@ LINGER_S = 10.0
 
 
 class NotAtHand(ClusterError):
-    """The engine read an id that it had not brought. That is a fault of this library, and "no such row" would be a lie."""
+    """The engine read an id that it had not loaded. That is a bug in this library, and "no such row" would be a wrong answer."""
 
 
 class NearRows:

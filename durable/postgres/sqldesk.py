@@ -252,7 +252,7 @@ class PostgresDesk:
         return await self._poll(look, timeout_s)
 
     async def _poll(self, look: Callable[[], Awaitable[A | None]], timeout_s: float | None) -> A | None:
-        """Look at growing pauses, until there is something or the time is up."""
+        """Poll at growing intervals, until something is found or the time is up."""
         now, pause_s = self._chores.loop.time, PAUSE_MIN_S
         deadline = math.inf if timeout_s is None else now() + timeout_s
         while True:

@@ -66,7 +66,8 @@ class Followers:
 
     @contextmanager
     def news(self, workflow_id: str) -> Iterator[asyncio.Future[None]]:
-        """Give a future that is done at the execution's next durable write. It fails if the partition leaves or the node stops."""
+        """Yield a future that completes at the execution's next durable write. It fails if the partition leaves or the node stops.
+        """
         future = self._batches.promise(keys.partition_of(workflow_id))
         self._waiting.setdefault(workflow_id, {})[future] = None
         self._batches.on_durable = self._wake

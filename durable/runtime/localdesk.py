@@ -142,10 +142,10 @@ class LocalDesk:
     async def outcome(self, workflow_id: str, timeout_s: float | None) -> StatusRow | None:
         engine = self._engine
         partition = self._check(workflow_id)
-        waiter = engine.waiters.add(workflow_id)  # first: it may end while this asks where it stands
+        waiter = engine.waiters.add(workflow_id)  # first, because the execution may end while its status is being read
         try:
             live = engine.live.get(workflow_id)
-            if live is None or live.status is Status.DIVERGED:  # any other has yet to end, and then tells
+            if live is None or live.status is Status.DIVERGED:  # any other execution notifies the waiter when it ends
                 row = await self._ended_before(partition, workflow_id)
                 if row is not None:
                     return row
@@ -332,7 +332,7 @@ class LocalDesk:
 
     @asynccontextmanager
     async def _refusing(self, partition: int) -> AsyncIterator[None]:
-        """Let a refusal out only when what it rests on is durable, and this node is still the owner."""
+        """Hold back a refusal until the rows behind it are durable, and this node is confirmed as the owner."""
         try:
             yield
         except WorkflowError:
@@ -511,7 +511,7 @@ class LocalDesk:
             await self._settled(partition)
 
     async def _found(self, workflow_id: str) -> Execution | None:
-        """The execution, None when it has finished. Raises `WorkflowNotFound`."""
+        """Return the execution, or None if it has finished. Raises `WorkflowNotFound`."""
         execution = self._engine.find(workflow_id)
         if execution is None:
             await self._read(workflow_id, lambda row: row)

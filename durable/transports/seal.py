@@ -58,7 +58,7 @@ WELCOME_BYTES = HELLO_BYTES + TAG_BYTES
 
 
 class Rejected(Exception):
-    """What arrived is not one of ours; the message is the reason under which it is counted."""
+    """The received data is not from this cluster. The message is the reason under which the refusal is counted."""
 
 
 class Channel(Protocol):
@@ -173,11 +173,11 @@ class Sealed:
         return packet
 
     def hello(self) -> bytes:
-        """What a caller says first."""
+        """Return the caller's opening message."""
         return MAGIC + SEALED + self._keyring.first.key_id + self._entropy.random_bytes(RANDOM_BYTES)
 
     def welcome(self, hello: bytes) -> tuple[bytes, Channel]:
-        """What the acceptor answers, and its end of the connection."""
+        """Return the acceptor's reply, and its end of the connection."""
         key = self._keyring.find(_key_id(hello, SEALED))
         greeting = hello[:-RANDOM_BYTES] + self._entropy.random_bytes(RANDOM_BYTES)
         channel = _SealedChannel(key, hello, greeting, caller=False)
@@ -235,11 +235,11 @@ class Unsealed:
         return datagram[1:]
 
     def hello(self) -> bytes:
-        """What a caller says first."""
+        """Return the caller's opening message."""
         return MAGIC + PLAIN + self._cluster_id + bytes(RANDOM_BYTES)
 
     def welcome(self, hello: bytes) -> tuple[bytes, Channel]:
-        """What the acceptor answers, and its end of the connection."""
+        """Return the acceptor's reply, and its end of the connection."""
         return self.hello() + bytes(TAG_BYTES), self._channel(hello)
 
     def enter(self, hello: bytes, welcome: bytes) -> Channel:

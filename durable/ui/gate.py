@@ -1,4 +1,4 @@
-"""Who may come in, and what a browser may do with the answers.
+"""Controls access to the page, and what a browser may do with its responses.
 
 A browser treats all ports of a host as one *site*, so a ``SameSite`` cookie does not stop a page on another port from posting a
 form here. A change must therefore come from this page's own *origin*, however the visitor was let in.
