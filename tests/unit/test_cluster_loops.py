@@ -36,7 +36,7 @@ async def square(number: int) -> int:
     return number * number
 
 
-@durable.workflow("loops-child")
+@durable.workflow("cluster-loops-child")
 async def child(ctx: Context, number: int) -> int:
     return await ctx.call(square, number)
 

@@ -55,17 +55,17 @@ def test_a_killer_among_forty_costs_three_processes_and_one_execution(tmp_path: 
     assert "'resize' of execution 'upload-17' keeps killing the process" in lives[3].stderr
 
 
-@function("crashes-slow")
+@function("max-crashes-slow")
 async def slow() -> tuple[int, float]:
     began = asyncio.get_running_loop().time()
     await asyncio.sleep(100)
     return current_call().attempt, began
 
 
-slow_once = function("crashes-slow-once", once=True)(slow.body)
+slow_once = function("max-crashes-slow-once", once=True)(slow.body)
 
 
-@workflow("crashes-order")
+@workflow("max-crashes-order")
 async def order(ctx: Context, once: bool) -> tuple[int, float]:
     return await ctx.call(slow_once if once else slow)
 
