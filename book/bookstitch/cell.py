@@ -4,7 +4,7 @@ An exercise is a folder below `bookstitch_live` with three modules, so that an e
 
     start.py       the program that the reader gets; it runs, and does not pass the check
     solution.py    one that passes
-    check.py       whether a program passes, whichever way it goes about it
+    check.py       decides whether a program passes, whatever its approach
 
     def check(code):
         \"\"\"Say why it is right, or raise `Wrong`.\"\"\"
@@ -16,8 +16,8 @@ An exercise is a folder below `bookstitch_live` with three modules, so that an e
 `bookstitch_live`, such as a world that several exercises share. Do not use `assert` in a check: the browser gets the code without
 assertions.
 
-`judged` runs a program and its check, in the browser for the reader and in the build for the other two. This module imports only
-what every Python has.
+`judged` runs a program and its check: the reader's program in the browser, and the other two during the build. This module
+imports only the standard library.
 Read next: `stage`.
 """
 
@@ -48,13 +48,13 @@ class Wrong(Exception):
 class Verdict(NamedTuple):
     """The verdict on a program, and the reason."""
 
-    outcome: str  # "right"; "wrong", in the words of the check; "raised", if the program has failed
+    outcome: str  # "right"; "wrong", if the check says so; "raised", if the program failed
     said: str
-    printed: str  # by the program, and what Python has warned of
+    printed: str  # the program's output, and Python's warnings
 
 
 class Printed(StringIO):
-    """The beginning of what is printed: a page can show no more."""
+    """Keeps only the start of the output, as much as a page can show."""
 
     def write(self, text: str) -> int:
         super().write(text[: max(0, PRINTED_CHARS_MAX - self.tell())])
@@ -62,7 +62,7 @@ class Printed(StringIO):
 
 
 def judged(exercise: str, source: str) -> Verdict:
-    """Run a program, then the check of that exercise. Never raises an error of the program."""
+    """Run a program, then the exercise's check. The program's errors never propagate."""
     check = importlib.import_module(f"{exercise}.check").check
     printed = Printed()
     with redirect_stdout(printed), redirect_stderr(StringIO()), warnings.catch_warnings(record=True) as warned:
@@ -73,7 +73,7 @@ def judged(exercise: str, source: str) -> Verdict:
             outcome, said = "right", str(check(module(source)))
         except Wrong as wrong:
             outcome, said = "wrong", str(wrong)
-        except BaseException as error:  # also what ends a process: here it ends only the program
+        except BaseException as error:  # even one that would end the process: here it ends only the program
             outcome, said = "raised", blamed(error)
         finally:
             sys.modules.pop(MODULE, None)
@@ -91,11 +91,11 @@ def module(source: str) -> ModuleType:
 
 
 def blamed(error: BaseException) -> str:
-    """Name an error and the line of the program where it was raised, if there is one; no line of anybody else."""
+    """Name an error and the line of the program that raised it, if there is one. Lines in other code are never named."""
     if isinstance(error, AttributeError) and isinstance(error.obj, ModuleType) and error.obj.__name__ == MODULE:
         return f"The check looks for `{error.name}`, and your code has nothing of that name."
     number, cause = line_of(error), error.__cause__
-    while cause:  # the first cause says most
+    while cause:  # the root cause is the most informative
         if line_of(cause):
             number, error = line_of(cause), cause
         cause = cause.__cause__

@@ -1,6 +1,6 @@
-"""Which notebooks there are: discovery, numbers, and what each says about itself.
+"""Finds the notebooks, and reads their numbers and options.
 
-A demo is a file `NN-slug.ipynb` in the folder of notebooks, or the same as text in a format of Jupytext. The number in front is
+A demo is a file `NN-slug.ipynb` in the folder of notebooks, or its equivalent in a Jupytext format. The leading number is
 what a marker asks for. Files are read once, here, and everything wrong with them is reported together.
 Read next: `pages`.
 """
@@ -41,7 +41,7 @@ class Demo:
     alone: bool = False  # runs on its own, because it starts processes or measures time
     unused: bool = False  # no page needs to show it
     saved: bool = False  # is never executed: the book shows the outputs in its file
-    timeout: float | None = None  # seconds, in place of the book's
+    timeout: float | None = None  # in seconds; overrides the book's timeout
 
     @property
     def code(self) -> list[dict[str, Any]]:
@@ -114,7 +114,7 @@ def lines(demo: Demo) -> list[str]:
 
 
 def from_text(text: str, suffix: str) -> Any:
-    """Convert a notebook in a format of Jupytext to the data of an .ipynb. Raises `ValueError`."""
+    """Convert a notebook in a Jupytext format to the data of an .ipynb. Raises `ValueError`."""
     import jupytext
 
     if re.search(r"^:::+\{code-cell\}", text, re.MULTILINE):
@@ -128,7 +128,7 @@ def from_text(text: str, suffix: str) -> Any:
 
 
 def load(path: Path) -> dict[str, Any]:
-    """Return a notebook of format 4 as plain data, every source one string. Raises `ValueError` for anything else."""
+    """Return a version 4 notebook as plain data, with each source as one string. Raises `ValueError` for anything else."""
     text = path.read_text("utf-8-sig")
     content = json.loads(text) if path.suffix == ".ipynb" else from_text(text, path.suffix)
     if not isinstance(content, dict) or content.get("nbformat") != 4 or not isinstance(content.get("cells"), list):
@@ -140,13 +140,13 @@ def load(path: Path) -> dict[str, Any]:
         if not is_cell(cell):
             raise ValueError(f"cell {number} needs a cell_type, a source of text, and an object as metadata")
         cell["source"] = joined(cell["source"])
-        if path.suffix != ".ipynb" and "load" in cell["metadata"]:  # MyST-NB's option of a {code-cell}
+        if path.suffix != ".ipynb" and "load" in cell["metadata"]:  # a MyST-NB option of {code-cell}
             cell["source"] = (path.parent / str(cell["metadata"]["load"])).read_text("utf8")
     return content
 
 
 def is_cell(cell: Any) -> bool:
-    """Whether all is there that the other modules take for granted."""
+    """Whether a cell has everything that the other modules rely on."""
     if not isinstance(cell, dict) or cell.get("cell_type") not in ("code", "markdown", "raw") or not is_metadata(cell):
         return False
     source, tags = cell.get("source"), cell.get("metadata", {}).get("tags", [])
@@ -159,7 +159,7 @@ def is_metadata(owner: dict[str, Any]) -> bool:
 
 
 def unknown_demo(settings: Settings, number: int, known: Iterable[int]) -> str:
-    """What to say of a marker whose notebook is not there."""
+    """Return the message for a marker whose notebook does not exist."""
     if not settings.notebooks.is_dir():
         return f"unknown demo number {number}; there is no folder {settings.name(settings.notebooks)} (bookstitch_notebooks)"
     for path in files(settings.notebooks):

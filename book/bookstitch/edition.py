@@ -1,13 +1,13 @@
 """Which book is this? The commit, the date and the versions of a build, as a directive.
 
-A page that says "captured from actual execution" must say of what. In MyST:
+A page that says "captured from actual execution" must say which code was executed. In MyST:
 
     ```{edition}
     :packages: durable-book msgspec papermill
     ```
 
 prints a short list. The date is the day of the build in UTC, or that of `SOURCE_DATE_EPOCH`, so that a reproducible
-build stays one. `extension` reads the page again when anything of it has changed.
+build stays reproducible. `extension` reads the page again when any of these values changes.
 Limit: outside a git checkout there is no commit, and it says so.
 """
 
@@ -51,13 +51,13 @@ class Edition(SphinxDirective):
 
 
 def edition(root: Path, packages: Iterable[str]) -> list[tuple[str, str]]:
-    """What the list says, by name."""
+    """The entries of the list, by name."""
     fixed = [("Commit", commit(root)), ("Built on", day()), ("Python", platform.python_version())]
     return fixed + [(name, version(name)) for name in packages]
 
 
 def edition_text(root: Path, packages: Iterable[str]) -> str:
-    """What changes from build to build."""
+    """The text that changes from build to build."""
     return " ".join(value for _, value in edition(root, packages))
 
 

@@ -1,4 +1,4 @@
-"""The author's files: which there are, and whether one has changed.
+"""Lists the author's files, and detects changes to them.
 
 Read next: `demos`.
 """
@@ -32,7 +32,7 @@ def files(place: Path) -> Iterator[Path]:
 
 
 def fingerprint(path: Path) -> str:
-    """Return a text that changes with a file's content or a folder's listing; it is empty if there is nothing to read.
+    """Return a string that changes with a file's content or a folder's listing; it is empty if there is nothing to read.
 
     A large file is judged by its size and time, so that an unchanged build does not read gigabytes.
     """

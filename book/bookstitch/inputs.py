@@ -71,7 +71,7 @@ def observed(settings: Settings, demo: Demo, log: Path) -> dict[str, str]:
     own = {path for path, written, _ in uses if written}
     found: dict[Path, str] = {}
     for path, written, time in uses:
-        if path.parent.name == "__pycache__":  # an import opens the compiled file alone
+        if path.parent.name == "__pycache__":  # an import opens only the compiled file
             source = path.parent.with_name(f"{path.name.partition('.')[0]}.py")
             found[source] = fingerprint(source)
         elif written:
@@ -87,7 +87,7 @@ def observed(settings: Settings, demo: Demo, log: Path) -> dict[str, str]:
 
 def named(settings: Settings, demo: Demo, written: set[Path]) -> Iterator[Path]:
     """Yield what the code names as `../something`: a file, the matches of a pattern, or a folder that it did not write to."""
-    busy = [path.resolve() for path in (*written, settings.notebooks, settings.cache)]  # a folder that holds these never rests
+    busy = [path.resolve() for path in (*written, settings.notebooks, settings.cache)]  # a folder that holds these keeps changing
     for name in UPWARDS.findall("\n".join(cell["source"] for cell in demo.code)):
         for match in glob.glob(name, root_dir=settings.notebooks):  # noqa: PTH207 (Path.glob raises for some patterns)
             path = (settings.notebooks / match).resolve()
@@ -113,5 +113,5 @@ def unchanged(settings: Settings, record: Path) -> bool:
 
 
 def read(record: Path) -> dict[str, Any]:
-    """Return a record by the names of its files; a missing record is empty."""
+    """Return a record, keyed by file name; a missing record is empty."""
     return json.loads(record.read_text("utf8")) if record.exists() else {}

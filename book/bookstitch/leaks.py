@@ -1,12 +1,12 @@
 """Outputs that give away the machine: addresses, temporary paths, process ids.
 
-Output that differs from run to run without a meaning is noise in every comparison, and a puzzle to every reader. A book can forbid
+Output that varies meaninglessly from run to run is noise in every comparison, and a puzzle to every reader. A book can forbid
 it with `bookstitch_leaks`: `addresses` such as `<Thing at 0x7f3a…>`; `paths` below the temporary folder, the builder's home, this
 Python or the book; `pids`; and any `/regular expression/`, for example the shape of a secret.
 
 A hash of 16 hexadecimal digits or a checksum of 8 is not an address: on 64-bit machines, addresses have 9 to 12.
-Limits: a process id is recognised by what stands in front of it (`pid 47`, `process id 471`, `process (471)`); as a bare number
-it is not. Cells whose output no page shows are not looked at.
+Limits: a process id is recognised only by the words before it (`pid 47`, `process id 471`, `process (471)`), never as a
+bare number. Cells whose output no page shows are not checked.
 Read next: `state`.
 """
 
@@ -29,14 +29,14 @@ PROCESS_ID = re.compile(r"\bpid\b\W{0,4}\d+|\bprocess(?:[ -]id\W{1,3}|=| ?[(\[#]
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 TEXTUAL = re.compile(r"text/.+|image/svg\+xml")
 DATA = re.compile(r"application/(?:json|.+\+json)")
-EVERYWHERE = {"/", "/usr", "/usr/local"}  # no particular machine's
+EVERYWHERE = {"/", "/usr", "/usr/local"}  # not specific to any machine
 WIDGET_STATE = "application/vnd.jupyter.widget-state+json"
 UNSEEN_TAGS = frozenset({"remove-output", "remove_output", "remove-cell", "remove_cell"})
 UNSEEN_STDERR_TAGS = frozenset({"remove-stderr", "remove_stderr"})
 
 
 def find_leak(text: str, root: Path | None = None, kinds: Sequence[str] = LEAKS) -> str | None:
-    """What the text gives away, in words; None when it is clean. `root` is the book's folder.
+    """Describe what the text gives away, or return None if it is clean. `root` is the book's folder.
 
     >>> find_leak("<Ring at 0x7f3a5c0b2d90>")
     "a memory address: 'at 0x7f3a5c0b2d90'"
@@ -86,13 +86,13 @@ def notebook_leaks(
 
 
 def widget_models(content: dict[str, Any]) -> dict[str, Any]:
-    """Return the widgets of a notebook by id. Colab saves them without the level `state` that Jupyter puts around them."""
+    """Return the widgets of a notebook by id. Colab saves them without the `state` wrapper that Jupyter adds."""
     saved = content.get("metadata", {}).get("widgets", {}).get(WIDGET_STATE, {})
     return dict(saved.get("state", saved))
 
 
 def cell_texts(outputs: list[dict[str, Any]], unseen: set[str]) -> Iterator[str]:
-    """Every text that a cell could show, whichever form the page chooses; a stream is one text, however it was cut."""
+    """Every text that a cell could show, whichever form the page chooses. A stream counts as one text, however it was split."""
     streams: dict[str, str] = {}
     for output in outputs:
         if "text" in output:
@@ -109,7 +109,7 @@ def cell_texts(outputs: list[dict[str, Any]], unseen: set[str]) -> Iterator[str]
 
 
 def data_texts(data: Any) -> Iterator[str]:
-    """The strings inside JSON data as they are, and all of it as JSON: there a number has its name."""
+    """The raw strings inside JSON data, plus all of the data as JSON, where each number appears beside its name."""
     yield json.dumps(data, ensure_ascii=False)
     parts = [data]
     while parts:

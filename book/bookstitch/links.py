@@ -33,7 +33,7 @@ from bookstitch.state import build_of
 
 log = logging.getLogger(__name__)
 
-# Stands for an address that only the builder knows: of a copied file, a page or a demo.
+# A placeholder for the address of a copied file, a page or a demo, which only the builder knows.
 PENDING = re.compile(r"bookstitch-(file|page|demo):([\w%/.~-]+)")
 NOT_RELATIVE = re.compile(r"$|/|[a-z][a-z0-9+.-]*:", re.IGNORECASE)
 IN_THE_SITE = re.compile(r"_static/|_images/")
@@ -89,7 +89,7 @@ class Links:
             document["source"], document.current_source, document.reporter.source = before
 
     def unpack_attachments(self, cell: Any, folder: Path) -> None:
-        """Turn the images that were pasted into a cell into files of that folder."""
+        """Turn the images that were pasted into a cell into files in that folder."""
         for name, bundle in sorted(cell.get("attachments", {}).items(), reverse=True):  # `a.png2` before `a.png`
             for mime, data in bundle.items():
                 text = joined(data)
@@ -140,7 +140,7 @@ class Links:
         node[:] = [nodes.Text(TAG.sub(tag, node.astext()))]
 
     def pending(self, name: str, node: nodes.raw) -> str | None:
-        """Return what stands for an address in raw HTML until the page is written, or None to leave the address as it is."""
+        """Return a placeholder for an address in raw HTML, used until the page is written, or None to leave the address alone."""
         if NOT_RELATIVE.match(name):
             return None
         path = self.locate(name)
@@ -154,7 +154,7 @@ class Links:
         for docname in (inner.removesuffix(".html"), docname_join(self.env.docname, name.removesuffix(".html"))):
             if docname in self.env.found_docs:
                 return f"bookstitch-page:{quote(docname)}"
-        if not IN_THE_SITE.search(name) and "<script" not in node.astext():  # a script may put its addresses together
+        if not IN_THE_SITE.search(name) and "<script" not in node.astext():  # a script may construct its addresses
             self.env.note_reread()
             log.warning("file not found: %s", inner, location=node, type="bookstitch", subtype="file")
         return None

@@ -1,9 +1,9 @@
 """What counts as a marker, and what merely looks like one.
 
 The one valid form is `<!-- @demo:num="3" -->`: one space on each side, a decimal number without leading zeros, double
-quotes; Markdown's three blanks may stand in front. Anything near to it is a fault and not a comment, because a comment is
-invisible: a demo would vanish from the page without a word. Text is normalised first (NFKC, lower case, no blanks), so that
-a full-width colon or a non-breaking space does not hide a marker that was meant.
+quotes. As Markdown allows, it may be indented by up to three spaces. A near miss is a fault and not a comment, because a
+comment is invisible: the demo would silently vanish from the page. Text is normalised first (NFKC, lower case, no spaces),
+so that a full-width colon or a non-breaking space does not hide an intended marker.
 
 `bookstitch_lookalikes` says how near is too near: `close` takes what begins like a marker, `broad` takes any HTML that mentions
 `@demo` or a demo's number, and `none` takes nothing. These are pure functions on strings; `stitch` finds the comments in a page.
@@ -35,7 +35,7 @@ class MalformedMarker(ValueError):
 
 
 def normalise(text: str) -> str:
-    """Fold what the eye does not tell apart: compatibility forms, case, blanks, invisible characters."""
+    """Remove differences that are easy to overlook: compatibility forms, case, spaces, invisible characters."""
     return "".join(c for c in unicodedata.normalize("NFKC", text).casefold() if c.isprintable() and c != " ")
 
 
@@ -78,7 +78,7 @@ def cause(text: str) -> str:
 
 
 def odd_character(text: str) -> str:
-    """Name the first character of a marker that an editor or a keyboard has swapped in, or return an empty text."""
+    """Name the first character of a marker that an editor or a keyboard has swapped in, or return an empty string."""
     for marker in re.findall(r"[^\w\n]*@[^>\n]*[^\w\n]*", text):
         for character in marker:
             if not character.isascii():

@@ -1,4 +1,4 @@
-"""Markup that cannot be broken by a text: `tag` escapes whatever is not markup already.
+"""Markup that no string can break: `tag` escapes anything that is not already markup.
 
     >>> tag("b", "1 < 2")
     '<b>1 &lt; 2</b>'
@@ -14,12 +14,12 @@ from __future__ import annotations
 import re
 from html import escape
 
-VOID = frozenset({"br", "hr", "img", "input", "wbr"})  # what HTML never closes
+VOID = frozenset({"br", "hr", "img", "input", "wbr"})  # the elements that have no closing tag
 NOT_XML = re.compile("[^\t\n\r -\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
 class Markup(str):
-    """A text that goes into a page as it is."""
+    """A string that goes into a page unchanged."""
 
     __slots__ = ()
 
@@ -35,5 +35,5 @@ def tag(name: str, *inner: object, **attributes: object) -> Markup:
 
 
 def escaped(value: object) -> str:
-    """Text made safe for HTML, also inside quotes; what no page can hold becomes a question mark."""
+    """Make text safe for HTML, even inside quotes. Characters that no page can hold become question marks."""
     return escape(NOT_XML.sub("?", str(value)))

@@ -70,7 +70,7 @@ def keep_building(root: Path, status: dict[str, str]) -> None:
         watched |= outside
         after = times(watched)
         during = differing(before, after)
-        # Data that changes during two builds in a row is written by the build, which must not set itself off for ever.
+        # Data that changes during two builds in a row is written by the build, which must not keep triggering itself.
         changed = {path for path in during if path.suffix in EDITED_SUFFIXES or path not in during_last}
         during_last = during
         while not changed:
@@ -124,7 +124,7 @@ def build(root: Path, changed: set[Path], answer: Connection) -> None:
 
 
 def used_outside(root: Path) -> set[Path]:
-    """Return the files and folders outside the book that this process's build has used, however far it came."""
+    """Return the files and folders outside the book that this process's build has used, however far it got."""
     places: set[Path] = set()
     for env, book in BUILDS.items():
         records = [*env.dependencies.values(), *(inputs.read(result.record) for result in book.results.values())]

@@ -1,7 +1,7 @@
 """Every fault that stops a book, in one exception that lists them all.
 
-A build that stops at the first fault is repaired once per fault. So each stage collects its problems, every one a line
-that names its place (`file:line`, or notebook and cell), and raises them together.
+A build that stops at the first fault has to be rerun for every fault. So each stage collects its problems and raises them
+together. Each problem is one line that gives its location (`file:line`, or notebook and cell).
 Read next: `marker`.
 """
 
@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 
 class BookError(Exception):
-    """One or more problems; `problems` holds a line for each, with its place in front."""
+    """One or more problems; `problems` holds a line for each, starting with its location."""
 
     def __init__(self, problems: Iterable[str]) -> None:
         self.problems = tuple(problems)

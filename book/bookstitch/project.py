@@ -116,7 +116,7 @@ def jupyter_book_options(root: Path, needs_pages: bool) -> dict[str, Any]:
     given = {"external_toc_path": toc.as_posix(), "latex_individualpages": False}
     try:
         options, _ = get_final_config(user_yaml=root / "_config.yml", cli_config=given, sourcedir=root, use_external_toc=has_toc)
-    except (AttributeError, TypeError, ValueError) as error:  # a section that is empty, or of another kind
+    except (AttributeError, TypeError, ValueError) as error:  # a section is empty, or has the wrong type
         raise BookError([f"_config.yml: Jupyter Book cannot use it: {error}"]) from error
     if not needs_pages:  # notebooks can be executed before there is a book around them
         options["extensions"].append("bookstitch")
@@ -124,7 +124,7 @@ def jupyter_book_options(root: Path, needs_pages: bool) -> dict[str, Any]:
 
 
 def read_yaml(path: Path) -> dict[str, Any]:
-    """A file that holds a mapping; empty for an empty one. Raises BookError with the file's name."""
+    """Read a mapping from a file; an empty file gives an empty mapping. Raises `BookError` with the file's name."""
     try:
         content = yaml.safe_load(path.read_text("utf8"))
     except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:

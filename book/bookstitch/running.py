@@ -1,10 +1,10 @@
-"""Run one notebook: papermill, and what its ends mean.
+"""Run one notebook with papermill, and interpret the outcome.
 
 A notebook runs in the folder of notebooks, so that it finds the modules and data beside it. Its time counts from its first cell. A
 kernel that is still busy after the last cell gets the same time again to answer.
 
 A result is good if every cell ran, only cells tagged `raises-exception` raised, and no output is forbidden (`leaks`).
-A notebook that ends otherwise is kept, with its traceback, as `failed/NAME.ipynb` in the folder of results. `sys.exit()` is an
+Any other notebook is kept, with its traceback, as `failed/NAME.ipynb` in the folder of results. `sys.exit()` is an
 error, because the cells after it did not run.
 Read next: `leaks`.
 """
@@ -31,9 +31,9 @@ from bookstitch.settings import Settings
 
 START_TIMEOUT_S = 60  # a kernel on two busy cores, first import of everything
 STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
-OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output has come
+OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output arrives
 NUMBER = "bookstitch_number"  # in a cell's metadata: its position in the source, from 1; the cell of parameters has none
-FIELDS = {"stream": {"name", "text"}, "error": {"traceback"}}  # what a page needs of an output; all other kinds need `data`
+FIELDS = {"stream": {"name", "text"}, "error": {"traceback"}}  # the output fields that a page needs; other kinds need `data`
 GONE = "DeadKernelError"
 CANCELLED = threading.Event()  # set while a build kills its kernels, which must not be started again
 
@@ -53,17 +53,17 @@ class Result:
 
     @property
     def stamp(self) -> str:
-        """A text that changes whenever a page that shows this result must be read again."""
+        """A string that changes whenever a page that shows this result must be read again."""
         cells = [{**cell, "id": None} for cell in self.demo.content["cells"]]  # Jupytext draws ids at random
         return digest(self.demo.path.name, cells, self.demo.content["metadata"], self.path.name, modified(self.path))
 
 
 class TimeIsUp(Exception):
-    """A cell was about to begin when the notebook's time was over."""
+    """The notebook's time ran out before a cell could begin."""
 
 
 class Deadline:
-    """The time of a whole notebook, from its first cell on: a busy machine may take long to start a kernel."""
+    """The time limit for a whole notebook. It counts from the first cell, because a busy machine may be slow to start a kernel."""
 
     def __init__(self, seconds: float) -> None:
         self.seconds = seconds
@@ -150,7 +150,7 @@ def run_cells(settings: Settings, result: Result, notebook: Any, work: Path) -> 
                 on_cell_execute=lambda cell, **_: begun.append(cell),
                 timeout_func=Deadline(timeout_s).left,
                 execution_timeout=math.ceil(timeout_s),  # for the kernel's last answer, after all cells
-                shell_timeout_interval=1,  # how often that is looked at
+                shell_timeout_interval=1,  # how often that timeout is checked
                 iopub_timeout=OUTPUT_TIMEOUT_S,
             )
             return []

@@ -9,12 +9,12 @@ page. When the reader presses the button, the browser opens the same class in Py
         def picture(self): return tag("b", "on" if self.on else "off")
         def buttons(self): return [Button("s", "Switch", key="s")]
 
-Time in a figure is virtual, in whole milliseconds, and nothing in it may ask the machine for the time or for chance. So a seed
-and a *trail* (what was done, and when) say all that there is to know of a picture: `1450k.3200k` means that `k` was done after
-1.45 s and again after 3.2 s. Links, "Take back", tests and the picture in the page are all made of that.
+Time in a figure is virtual, in whole milliseconds, and a figure must not use the machine's clock or randomness. So a seed
+and a *trail* (what was done, and when) fully determine a picture: `1450k.3200k` means that `k` was done after 1.45 s and
+again after 3.2 s. Links, "Take back", tests and the picture in the page all rely on this.
 
-`Stage` plays a figure, and `answer` is what the page talks to. Both run in the browser: this module imports only what every
-Python has, and `cell`, for exercises.
+`Stage` plays a figure, and the page talks to `answer`. Both run in the browser, so this module imports only the standard
+library, plus `cell` for exercises.
 Read next: `live`.
 """
 
@@ -30,7 +30,7 @@ from bookstitch.cell import judged
 ACTION = re.compile(r"(\d{1,7})([a-z][a-z0-9-]{0,30})", re.ASCII)
 ACTIONS_MAX = 200
 TIME_MAX_MS = 600_000
-LOOK_MS = 50  # between two looks for something new
+LOOK_MS = 50  # the interval between checks for something new
 NEXT_MAX_MS = 10_000
 
 
@@ -45,7 +45,7 @@ class Button(NamedTuple):
 
 
 class Goal(NamedTuple):
-    """A dare. It ticks itself once ``reached``, and only then says ``why``."""
+    """A challenge for the reader. It is ticked off once ``reached``, and only then shows ``why``."""
 
     name: str
     words: str
@@ -54,7 +54,7 @@ class Goal(NamedTuple):
 
 
 class Figure:
-    """A small world under a seed, and how it looks."""
+    """A small world that is determined by a seed, and its picture."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -63,10 +63,10 @@ class Figure:
         """Let time pass up to that moment, which is never earlier than the last one."""
 
     def do(self, what: str) -> None:
-        """The reader has pressed a button, or an element of the picture whose ``data-do`` this is. Ignore what makes no sense."""
+        """Handle a press on a button, or on an element of the picture with this ``data-do``. Ignore actions that make no sense."""
 
     def picture(self) -> str:
-        """Markup that is HTML and XML at once, as `bookstitch.markup.tag` makes it. Elements that move have a ``data-key``."""
+        """Return markup that is both HTML and XML, such as `bookstitch.markup.tag` makes. Moving elements have a ``data-key``."""
         raise NotImplementedError
 
     def said(self) -> str:
@@ -77,19 +77,19 @@ class Figure:
         return []
 
     def goals(self) -> list[Goal]:
-        """All of them, from the beginning. A goal that was reached stays so."""
+        """Return all goals, right from the start. Once reached, a goal stays reached."""
         return []
 
     def over(self) -> bool:
-        """Whether nothing more happens by itself."""
+        """Whether nothing more will happen by itself."""
         return False
 
     def close(self) -> None:
-        """Nobody will look at it again."""
+        """Clean up: the figure will not be shown again."""
 
 
 class Stage:
-    """A figure with the moment that it is at and all that was done to it. Raises `ValueError` for a trail that cannot be."""
+    """A figure, its current time, and all actions so far. Raises `ValueError` for an invalid trail."""
 
     def __init__(self, figure: str, seed: int = 1, trail: str = "", until_ms: int = 0) -> None:
         actions = parsed(trail, until_ms)
@@ -103,7 +103,7 @@ class Stage:
         self.play(until_ms)
 
     def play(self, to_ms: int) -> None:
-        """Let time pass, up to a moment within the ten minutes that a figure has."""
+        """Advance to a moment within the figure's limit of ten minutes."""
         to_ms = min(to_ms, TIME_MAX_MS)
         if to_ms > self.now_ms:
             self.now_ms = to_ms
@@ -116,7 +116,7 @@ class Stage:
             self.play(self.now_ms + LOOK_MS)
 
     def do(self, what: str) -> None:
-        """Do it, and remember it."""
+        """Perform an action, and add it to the trail."""
         if len(self.trail) < ACTIONS_MAX:
             self.trail.append(f"{self.now_ms}{what}")
             self.figure.do(what)
@@ -139,7 +139,7 @@ class Stage:
 
 
 def parsed(trail: str, until_ms: int = 0) -> list[tuple[int, str]]:
-    """The actions of a trail. Raises `ValueError` if it is malformed, goes back in time, or has no end.
+    """The actions of a trail. Raises `ValueError` if it is malformed, goes back in time, or is too long.
 
     >>> parsed("1450k.3200k")
     [(1450, 'k'), (3200, 'k')]
@@ -158,17 +158,17 @@ STAGES: dict[str, Stage] = {}  # one for each figure of the page, by its name th
 
 
 def answer(message: str) -> str:
-    """Do what the page asks, and say what it shows then. Both are JSON.
+    """Carry out the page's request, and return what the page should show next. Both are JSON.
 
-    ========  ======================================  ==================================================
-    ``op``    with                                    does
-    ========  ======================================  ==================================================
-    open      ``figure``, ``seed``, ``trail``, ``until``  begins, and plays the trail up to ``until``
-    play      ``to``                                  lets time pass
-    do        ``what``                                presses a button
-    next                                              lets time pass until there is something new to say
-    check     ``exercise``, ``code``                  runs a reader's code; no figure is asked
-    ========  ======================================  ==================================================
+    ======  ==========================================  =====================================================
+    ``op``  arguments                                   effect
+    ======  ==========================================  =====================================================
+    open    ``figure``, ``seed``, ``trail``, ``until``  opens the figure, and plays the trail up to ``until``
+    play    ``to``                                      lets time pass
+    do      ``what``                                    presses a button
+    next                                                lets time pass until there is something new to say
+    check   ``exercise``, ``code``                      runs a reader's code; no figure is involved
+    ======  ==========================================  =====================================================
     """
     told = json.loads(message)
     if told["op"] == "check":

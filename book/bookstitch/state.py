@@ -1,6 +1,6 @@
 """The state of a build: `Build` lasts for one run of Sphinx, and each `Page` is saved with Sphinx's environment.
 
-A directive or a transform cannot stop a build in good order, so it notes its problems on its page. `extension` raises them all.
+A directive or a transform cannot stop a build cleanly, so it notes its problems on its page. `extension` raises them all.
 Read next: `stitch`.
 """
 
@@ -23,7 +23,7 @@ class Build:
 
     settings: Settings
     dry: bool
-    written: set[str]  # the options of Sphinx that the author has set
+    written: set[str]  # the Sphinx options that the author has set
     parcel: Path | None = None  # what the button of a live figure loads
     results: dict[int, Result] = field(default_factory=dict)
 
@@ -37,13 +37,13 @@ class Page:
     own_pages: dict[int, str | None] = field(default_factory=dict)  # where the `gallery` had the demo of each marker
     meant: set[int] = field(default_factory=set)  # numbers in faulty markers, whose notebooks are not reported as unused too
     problems: list[str] = field(default_factory=list)
-    editions: list[tuple[tuple[str, ...], str]] = field(default_factory=list)  # packages, and what was said of them
+    editions: list[tuple[tuple[str, ...], str]] = field(default_factory=list)  # packages, and the text shown for them
     figures: list[str] = field(default_factory=list)  # names of live figures
     exercises: list[str] = field(default_factory=list)  # and of exercises
     plays: list[tuple[str, str]] = field(default_factory=list)  # file:line, and the live figure that a link there plays
 
 
-BUILDS: WeakKeyDictionary[Any, Build] = WeakKeyDictionary()  # by environment; as its attribute, a build would be saved with it
+BUILDS: WeakKeyDictionary[Any, Build] = WeakKeyDictionary()  # by environment; an attribute would be saved along with it
 
 
 def build_of(env: Any) -> Build:

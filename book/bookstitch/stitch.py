@@ -1,4 +1,4 @@
-"""Find the markers and `demo` directives of a page, and put in their place what they ask for.
+"""Find the markers and `demo` directives of a page, and replace them with what they ask for.
 
 MyST keeps an HTML comment as a raw node with its file and line. `StitchDemos` is a transform of the reading phase, so it sees the
 page after real parsing: a marker in a code fence is only text, while one in an admonition or an included file counts.

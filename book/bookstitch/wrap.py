@@ -1,13 +1,13 @@
-"""Long lines of source and transcripts, wrapped under themselves.
+"""Wraps long lines of source and transcripts with a hanging indent.
 
-A page is narrower than a source file, and text that is scrolled away is not read. So in the languages that `bookstitch_wrap` lists,
-each line of a block becomes an element of its own that wraps. The rest of a long line stands four columns further in than
-its beginning. What a reader copies is unchanged: every line keeps its own line's end.
+A page is narrower than a source file, and nobody reads text that is scrolled out of sight. So in the languages that
+`bookstitch_wrap` lists, each line of a block becomes a separate element that wraps. The rest of a long line is indented by
+four more columns. Copied text is unchanged, because every line keeps its newline.
 
-Pygments closes its elements at the end of each line, some of them (a line that is emphasised) just behind it; cutting there,
-behind what closes, leaves every element whole. The style is in `static/bookstitch.css`.
+Pygments closes its elements at the end of each line, or just after the newline for an emphasised line. Splitting after the
+closing tags therefore leaves every element whole. The style is in `static/bookstitch.css`.
 
-Limit: what a notebook's cell has printed is not touched; it scrolls.
+Limit: the output of a notebook's cell is not wrapped; it scrolls.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The commands that only a database has, and the way the others reach one.
+"""The commands that apply only to a database, and how the other commands reach one.
 
 Read next: `durable.cli.cluster`.
 """

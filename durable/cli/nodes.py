@@ -110,7 +110,7 @@ class _Cluster:
         if by.node_id not in by.live:
             raise ClusterError(f"{by.node_id} is stopping. Nothing was changed")
         await dismiss(self._transport, by.live[by.node_id], Dismissal(self._name, node, is_dead=node != by.node_id))
-        self.seeds = list(by.live.values())  # the only seed may be the node that goes
+        self.seeds = list(by.live.values())  # the only seed may be the node that is leaving
         said, loop = "", asyncio.get_running_loop()
         deadline = loop.time() + within_s
         while why := _holds_up(node, views := (await self.survey(PATIENCE_S)).views, was_voter=node in by.voters):

@@ -60,7 +60,7 @@ def moment_of(text: str) -> datetime:
 
 
 def limit_of(text: str) -> int:
-    """The greatest number of executions to list."""
+    """The maximum number of executions to list."""
     with contextlib.suppress(ValueError):
         if 0 <= (limit := int(text)) <= NUMBER_MAX:
             return limit

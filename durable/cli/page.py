@@ -46,6 +46,6 @@ async def _serve(source: Source, name: str, port: int) -> None:
         app = TrustedHostMiddleware(Gate(Routes(source, name).app, None, token), ["127.0.0.1", "localhost"])
     config = uvicorn.Config(app, log_level="warning", lifespan="off", ws="none", timeout_graceful_shutdown=2)
     with socket.create_server(("127.0.0.1", port)) as listener:
-        shown = f"${TOKEN}" if os.environ.get(TOKEN) else token  # a lasting secret does not belong in a log
+        shown = f"${TOKEN}" if os.environ.get(TOKEN) else token  # a long-lived secret does not belong in a log
         say(f"{name}: http://127.0.0.1:{listener.getsockname()[1]}/?token={shown}")
         await uvicorn.Server(config).serve([listener])

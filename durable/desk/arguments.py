@@ -1,4 +1,4 @@
-"""Checks the arguments of a face before anything is asked, so that a wrong one raises an error that names it.
+"""Checks a face's arguments before any request is sent, so that the error names the bad argument.
 
 The checks are on the caller's side, so the error is the same on every store, and no unreadable request leaves this process.
 

@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 
 class BlockingFace(ABC):
-    """`Face` without ``await``. Any thread may call it, except that of its own event loop, where it raises `NotAllowedHere`."""
+    """`Face` without ``await``. Any thread may call it except its own event loop's thread, where it raises `NotAllowedHere`."""
 
     @abstractmethod
     def _wait(self, ask: Callable[[Face], Coroutine[Any, Any, T]], timeout_s: float | None = None) -> T:
@@ -195,12 +195,13 @@ class BlockingHandle(Generic[R]):
         return self._ask(lambda handle: handle.ask(channel, value, type=type, timeout=timeout, key=key))
 
     def send(self, channel: str, value: Any = None, key: str | None = None) -> None:
-        """Send a message; returns when it is durable in the mailbox. With a ``key``, a repetition does nothing. Raises
-        `MailRefused`."""
+        """Send a message; returns when it is durable in the mailbox. Sending again with the same ``key`` does nothing. Raises
+        `MailRefused`.
+        """
         self._ask(lambda handle: handle.send(channel, value, key))
 
     def cancel(self) -> None:
-        """Ask the execution to stop; returns when the request is recorded. Does nothing when it has finished."""
+        """Ask the execution to stop; returns when the request is recorded. Does nothing if it has finished."""
         self._ask(lambda handle: handle.cancel())
 
     def pause(self) -> None:
@@ -224,7 +225,7 @@ class BlockingHandle(Generic[R]):
         self._ask(lambda handle: handle.forget())
 
     def fork(self, at: int, workflow_id: str | None = None) -> BlockingHandle[R]:
-        """A new execution with the journal before operation ``at``; from there it runs afresh. See `WorkflowHandle.fork`."""
+        """Start a new execution from the journal before operation ``at``; from there it runs afresh. See `WorkflowHandle.fork`."""
         forked = self._ask(lambda handle: handle.fork(at, workflow_id))
         return BlockingHandle(self._face, forked.workflow_id, self._result_type)
 

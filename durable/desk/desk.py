@@ -6,7 +6,7 @@ desks pass the request on to the owner. The face (`durable.desk.face.Face`) does
 A caller that gets no answer cannot know whether its request arrived, so every request is safe to repeat:
 
 =================== ======================================================================================
-asked again         is recognised by
+a repeated request  is recognised by
 =================== ======================================================================================
 submit              the workflow id, which the caller chooses before the first try; same workflow and input
 send                its key; without one, a second send is a second message

@@ -111,7 +111,7 @@ class Face:
         return WorkflowHandle(self, workflow_id, ANY)
 
     async def schedules(self) -> list[Schedule]:
-        """Return the schedules in the store, by name. Raises a `ClusterError` if a part of a cluster does not answer."""
+        """Return the schedules in the store, by name. Raises a `ClusterError` if part of a cluster does not answer."""
         from durable.workflows.schedules import Schedule, keep_time
 
         found = await self.list(workflow=keep_time.name, limit=100_000)
@@ -183,8 +183,9 @@ class Face:
     ) -> Retried:
         """Retry every execution that matches, once, oldest first. See `latest` for the filters, and `WorkflowHandle.retry`.
 
-        A child whose parent matches too is left to that parent. Any other child is refused, except the run of a schedule, because
-        its parent may have made up for the failure. One refusal does not stop the others: see `Retried.refused`.
+        If a child's parent also matches, the child is left to it. Any other child is refused, except the run of a schedule,
+        because its parent may have compensated for the failure. One refusal does not stop the others: see
+        `Retried.refused`.
         """
         if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
             raise ValueError(f"status is {status!r}; only FAILED and CANCELLED executions can be retried")

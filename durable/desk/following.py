@@ -39,7 +39,7 @@ class Recorded(msgspec.Struct, frozen=True, array_like=True):
     heartbeats: dict[int, bytes]
     """The JSON of each call's last heartbeat, by sequence number."""
     more: bool = False
-    """Whether further rows are ready that did not fit."""
+    """Whether more rows are ready than would fit."""
 
     @property
     def status(self) -> Status:

@@ -1,7 +1,6 @@
 """A handle: one execution, seen from outside.
 
-It holds nothing but the id; every question goes to the desk of whoever owns the execution, and is answered only with what is
-durable.
+It holds nothing but the id. Every request goes to the desk of the execution's owner, which answers only from durable state.
 
 Read next: `durable.desk.following`.
 """
@@ -169,7 +168,7 @@ class WorkflowHandle(Generic[R]):
         await self._face._desk.ask(SendMessage(self.workflow_id, channel, value_json, key))
 
     async def cancel(self) -> None:
-        """Ask the execution to stop; returns when the request is recorded. Does nothing when it has finished."""
+        """Ask the execution to stop; returns when the request is recorded. Does nothing if it has finished."""
         await self._face._desk.ask(Cancel(self.workflow_id))
 
     async def pause(self) -> None:
@@ -207,7 +206,7 @@ class WorkflowHandle(Generic[R]):
         await self._face._desk.ask(PurgeOne(self.workflow_id, random_key(self._face._entropy)))
 
     async def fork(self, at: int, workflow_id: str | None = None) -> WorkflowHandle[R]:
-        """A new execution with the journal before operation ``at``; from there it runs afresh.
+        """Start a new execution from the journal before operation ``at``; from there it runs afresh.
 
         With a ``workflow_id``, it is safe to repeat: the same fork returns the existing execution. If anything else has
         that id, it raises `WorkflowAlreadyExists`. Without one, every call makes a new fork.

@@ -1,4 +1,4 @@
-"""Listings of executions, and how those of several partitions become one.
+"""Listings of executions, and how to merge them across partitions.
 
 Read next: `durable.desk.handle`.
 """
@@ -46,7 +46,7 @@ Mark: TypeAlias = tuple[int, str]
 
 
 class Found(msgspec.Struct):
-    """The answer to a search, as it travels. `Latest` explains the fields."""
+    """The answer to a search, in the form that crosses the network. `Latest` explains the fields."""
 
     rows: list[WorkflowMetadata] = []
     doing: dict[str, Command] = {}
@@ -62,7 +62,7 @@ class Latest(Executions):
     def __init__(self, found: Found) -> None:
         super().__init__(found.rows, found.missing)
         self.doing = found.doing
-        """By id, the operation that an open execution is waiting for, if the end of its journal shows that."""
+        """The operation that each open execution is waiting for, by id, if the end of its journal shows it."""
         self.more = None if found.stopped_at is None else "{}:{}".format(*found.stopped_at)
         """Pass it as ``before=`` to look further back. None if there is nothing older to look at."""
         self.looked_until_ms = None if found.stopped_at is None else found.stopped_at[0]

@@ -5,11 +5,11 @@ argument says what the answer is. The desks in between (a guest's, a cluster's, 
 
 =========== ==============================================================================================
 `OfOne`     goes to the owner of one execution
-`Wait`      the same, but it may take long, so it is asked in slices; the answer is None after a timeout
+`Wait`      the same, but split into slices because it may be slow; the answer is None after a timeout
 `OfMany`    goes to the owners of many partitions, whose answers are then merged
 =========== ==============================================================================================
 
-To add a question, declare it here and give `durable.runtime.localdesk.LocalDesk` a method that is named like its tag. If it only
+To add a question, declare it here and give `durable.runtime.localdesk.LocalDesk` a method named after its tag. If it only
 reads, `durable.postgres.sqldesk.PostgresDesk` needs that method too. Other versions decode these structs, so a new field goes
 last and has a default. Values are JSON, and times are milliseconds since 1970.
 
@@ -113,14 +113,14 @@ class Submit(Change[None], frozen=True, tag="submit"):
 
 
 class RowsBefore(OfOne[list[Row]], frozen=True, tag="rows_before"):
-    """The rows before command ``at``, with which a fork begins. Raises `WorkflowError` if there are fewer commands."""
+    """The rows before command ``at``, which a fork starts from. Raises `WorkflowError` if there are fewer commands."""
 
     workflow_id: str
     at: int
 
 
 class Fork(Change[None], frozen=True, tag="fork"):
-    """Start an execution with these rows of another one. Raises `WorkflowAlreadyExists`.
+    """Start an execution from rows copied from another. Raises `WorkflowAlreadyExists`.
 
     Without rows, it starts nothing: it returns if this request was accepted before, and raises `WorkflowNotFound` otherwise.
     """
@@ -218,7 +218,7 @@ class Terminate(Change[None], frozen=True, tag="terminate"):
 
 
 class Retry(Change[None], frozen=True, tag="retry"):
-    """Let a failed or cancelled execution run on. Raises `WorkflowError` to refuse."""
+    """Let a failed or cancelled execution continue. Raises `WorkflowError` if the retry is refused."""
 
     workflow_id: str
     from_start: bool
@@ -322,7 +322,7 @@ class Purge(OfMany[list[str]], frozen=True, tag="purge"):
     """Takes the place of ``older_than_s`` for these workflows. Their failures are kept at least as long."""
 
     def until_ms(self, now_ms: int, workflow: str | None = None) -> tuple[int, int]:
-        """The latest end that is old enough: in general, and for a failure."""
+        """The latest finishing times that are old enough to purge: one in general, and one for failures."""
         if workflow in self.by_workflow:
             kept_s = self.by_workflow[workflow]
             failed_s = max(kept_s, self.failed_older_than_s or 0)

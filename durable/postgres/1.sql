@@ -183,7 +183,7 @@ begin
     end loop;
 end $$;
 
--- The rows of some ids at one instant, with their queued submits. Unless whole, only the status, the start and the tombstone.
+-- The rows of some ids at one instant, with their queued submits. If whole is false, only the status, start and tombstone.
 create function durable.load(ids text[], whole boolean) returns table (source text, columns text) language sql stable
 set enable_seqscan = off set jit = off
 as $$
@@ -207,7 +207,7 @@ as $$
         from durable.requests where workflow_id = any(ids) and workflow is not null) q
 $$;
 
--- What load gives unless whole, plus heartbeats and at most so many rows of the current run: from row first, or else the last ones.
+-- Like load with whole false, plus heartbeats and a limited number of the current run's rows: from row first, or else the last.
 create function durable.excerpt(ids text[], first bigint, most int) returns table (source text, columns text) language sql stable
 set enable_seqscan = off set jit = off
 as $$

@@ -9,8 +9,8 @@
 A worker is the engine of `durable.runtime` with the database as its log. Workers never connect to each other. In reading order:
 
 1. `schema` and `rows`: the tables, and how the engine's keys and values become columns.
-2. `log`: one fenced transaction for all appends of a moment.
-3. `near`: the rows that a worker keeps in memory, which are those of its current work.
+2. `log`: one fenced transaction for all appends that arrive together.
+3. `near`: the rows that a worker keeps in memory for its current work.
 4. `session` and `share`: which workers are alive, and which partitions each of them runs.
 5. `slips`, `reading` and `sqldesk`: how any process reaches an execution.
 6. `runtime` wires these together. `client` and `transactions` share a transaction with the application.

@@ -103,7 +103,7 @@ class Gathering(Generic[K, V]):
         self._waiting: dict[asyncio.Future[V], K] = {}
 
     def add(self, item: K) -> asyncio.Future[V]:
-        """Return the outcome of the call that will include this item. Cancelling it withdraws an item that still waits."""
+        """Return the outcome of the call that will include this item. Cancelling it withdraws an item that is still waiting."""
         if not self._waiting:
             self._chores.start(self._run)
         future = self._chores.promise()
@@ -128,7 +128,7 @@ class Watch(Generic[K, V]):
 
     def __init__(self, chores: Chores, look: Callable[[list[K]], Awaitable[Mapping[K, V]]]) -> None:
         self.bell = asyncio.Event()
-        """Set it to look at once."""
+        """Set it to poll immediately."""
         self._chores = chores
         self._look = look
         self._waiting: dict[asyncio.Future[V], K] = {}

@@ -6,7 +6,7 @@
         connection.execute("insert into orders values (%s, %s)", [7, "paid"])
         durable.postgres.submit(connection, "process_order", 7, "order-7")
 
-``connection`` is a blocking connection of psycopg 3, or a wrapper of one, such as ``django.db.connection``. Nothing here commits. A
+``connection`` is a blocking psycopg 3 connection, or a wrapper such as ``django.db.connection``. Nothing here commits. A
 worker finds a request within `durable.postgres.slips.LOOK_S` of the commit. Nobody waits for its answer, so a worker that
 refuses one logs a warning.
 
@@ -72,8 +72,9 @@ def submit(
 def send(
     connection: Connection, workflow_id: str, channel: str, value: Any = None, key: str | None = None, *, schema: str = "durable"
 ) -> None:
-    """Send a message when the transaction commits. Raises `MailRefused` if the execution does not exist, or if it has finished and
-    there is no ``key`` by which this could be a repetition."""
+    """Send a message when the transaction commits. Raises `MailRefused` if the execution does not exist, or if it has finished
+    and there is no ``key`` to mark the message as a possible repeat.
+    """
     check_text("channel", channel)
     check_text("key", key, or_none=True)
     value_json, tables = encode_value(value, f"message to {workflow_id}/{channel}"), _Tables(connection, schema)

@@ -1,7 +1,7 @@
 """`NearRows`: the part of the database that a worker keeps in memory.
 
 The engine reads without waiting, so its rows must be here before it asks. A workflow id is *at hand* with all of its rows, or not
-at all. It is brought when a request, a letter or a timer needs it, and leaves a while after its work is done. Memory therefore
+at all. It is loaded when a request, an envelope or a timer needs it, and dropped a while after its work ends. Memory therefore
 grows with the current work, and not with the history.
 
 The copy cannot go stale: only the owner of a partition writes to it, and the owner loads rows on the same connection that commits
@@ -29,7 +29,7 @@ from durable.storage.node import NodeStorage
 from durable.world import begin_later, monotonic_s
 
 LINGER_S = 10.0
-"""How often an id at hand is checked for whether it can leave."""
+"""How often to check whether an id at hand can be dropped."""
 
 
 class NotAtHand(ClusterError):
@@ -47,7 +47,7 @@ class NearRows:
         self._partitions: dict[int, dict[str, set[bytes]]] = {}
         """The keys of each id at hand, by partition."""
         self._checked_s: dict[str, float] = {}
-        """When each id at hand was brought or last found to be in use, oldest first."""
+        """When each id at hand was loaded or last found to be in use, oldest first."""
         self._held: Counter[str] = Counter()
         self._coming: dict[str, asyncio.Future[None]] = {}
         self._loads = Gathering(chores, self._load)
@@ -90,10 +90,10 @@ class NearRows:
                         self.queued.discard(keys.parse_id(key))
         self._store.write(kept)
 
-    # --- coming
+    # --- loading
 
     def at_hand(self, workflow_id: str) -> bool:
-        return workflow_id in self._checked_s and workflow_id not in self._coming  # newcomers must not overtake those who wait
+        return workflow_id in self._checked_s and workflow_id not in self._coming  # new callers must not overtake waiting ones
 
     def bring(self, workflow_id: str) -> asyncio.Future[None]:
         """Load an id. The future is shared, so do not cancel it. If the partition has moved meanwhile, nothing is loaded."""
@@ -123,14 +123,14 @@ class NearRows:
         self.write(writes)
 
     async def adopt(self, partitions: Collection[int]) -> None:
-        """Load what the engine needs to adopt these partitions: their clocks, and the ids with work or undelivered letters."""
+        """Load what the engine needs to adopt these partitions: their clocks, and the ids with work or undelivered envelopes."""
         self.drop(partitions)
         found = await self._line.run(rows.RANGES, rows.whole_tables(partitions, keys.ACTIVE, keys.OUTBOX, keys.CLOCK))
         self._partitions.update({partition: {"": set()} for partition in partitions})
         self.write([(key, value) for workflow_id, key, value in found if not workflow_id])
         await self.bring_all({workflow_id for workflow_id, _, _ in found if workflow_id})
 
-    # --- going
+    # --- dropping
 
     @contextmanager
     def holding(self, ids: Collection[str]) -> Iterator[None]:
@@ -146,7 +146,7 @@ class NearRows:
                     del self._held[each]
 
     def sweep(self, live: Container[str]) -> None:
-        """Forget the ids that have lingered, unless they are ``live``, are held, or have work or undelivered letters."""
+        """Forget the ids that have lingered, unless they are ``live``, are held, or have work or undelivered envelopes."""
         now_s, due = monotonic_s(), []
         for workflow_id, checked_s in self._checked_s.items():
             if checked_s > now_s - LINGER_S:
@@ -173,14 +173,14 @@ class NearRows:
 
 
 class NearStorage(NodeStorage):
-    """The engine's view of `NearRows`. An id whose submit is still queued is not at hand, so letters wait for it."""
+    """The engine's view of `NearRows`. An id whose submit is still queued is not at hand, so envelopes wait for it."""
 
     def __init__(self, near: NearRows) -> None:
         super().__init__(near)
         self._near = near
 
     def is_indexed(self, partition: int) -> bool:
-        return False  # the database has indexes of its own, and drops the rows by time
+        return False  # the database has its own indexes, so the rows that index by time are dropped
 
     def at_hand(self, workflow_id: str) -> bool:
         return self._near.at_hand(workflow_id) and workflow_id not in self._near.queued

@@ -1,4 +1,4 @@
-"""`Reading`: what the database says about some executions at one instant. It needs no worker, and is true as committed.
+"""`Reading`: the committed state of some executions at one instant, straight from the database. It needs no worker.
 
 An execution exists as soon as its submit has committed. Until a worker takes that request, it is PENDING with an empty journal.
 

@@ -226,8 +226,9 @@ def encode(writes: Mapping[bytes, bytes | None]) -> list[str | None]:
 
 
 def decode(loaded: Iterable[tuple[str, str]]) -> tuple[list[tuple[bytes, bytes]], dict[str, Queued]]:
-    """Turn the result of `LOAD` into keys and values, plus the submit that counts for each id: the first one that still waits, or
-    else the first one that was refused."""
+    """Turn the result of `LOAD` into keys and values, plus the submit that counts for each id: the first one that is still
+    waiting, or else the first one that was refused.
+    """
     writes, submits = [], []
     for source, columns in loaded:
         try:

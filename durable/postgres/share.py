@@ -1,7 +1,7 @@
 """`Share`: the partitions that one worker runs.
 
 After each beat of its session, a worker claims free partitions up to its fair share, or releases those above it. Nobody ever takes
-a partition from a live session. Adopting one takes as long as its current work needs, however long its history is.
+a partition from a live session. The time that it takes to adopt one depends on its current work, not on its history.
 
 Read next: `durable.postgres.slips`.
 """

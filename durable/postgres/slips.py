@@ -5,7 +5,7 @@ answers or deletes the row only after the effect is durable. If the owner dies i
 every verb recognises a repetition.
 
 Notifications only save time, because both sides also poll. They are never part of a transaction that waits for the disk: NOTIFY
-holds a lock of the whole server until its commit is over, so all such commits would queue behind each other.
+holds a server-wide lock until its commit is over, so all such commits would queue behind each other.
 
 Read next: `durable.postgres.reading`.
 """
@@ -63,7 +63,7 @@ _ANSWER = f"""
 
 
 class Slip(NamedTuple):
-    """A request as its row. ``token`` makes it safe to insert twice."""
+    """A request in the form of a row. ``token`` makes it safe to insert twice."""
 
     token: bytes
     partition: int
@@ -129,7 +129,7 @@ class Asking:
 
 
 class Serving:
-    """The owner's side. ``do(request, workflow_id)`` carries out a request. Those for one execution begin in their rows' order."""
+    """The owner's side. ``do(request, workflow_id)`` carries out a request. Requests for one execution start in row order."""
 
     def __init__(
         self,

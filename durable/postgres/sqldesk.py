@@ -342,7 +342,7 @@ class PostgresDesk:
 
     @asynccontextmanager
     async def _patiently(self, request_id: str | None = None) -> AsyncIterator[None]:
-        """Bound a call. A call that writes has a ``request_id``, with which it can safely be repeated."""
+        """Put a time limit on a call. A call that writes has a ``request_id``, which makes it safe to repeat."""
         self._check_open()
         try:
             async with asyncio.timeout(self._patience_s):
@@ -382,7 +382,7 @@ class WorkerDesk(PostgresDesk):
             return await request.of(self._local)
 
     async def _purge_here(self, partition: int, request: Purge) -> list[str]:
-        """The engine purges only what is at hand, so bring the candidates, and what earlier purges have left, page by page."""
+        """The engine purges only ids at hand, so load the candidates and the remains of earlier purges, page by page."""
         now_ms, purged = self._engine.now_ms(partition), dict[str, None]()
         remains = *whole_tables([partition], keys.PURGE, keys.TOMBSTONE), keys.number(max(0, now_ms - purging.FORGOTTEN_MS), 8)
         own = {text(name): request.until_ms(now_ms, name) for name in request.by_workflow}
@@ -421,7 +421,8 @@ class WorkerDesk(PostgresDesk):
         if self._engine.tenures.runs(workflow_id):
             async with self._patiently(request.repeat_id):
                 with suppress(ClusterError, OutcomeUnknown), self._near.holding([workflow_id]):
-                    # The short cut must not overtake requests in the table. For a new id, bringing it has just looked there.
+                    # The short cut must not overtake requests in the table. Loading a new id has just checked the table for
+                    # them.
                     is_new = isinstance(request, Submit) and not self._near.at_hand(workflow_id)
                     await self._near.bring_all([workflow_id])
                     if workflow_id not in (self._near.queued if is_new else await self._queues.add(workflow_id)):

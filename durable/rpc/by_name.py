@@ -13,7 +13,7 @@ from durable.journal.entries import Attempt, Envelope, Failure, Row, Status, Sta
 
 
 class ByName(Desk):
-    """Each method asks the request of `durable.desk.requests` whose tag is its name."""
+    """Each method sends the request in `durable.desk.requests` whose tag matches the method's name."""
 
     async def submit(self, workflow: str, version: int | None, input_json: bytes, workflow_id: str) -> None:
         await self.ask(requests.Submit(workflow, version, input_json, workflow_id))

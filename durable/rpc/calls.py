@@ -4,24 +4,22 @@
 ready, so an hour's wait for a result does not delay a quick request. A caller that times out or is cancelled sends
 `Withdraw`, and the server stops working on the request.
 
-=================================  ==========================================================================================
-what happens                       what the caller sees
-=================================  ==========================================================================================
-an error over there                the same error here (`wire.fault_of`)
-nobody could be called             `Unreachable`: it was not sent
-the node has no room for a client  nothing, if another node passes the request on; otherwise `TooManyClients`
-the link was lost, or the          `Unanswered`, an `Unreachable`: it was sent, and may have been done
-deadline came
-`CALLS_MAX` under way on the link  `Overloaded`: it was not sent (the far side keeps the same bound, and says the same)
-`WAITS_MAX` waits for results      the same; no other request is in their way, nor are they in the way of any other: what would
-                                   end them may be a request on the same link
-longer answers wait on the link    `Overloaded`: ask again, and the answer follows the others
-than it may hold
-it cannot be written               `EncodingError`: it was not sent
-it cannot be read over there       `ClusterError`: it was not done
-membership holds the node dead     `Unanswered`: it may have been done (`RpcClient.gone`)
-`RpcClient.end`                    `ClusterError`: it may have been done
-=================================  ==========================================================================================
+==========================================  ======================================================================================
+what happens                                what the caller sees
+==========================================  ======================================================================================
+the server raises an error                  the same error (`wire.fault_of`)
+no connection can be made                   `Unreachable`: the request was not sent
+the node has no room for a client           nothing, if another node passes the request on; otherwise `TooManyClients`
+the link is lost, or the deadline passes    `Unanswered`, a kind of `Unreachable`: it was sent, and may have taken effect
+the link has `CALLS_MAX` open requests      `Overloaded`: it was not sent (the server has the same limit and error)
+the link has `WAITS_MAX` waits for results  the same. Waits and other requests never crowd each other out, because the request
+                                            that ends a wait may need the same link
+long answers have filled the link           `Overloaded`: ask again, and the answer follows the others
+the request cannot be encoded               `EncodingError`: it was not sent
+the server cannot decode it                 `ClusterError`: it had no effect
+the node is declared dead                   `Unanswered`: it may have taken effect (`RpcClient.gone`)
+`RpcClient.end` is called                   `ClusterError`: it may have taken effect
+==========================================  ======================================================================================
 
 **Limits.** A response must fit in one frame, or the caller gets a `ClusterError`. The requests on a link start in order,
 but can finish in any order.
@@ -89,7 +87,7 @@ class _UnderWay(dict[int, T], Generic[T]):
 
 
 class Questions:
-    """Requests that wait for their answers, on links that the caller has. Frames that begin with `ANSWER` are for `frame`."""
+    """Requests that are waiting for answers, on links that the caller supplies. Pass frames that begin with `ANSWER` to `frame`."""
 
     def __init__(self, dropped: Counter[str]) -> None:
         self._dropped = dropped
@@ -135,7 +133,7 @@ class Questions:
             answer = _answers.decode(data)
             waiting = self._under_way.get(link)
             if waiting is None or answer.number not in waiting:
-                return  # nobody waits for it any more
+                return  # nobody is waiting for it any more
             kind, future = waiting[answer.number]
             value = None if answer.fault else _values[kind].decode(answer.value)
         except _BROKEN:
@@ -158,7 +156,7 @@ class Questions:
 
 
 class RpcClient(Questions):
-    """Sends requests to addresses, and dials when needed. Unless ``refuses`` is empty, it is the reason why every call fails."""
+    """Sends requests to addresses, and dials when needed. If ``refuses`` is not empty, every call fails with that reason."""
 
     def __init__(self, peers: Peers) -> None:
         super().__init__(peers.dropped)

@@ -31,7 +31,7 @@ log = logging.getLogger("durable")
 PEER_BYTES_MAX = 8 * 2**20
 REDIAL_S = 0.05
 FULL_S = 2.0
-"""How long a client leaves a node alone that had no room for it."""
+"""How long a client avoids a node that had no room for it."""
 PEERS_MAX = 4_096
 
 
@@ -66,7 +66,7 @@ class Peers:
         return None if link is None or link.closed else link
 
     def any_link(self) -> Link | None:
-        """Return an open link to any peer. They take turns, so that one that is of no use is not chosen every time."""
+        """Return an open link to any peer. The links take turns, so that a useless one is not chosen every time."""
         link = next((link for link in self._links.values() if not link.closed), None)
         if link is not None:
             self._links[link.peer] = self._links.pop(link.peer)
@@ -102,7 +102,7 @@ class Peers:
             del self._links[link.peer]
 
     async def close(self) -> None:
-        """End all links, and dial no more."""
+        """Close all links, and stop dialling."""
         dialling = list(self._dialling.values())
         for task in dialling:
             task.cancel()

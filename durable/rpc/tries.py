@@ -60,7 +60,7 @@ class Doubts:
 
 
 class Tries:
-    """The tries of one question until ``deadline`` (of the event loop's clock).
+    """The tries for one request, up to ``deadline`` on the event loop's clock.
 
     ``request_id`` identifies a write. It is None for a read, and for a request that is numbered in another way.
     """

@@ -32,7 +32,7 @@ class Owners(Request[list[Owned]], frozen=True, tag="owners"):
 
 
 class Withdraw(Request[None], frozen=True, tag="forget"):
-    """The caller no longer waits for the request with this number. There is no answer."""
+    """The caller has stopped waiting for the request with this number. There is no answer."""
 
 
 ANSWERS: dict[type[Request[Any]], Any] = {**requests.ANSWERS, Owners: list[Owned]}
@@ -45,7 +45,7 @@ else:
 
 
 class Ask(msgspec.Struct, frozen=True, array_like=True):
-    """A request, as it travels. ``number`` is the caller's, on that link."""
+    """A request on the wire. The caller chooses ``number``, which identifies the request on its link."""
 
     number: int
     request: AnyRequest
@@ -64,7 +64,7 @@ Argument: TypeAlias = str | int | float | bool | None
 
 
 class WireError(msgspec.Struct, frozen=True, array_like=True):
-    """An error, as it travels."""
+    """An error on the wire."""
 
     kind: str
     args: tuple[Argument, ...]
@@ -82,7 +82,7 @@ class Response(msgspec.Struct, frozen=True, array_like=True):
 KINDS: dict[str, type[DurableError]] = {
     name: kind for name, kind in vars(errors).items() if isinstance(kind, type) and issubclass(kind, DurableError)
 }
-"""Every error that can travel as itself."""
+"""The errors that keep their class on the wire."""
 
 
 def fault_of(error: Exception) -> WireError:

@@ -1,8 +1,7 @@
 """`FolderPlace`: processes meet at a store's folder. It has the lock (`durable.storage.holding`) and the host's address
 (`durable.storage.card`).
 
-Limits: one folder serves one machine. If a program may not listen, because its system or a test forbids it, its folder is not
-shared.
+Limits: one folder serves one machine. If the system or a test forbids a program to listen, its folder is not shared.
 
 Read next: `durable.cluster`.
 """
@@ -81,7 +80,7 @@ class FolderPlace:
         return self._store
 
     def _has_others(self) -> bool:
-        """Whether the folder has a host, or may be between two."""
+        """Whether the folder has a host, or may be between hosts."""
         card = self._card()
         return card is not None and (bool(card.port or card.heir) or is_held(self.folder))
 

@@ -38,7 +38,7 @@ log = logging.getLogger("durable")
 AGAIN_S = 0.05
 """The pause before a request is repeated."""
 LATE_S = 1.0
-"""How long after its timeout a wait for a result ends if the host is silent."""
+"""If the host is silent, a wait for a result ends this long after its timeout."""
 
 
 class Guest(LinksOnly):
@@ -53,7 +53,7 @@ class Guest(LinksOnly):
         self._link: Link | None = None
         self._questions = Questions(Counter())
         self._submits: dict[str, int] = {}
-        """The workflows of its own that this process has submitted, with their versions."""
+        """The workflows that this process both defines and has submitted, with their versions."""
 
     @property
     def invited(self) -> bool:

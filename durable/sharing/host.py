@@ -90,7 +90,7 @@ class FolderHost(LinksOnly, RpcServer):
             raise
 
     def _check_code(self, submit: Submit) -> None:
-        """Refuse a workflow that cannot run here. If it were accepted, it would wait in silence."""
+        """Refuse a workflow that cannot run here. If it were accepted, it would stall silently."""
         self._engine.check_open()
         me = self._card = self._describe()  # its module may have been imported by now
         if not me.has(submit.workflow, submit.version):

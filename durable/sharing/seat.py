@@ -110,7 +110,7 @@ class Seat:
         await self.until(lambda: self.running or not guest.invited, INVITED_S)  # or older code would run its first orders
 
     async def close(self) -> None:
-        """Leave. A host lets its functions end first, and names an heir."""
+        """Leave. A host first lets its functions finish, and names an heir."""
         gone = self.loop.is_closed()  # `asyncio.run` has ended with this open
         if not gone:
             check_loop(self.loop)
@@ -220,7 +220,7 @@ class Seat:
         return True
 
     async def _host_until_relieved(self, running: Running) -> None:
-        """Return when another process should host, and no function runs here."""
+        """Return when another process should host, and no function is running here."""
 
         def is_due() -> bool:
             return self._opened and self._host is not None and self._host.should_yield

@@ -12,8 +12,8 @@ has all the host's workflows, and submits one that the host lacks          a dep
 has all the host's workflows, and one that an execution waits for          the newer process that began it was restarted
 =========================================================================  ==================================================
 
-A host that was told to host yields only to a guest that was told so too. No two processes are each better than the other, so the
-folder never goes back and forth.
+A host that was told to host yields only to a guest that was also told to. Two processes can never each be better than the
+other, so the folder never goes back and forth.
 
 Read next: `durable.sharing.program`.
 """

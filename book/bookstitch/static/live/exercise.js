@@ -1,4 +1,4 @@
-// Exercises. The reader's code goes as a text to the Python of the page; what is said of it comes back as a text.
+// Exercises. The reader's code goes to the page's Python as text, and the verdict comes back as text.
 (() => {
   if (!livePython) return;                             // a page from a file: task, code and solution can be read
   const { ask, end, progress, make } = livePython;
@@ -11,7 +11,7 @@
       this.given = given.querySelector("pre").textContent.trimEnd();
       this.place = `${location.pathname}#${box.id}`;   // where the browser keeps the reader's code
       this.said = box.querySelector(".exercise-said");
-      this.recorded = [...this.said.childNodes];       // what the build's check said of the given code
+      this.recorded = [...this.said.childNodes];       // the build's verdict on the given code
       this.lines = make("div", { class: "exercise-lines", "aria-hidden": "true" });
       const keys = make("small", { id: `${box.id}-keys` }, "Ctrl+Enter checks. Tab indents: to leave the code, press Escape, then Tab.");
       this.code = make("textarea", { "aria-label": `Code: ${title}`, "aria-describedby": keys.id, wrap: "off", rows: 1,
@@ -35,15 +35,15 @@
       return made;
     }
 
-    // --- the reader's code survives a reload, where the browser lets a page keep something
+    // --- the reader's code survives a reload, if the browser allows local storage
     kept() { try { return localStorage.getItem(this.place); } catch { return null; } }
     keep(code) {
-      try { if (code === this.given) localStorage.removeItem(this.place); else localStorage.setItem(this.place, code); } catch { /* then not */ }
+      try { if (code === this.given) localStorage.removeItem(this.place); else localStorage.setItem(this.place, code); } catch { /* unsaved */ }
     }
 
     write(code) {
       this.code.value = code;
-      this.code.setSelectionRange(0, 0);               // else the focus scrolls to the end
+      this.code.setSelectionRange(0, 0);               // otherwise the focus scrolls to the end
       this.said.className = "exercise-said";
       this.said.replaceChildren(...(code === this.given ? this.recorded : []));
       this.changed();
