@@ -42,7 +42,10 @@ Lists = dict[str, list[tuple[str, str, int, int]]]
 
 
 class Recorder(Sealed):
-    """A true seal that writes down what arrives, as it was on the wire."""
+    """A real seal that records datagrams as they were on the wire.
+
+    It records both directions. Gossip may miss a member, but one that finds out in another way passes the news on.
+    """
 
     def __init__(self) -> None:
         super().__init__(Secrets((SECRET,), "durable"), SystemEntropy())
@@ -51,9 +54,17 @@ class Recorder(Sealed):
 
     def open(self, datagram: bytes) -> bytes:
         packet = super().open(datagram)
+        self._record(datagram, packet)
+        return packet
+
+    def seal(self, packet: bytes) -> bytes:
+        datagram = super().seal(packet)
+        self._record(datagram, packet)
+        return datagram
+
+    def _record(self, datagram: bytes, packet: bytes) -> None:
         self.recorded.append((datagram, decode(packet)))
         self.heard.set()
-        return packet
 
     async def until(self, holds: Callable[[Packet], bool]) -> None:
         """Until a packet of that kind has been recorded."""
