@@ -345,3 +345,34 @@ def test_the_forked_workers_of_celery_share_a_folder(shop: Path) -> None:
             until(lambda: len(re.findall("succeeded in .* 'old code'", log.read_text())) == 12, log.read_text)
         finally:
             os.killpg(worker.pid, signal.SIGKILL)
+
+
+QUITS_WHILE_IT_CLOSES = """
+    import asyncio, os, signal, sys, threading, durable
+    from durable.runtime.opening import _users
+
+    @durable.function(once=True)
+    async def pay() -> None:
+        (thread,) = _users
+        begun.set()
+        await thread._told_to_end.wait()
+        os.kill(os.getpid(), signal.SIGQUIT)
+        await asyncio.Event().wait()
+
+    @durable.workflow
+    async def order(ctx: durable.Context) -> None:
+        await ctx.call(pay)
+
+    signal.signal(signal.SIGQUIT, lambda *_: sys.exit(0))
+    begun = threading.Event()
+    orders = durable.open("memory:", durable.NodeConfig(drain=600)).start()
+    orders.submit(order)
+    begun.wait()
+"""
+
+
+def test_a_worker_that_is_told_to_quit_while_it_closes_ends_without_a_traceback() -> None:
+    """After Ctrl-C, gunicorn also sends its workers SIGQUIT, whose handler calls `sys.exit`."""
+    command = [sys.executable, "-c", textwrap.dedent(QUITS_WHILE_IT_CLOSES)]
+    done = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=PATIENCE_S, check=True)
+    assert "Traceback" not in done.stderr
