@@ -46,7 +46,7 @@ from durable.copies.rows import ROSTER
 from durable.errors import DurableError
 from durable.journal.keys import partition_of
 from durable.replication.transfer import Kind
-from durable.sim.faults import FAULTS, Ending, Fault, Storm
+from durable.sim.faults import FAULTS, Fault, Storm, Undo
 from durable.sim.world import SimWorld
 from durable.trials import workloads
 from durable.trials.clients import Clients
@@ -79,7 +79,7 @@ class Aim:
         self.core = storm.world.node(owner)._host.core
         self.others = [str(other) for other in self.core.replica_set(partition) if other != owner]
         """In the order of the ring: who is likely to be the next owner comes first."""
-        self._ends: list[Ending] = []
+        self._ends: list[Undo] = []
         self._number = 0
         self._holds: Callable[[], bool] | None = None
         self._over = False
@@ -156,7 +156,7 @@ class Aim:
 
     # What plots do
 
-    def will(self, end: Ending) -> Ending:
+    def will(self, end: Undo) -> Undo:
         """Something to take back in the end, if not before; doing it twice does nothing."""
         done = False
 
@@ -169,18 +169,18 @@ class Aim:
         self._ends.append(once)
         return once
 
-    def part(self, one: str, *others: str) -> Ending:
+    def part(self, one: str, *others: str) -> Undo:
         return self.will(self.storm.cut([pair for other in others for pair in ((one, other), (other, one))]))
 
-    def pause(self, name: str) -> Ending:
+    def pause(self, name: str) -> Undo:
         self.world.pause(name)
         return self.will(lambda: self.world.resume(name))
 
-    def crash(self, name: str, *, power: bool = False) -> Ending:
+    def crash(self, name: str, *, power: bool = False) -> Undo:
         self.world.crash(name, power=power)
         return self.will(lambda: self.storm.start(name))
 
-    def stop(self, name: str, *others: str) -> Ending:
+    def stop(self, name: str, *others: str) -> Undo:
         """It is gone for the others, one way or another."""
         dice = self.random.random()
         if dice < 0.4:
@@ -435,10 +435,10 @@ def stale_owner(aim: Aim) -> Course:
 # --- as faults
 
 
-def aimed(name: str, plot: Plot) -> Callable[[Storm], Ending | None]:
+def aimed(name: str, plot: Plot) -> Callable[[Storm], Undo | None]:
     """As a fault: on a partition that is drawn among those whose copies are all up."""
 
-    def begin(storm: Storm) -> Ending | None:
+    def begin(storm: Storm) -> Undo | None:
         up = set(storm.running())
         fit: list[tuple[int, str]] = []
         for owner in sorted(up):

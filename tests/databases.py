@@ -140,10 +140,10 @@ class Schema:
 
     def rows(self) -> dict[bytes, bytes]:
         """Return all of the engine's keys and values."""
-        from durable.postgres import rows
+        from durable.postgres import columns
 
         ids = " union ".join(f"select workflow_id from durable.{table}" for table in ("executions", "journal", "rows"))
-        return dict(rows.decode(self.sql(f"select * from durable.load(array({ids}), true)"))[0])
+        return dict(columns.decode(self.sql(f"select * from durable.load(array({ids}), true)"))[0])
 
     def fill(self, writes: dict[bytes, bytes]) -> None:
         """Replace everything with these keys and values."""
@@ -152,10 +152,10 @@ class Schema:
 
     def write(self, writes: dict[bytes, Any]) -> None:
         """Write as a worker would, but behind the owner's back."""
-        from durable.postgres import log, rows
+        from durable.postgres import columns, log
 
         with self.server.connection.transaction():
-            self.sql(log.APPEND, session := self.register(owner=False), 1, [], *rows.encode(writes))
+            self.sql(log.APPEND, session := self.register(owner=False), 1, [], *columns.encode(writes))
             self.sql("delete from durable.workers where session = %s", session)
 
     def register(self, *, owner: bool = True) -> int:

@@ -23,7 +23,7 @@ import replicamutations
 from replicaworld import WatchedReplica
 
 from durable.cluster import host
-from durable.cluster.folder import STORE_ID_BYTES
+from durable.cluster.identity import STORE_ID_BYTES
 from durable.cluster.replicated import ReplicatedLog
 from durable.cluster.stamps import Stamps
 from durable.copies.effects import Owned

@@ -24,7 +24,7 @@ from durable.membership.member import Member, MemberStatus, NodeAddress, NodeId
 from durable.routing.partitions import PartitionRing
 from durable.routing.router import Router
 from durable.rpc.remote import RemoteDesk
-from durable.rpc.wire import Owned
+from durable.rpc.wire import Ownership
 from durable.runtime.engine import Engine
 from durable.runtime.localdesk import LocalDesk
 from durable.storage import InMemoryStore
@@ -62,7 +62,7 @@ class Townsman:
         owner, epoch = self.town.owners[partition]
         return NotOwner(partition, owner, epoch) if self.town.tells else NotOwner(partition)
 
-    def owners(self) -> list[Owned]:
+    def owners(self) -> list[Ownership]:
         return [(partition, owner, epoch) for partition, (owner, epoch) in self.town.owners.items()]
 
     async def carry(self, envelope: Envelope) -> Failure | None:

@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from durable.cli.options import patience_of
+from durable.cli.output import NOT_OK, OK, UsageError, put_json, put_table
 from durable.cli.serving import say
-from durable.cli.tables import NOT_OK, OK, UsageError, put_json, put_table
 from durable.desk.listing import ranges
 from durable.errors import ClusterError, Unreachable
 
 if TYPE_CHECKING:
     from durable.cluster.ask import NodeView, Survey
-    from durable.cluster.health import Health
+    from durable.cluster.diagnosis import Health
     from durable.membership.member import NodeId
 
 PATIENCE_S = 3.0
@@ -171,7 +171,7 @@ def _check_voter(node: NodeId, views: list[NodeView]) -> None:
 
 
 async def _health(options: Namespace) -> int:
-    from durable.cluster.health import diagnose, readiness
+    from durable.cluster.diagnosis import diagnose, readiness
 
     cluster = _Cluster(options.seeds or (_own_address() if options.local else None), options.cluster)
     if options.local and len(cluster.seeds) > 1:
@@ -213,7 +213,7 @@ def _put_problems(health: Health) -> None:
 
 
 async def _members(options: Namespace) -> int:
-    from durable.cluster.health import diagnose
+    from durable.cluster.diagnosis import diagnose
 
     found = await _Cluster(options.seeds, options.cluster).look()
     view, health = found.views[0], diagnose(found)

@@ -2,7 +2,7 @@
 
 It listens on loopback only, and checks ``Host``, so that a foreign name which resolves to 127.0.0.1 gets no answer.
 
-Read next: `durable.cli.database`.
+Read next: `durable.cli.postgres`.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ import socket
 from contextlib import aclosing
 from pathlib import Path
 
+from durable.cli.output import usage
 from durable.cli.sealing import given_keyring
 from durable.cli.serving import say
-from durable.cli.tables import usage
 from durable.desk.face import Face
-from durable.ui.gate import Gate
+from durable.ui.guard import Guard
 from durable.ui.routes import Routes
 from durable.ui.source import Folder, Runtime, Source
 
@@ -43,7 +43,7 @@ async def serve_client(client: Face, name: str, port: int) -> None:
 async def _serve(source: Source, name: str, port: int) -> None:
     token = os.environ.get(TOKEN) or secrets.token_urlsafe(24)
     with usage():
-        app = TrustedHostMiddleware(Gate(Routes(source, name).app, None, token), ["127.0.0.1", "localhost"])
+        app = TrustedHostMiddleware(Guard(Routes(source, name).app, None, token), ["127.0.0.1", "localhost"])
     config = uvicorn.Config(app, log_level="warning", lifespan="off", ws="none", timeout_graceful_shutdown=2)
     with socket.create_server(("127.0.0.1", port)) as listener:
         shown = f"${TOKEN}" if os.environ.get(TOKEN) else token  # a long-lived secret does not belong in a log

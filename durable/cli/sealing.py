@@ -15,7 +15,7 @@ import sys
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
-from durable.cli.tables import UsageError, usage
+from durable.cli.output import UsageError, usage
 from durable.errors import StoreError
 from durable.storage import open_store
 from durable.storage.diskstore import DiskStore

@@ -7,7 +7,7 @@ execution: locally if this node owns it, otherwise through its owner.
 ==================  ==================================================================================================
 what happens        what follows
 ==================  ==================================================================================================
-a partition won     the engine adopts it: replays what was unfinished, arms its timers, carries its letters
+a partition won     the engine adopts it: replays what was unfinished, arms its timers, carries its envelopes
 a partition lost    the engine drops it at once, and discards late results of its functions
 a roster decided    its voters that seem alive are put on the ring
 an envelope leaves  it goes to the owner of its receiver's partition, until somebody has it durably
@@ -16,7 +16,7 @@ an envelope leaves  it goes to the owner of its receiver's partition, until some
 **Limits.** There are always 256 partitions, because a store's keys are laid out for that number. ``value_bytes_max`` is bounded by
 what a link can carry.
 
-Read next: `durable.cluster.folder`.
+Read next: `durable.cluster.identity`.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ from durable.cluster.ask import Copies, Report
 from durable.cluster.config import ClusterConfig
 from durable.cluster.departures import Departures
 from durable.cluster.events import EventStream
-from durable.cluster.folder import STORE_ID_BYTES, claim, notice_copy, release, store_id
 from durable.cluster.founding import WITNESS_ALONE
+from durable.cluster.identity import STORE_ID_BYTES, claim, notice_copy, release, store_id
 from durable.cluster.pulses import Pulses
 from durable.cluster.remembered import KEY, Remembered
 from durable.cluster.replicated import ReplicatedLog
@@ -58,12 +58,12 @@ from durable.journal.keys import PARTITIONS, STORE_ID
 from durable.membership.joining import settings_that_differ
 from durable.membership.member import Member, NodeAddress, NodeId
 from durable.ports import Batch, Clock, Entropy, Link, Transport
-from durable.replication import progress
+from durable.replication import lag
 from durable.replication.replication import Replication
 from durable.replication.roles import Role
 from durable.routing.partitions import PartitionRing
 from durable.routing.router import Router
-from durable.rpc.calls import RpcClient, RpcServer
+from durable.rpc.endpoints import RpcClient, RpcServer
 from durable.rpc.frames import ANSWER, REPLICATION, REQUEST
 from durable.rpc.peers import Peers
 from durable.rpc.remote import SLICE_S, RemoteDesk
@@ -383,7 +383,7 @@ class Host:
         owned, complete, lacking = self.core.copies
         if self.core.roster is None:
             lacking = self.core.tuning.partitions  # any of them may turn out to be its share
-        lagging = len(progress.adrift(self.core, asyncio.get_running_loop().time()))
+        lagging = len(lag.adrift(self.core, asyncio.get_running_loop().time()))
         return {node: self.core.role(node) for node in named}, Copies(owned, complete - lagging, lacking, lagging)
 
     def is_last_voter(self) -> bool:
@@ -403,8 +403,8 @@ class Host:
         return Report(
             replicas=core.tuning.replicas,
             roster=core.roster.version if core.roster is not None else 0,
-            owned=progress.of_owned(core, now),
-            adrift=progress.adrift(core, now),
+            owned=lag.of_owned(core, now),
+            adrift=lag.adrift(core, now),
             no_majority=[partition for partition, nodes in sets if nodes and 2 * len(votes.intersection(nodes)) <= len(nodes)],
             contacts=contacts,
             tcp_only=[self._addresses[node] for node in buried if not self.pulses.contact(node).silent_s],

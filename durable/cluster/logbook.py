@@ -21,7 +21,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from durable.cluster.ask import OLDER, Report
-from durable.cluster.health import Problem, count, seen_by
+from durable.cluster.diagnosis import Problem, count, seen_by
 
 if TYPE_CHECKING:
     from durable.cluster.node import ClusterNode

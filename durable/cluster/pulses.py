@@ -10,7 +10,7 @@ skip the field, and send none.
 **Clocks.** A pulse that is delayed makes its sender's clock look slow, never fast. So each node measures only how far the other is
 *ahead*, and tells it. A slow network or a paused process can't cause a false alarm.
 
-Read next: `durable.cluster.health`.
+Read next: `durable.cluster.diagnosis`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from durable.copies.messages import Hello
 from durable.errors import ProtocolError
 from durable.membership.member import NodeId
 from durable.ports import Clock, Link
-from durable.replication.progress import LATE_INTERVALS, being_copied
+from durable.replication.lag import LATE_INTERVALS, being_copied
 from durable.replication.replication import Replication
 
 PEERS_MAX = 4_096

@@ -53,8 +53,8 @@ from durable.copies.effects import (
     SendSnapshot,
     SendSynced,
 )
-from durable.copies.frames import ENTRY_BYTES_MAX, frames
 from durable.copies.messages import Epoch, Hello, Message, Roster, decode, encode
+from durable.copies.sizes import ENTRY_BYTES_MAX, frames
 from durable.errors import ClusterError, DurableError, NotOwner, Overloaded, StoreError, ValueTooLarge
 from durable.membership.member import NodeId
 from durable.ports import Batch, Store, Write

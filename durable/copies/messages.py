@@ -18,7 +18,7 @@ Confirm     am I still the owner of these partitions?             Confirmed
 HandOver    take over from me                                     (an election)
 Base        the last generation was sealed, and I have its log    BaseHeld, or Fetch
 Superseded  that generation is over: the partition has moved      (nothing)
-Found       let us found a cluster                                Accepted, or RosterNews
+Proposal    let us found a cluster                                Accepted, or RosterNews
 RosterNews  here is the newest decided roster                     (nothing)
 AskChange   add this voter, or remove it                          (a Plan)
 Plan        make the copies that the next roster needs            PlanReady
@@ -31,7 +31,7 @@ R1 to R8 refer to the rules in `durable.replication.replica`.
 
 Source: the view change of Viewstamped Replication (Liskov, Cowling 2012, section 4.2), on durable state.
 
-Read next: `durable.copies.frames`.
+Read next: `durable.copies.sizes`.
 """
 
 from __future__ import annotations
@@ -282,7 +282,7 @@ class Superseded(Struct, frozen=True, array_like=True, tag=21):
     members: Members
 
 
-class Found(Struct, frozen=True, array_like=True, tag=22):
+class Proposal(Struct, frozen=True, array_like=True, tag=22):
     """A proposal to found a cluster from the nodes at these seeds. Is your disk empty, and do you have the same seeds?"""
 
     seeds: tuple[str, ...]
@@ -291,7 +291,7 @@ class Found(Struct, frozen=True, array_like=True, tag=22):
 
 
 class Accepted(Struct, frozen=True, array_like=True, tag=23):
-    """The reply to `Found`: I have durably promised to found no cluster with others. ``asked_by`` is the proposer's store id."""
+    """The reply to `Proposal`: I have durably promised to found no cluster with others. ``asked_by`` is the proposer's store id."""
 
     founders: tuple[_Name, ...]
     witness: bool
@@ -334,7 +334,7 @@ class PlanReady(Struct, frozen=True, array_like=True, tag=27):
 Message: TypeAlias = (
     Hello | PreVote | PreVoted | Prepare | Promise | Refused | Fetch | Piece | SnapshotPiece | Sync | Append | Ack | Behind
     | Digest | DigestAnswer | Confirm | Confirmed | HandOver | Base | BaseHeld | Superseded
-    | Found | Accepted | RosterNews | AskChange | Plan | PlanReady
+    | Proposal | Accepted | RosterNews | AskChange | Plan | PlanReady
 )
 
 _encoder = msgspec.msgpack.Encoder()

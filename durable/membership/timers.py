@@ -12,7 +12,7 @@ from __future__ import annotations
 from heapq import heapify, heappop, heappush
 from typing import TypeAlias
 
-Timer: TypeAlias = tuple[str, str | int]
+TimerName: TypeAlias = tuple[str, str | int]
 
 
 class Timers:
@@ -25,16 +25,16 @@ class Timers:
     """
 
     def __init__(self) -> None:
-        self._at: dict[Timer, tuple[float, int]] = {}
+        self._at: dict[TimerName, tuple[float, int]] = {}
         """Each timer's current time and number. A heap entry that differs from this is stale."""
-        self._heap: list[tuple[float, int, Timer]] = []
+        self._heap: list[tuple[float, int, TimerName]] = []
         self._number = 0
         """Counts the calls of `set`, to break ties."""
 
-    def __contains__(self, timer: Timer) -> bool:
+    def __contains__(self, timer: TimerName) -> bool:
         return timer in self._at
 
-    def set(self, timer: Timer, at: float) -> None:
+    def set(self, timer: TimerName, at: float) -> None:
         """Set a timer to fire at ``at``, replacing any earlier setting."""
         self._number += 1
         self._at[timer] = (at, self._number)
@@ -43,12 +43,12 @@ class Timers:
             self._heap = [(at, number, key) for key, (at, number) in self._at.items()]
             heapify(self._heap)
 
-    def delay(self, timer: Timer, not_before: float) -> None:
+    def delay(self, timer: TimerName, not_before: float) -> None:
         """Postpone a timer to ``not_before`` if it is set to fire earlier."""
         if timer in self._at and self._at[timer][0] < not_before:
             self.set(timer, not_before)
 
-    def cancel(self, timer: Timer) -> None:
+    def cancel(self, timer: TimerName) -> None:
         """Cancel a timer, if it is set."""
         self._at.pop(timer, None)
 
@@ -64,7 +64,7 @@ class Timers:
             heappop(heap)
         return heap[0][0] if heap else None
 
-    def due(self, now: float) -> Timer | None:
+    def due(self, now: float) -> TimerName | None:
         """Take the earliest timer that is due, or None."""
         deadline = self.next_deadline()
         if deadline is None or deadline > now:

@@ -36,7 +36,7 @@ class Cell:
 
 
 @dataclass
-class Route:
+class EdgePath:
     """An edge: the cells that it passes through from source to target, and the one that holds its label."""
 
     source: Hashable
@@ -78,7 +78,7 @@ def arrange(
     boxes: Mapping[Hashable, tuple[float, float]],
     edges: Mapping[tuple[Hashable, Hashable], tuple[float, float]],
     columns: Mapping[Hashable, int] | None = None,
-) -> tuple[dict[Hashable, Cell], list[Route], float, float]:
+) -> tuple[dict[Hashable, Cell], list[EdgePath], float, float]:
     """Return the cell of each box, the route of each edge, and the total width and height.
 
     ``boxes`` and ``edges`` give (width, height) of each box and of each edge's label; ``columns`` overrides the columns.
@@ -105,7 +105,7 @@ def _route(
     edge: tuple[Hashable, Hashable],
     size: tuple[float, float],
     ranks: Sequence[list[Cell]],
-) -> Route:
+) -> EdgePath:
     source, target = places[edge[0]], places[edge[1]]
     step = 1 if source.rank < target.rank else -1
     label = Cell(edge, source.rank + step, *size)
@@ -117,7 +117,7 @@ def _route(
         left, right = (one, other) if step == 1 else (other, one)
         left.after.append(right)
         right.before.append(left)
-    return Route(edge[0], edge[1], passed, label)
+    return EdgePath(edge[0], edge[1], passed, label)
 
 
 def _order(ranks: list[list[Cell]]) -> None:

@@ -18,10 +18,10 @@ from durable.routing.partitions import PartitionRing, first_hash
 
 COLUMNS, CELL, GAP = 16, 19, 1
 
-Owners: TypeAlias = PartitionRing | Mapping[int, str | None] | Mapping[int, tuple[str, int]]
+OwnerMap: TypeAlias = PartitionRing | Mapping[int, str | None] | Mapping[int, tuple[str, int]]
 
 
-def owners_of(source: Owners) -> dict[int, str | None]:
+def owners_of(source: OwnerMap) -> dict[int, str | None]:
     """The owner of each partition, None where there is none; in order."""
     if not isinstance(source, PartitionRing):
         owners = {number: source[number] for number in sorted(source)}
@@ -34,9 +34,9 @@ def owners_of(source: Owners) -> dict[int, str | None]:
     return found
 
 
-def partition_map(source: Owners | Mapping[str, Owners]) -> Figure:
+def partition_map(source: OwnerMap | Mapping[str, OwnerMap]) -> Figure:
     """Draw who owns each partition. Given several sources by title, also mark the changes from each to the next."""
-    stages: dict[str, Owners] = {"": source}  # type: ignore[dict-item]
+    stages: dict[str, OwnerMap] = {"": source}  # type: ignore[dict-item]
     if not isinstance(source, PartitionRing) and all(isinstance(key, str) for key in source):
         stages = {str(title): owners for title, owners in source.items()}  # type: ignore[misc]
     maps = {title: owners_of(owners) for title, owners in stages.items()}

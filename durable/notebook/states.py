@@ -14,7 +14,7 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
 from durable.notebook.figure import Figure, svg, tag, text
-from durable.notebook.layers import Cell, Route, arrange
+from durable.notebook.layers import Cell, EdgePath, arrange
 
 LINE_PX, CHAR_PX, WIDE_PX = 15, 6.1, 8.0
 Edge = tuple[Hashable, Hashable]
@@ -110,7 +110,7 @@ def _state(place: Cell, name: str, loops: Sequence[str], kind: str) -> str:
     return "".join(parts)
 
 
-def _edge(route: Route, routes: Iterable[Route], lines: Sequence[str], taken: bool, dim: bool) -> str:
+def _edge(route: EdgePath, routes: Iterable[EdgePath], lines: Sequence[str], taken: bool, dim: bool) -> str:
     """The line, interrupted by its label, and the arrowhead."""
     forward = route.places[0].rank < route.places[-1].rank
     sign = 1 if forward else -1
@@ -149,7 +149,7 @@ def _edge(route: Route, routes: Iterable[Route], lines: Sequence[str], taken: bo
     return tag("g", "".join(parts), class_="durable-dim" if dim and not taken else None)
 
 
-def _port(place: Cell, route: Route, routes: Iterable[Route], right: bool) -> tuple[float, float]:
+def _port(place: Cell, route: EdgePath, routes: Iterable[EdgePath], right: bool) -> tuple[float, float]:
     """Where an edge touches a box: edges on one side share it evenly, in the order in which they come."""
     beside = []
     for other in routes:

@@ -8,12 +8,12 @@
 
 A worker is the engine of `durable.runtime` with the database as its log. Workers never connect to each other. In reading order:
 
-1. `schema` and `rows`: the tables, and how the engine's keys and values become columns.
+1. `schema` and `columns`: the tables, and how the engine's keys and values become columns.
 2. `log`: one fenced transaction for all appends that arrive together.
 3. `near`: the rows that a worker keeps in memory for its current work.
 4. `session` and `share`: which workers are alive, and which partitions each of them runs.
 5. `slips`, `reading` and `sqldesk`: how any process reaches an execution.
-6. `runtime` wires these together. `client` and `transactions` share a transaction with the application.
+6. `runtime` wires these together. `caller` and `transactions` share a transaction with the application.
 
 `database` and `chores` are the plumbing: connections that reconnect, and background tasks.
 
@@ -25,7 +25,7 @@ try:
 except ImportError as missing:
     raise ImportError("PostgreSQL needs psycopg: run pip install 'durable-book[postgres]'") from missing
 
-from durable.postgres.client import cancel, result, send, submit
+from durable.postgres.caller import cancel, result, send, submit
 from durable.postgres.schema import migrate
 
 __all__ = ["cancel", "migrate", "result", "send", "submit"]

@@ -21,7 +21,7 @@ from functools import partial
 from durable.errors import ClusterError
 from durable.journal import keys
 from durable.ports import Batch
-from durable.postgres import rows
+from durable.postgres import columns
 from durable.postgres.chores import PAUSE_MAX_S, Chores, Gathering
 from durable.postgres.database import Line
 from durable.storage.memory import InMemoryStore
@@ -70,7 +70,7 @@ class NearRows:
         return self._store.scan(prefix, start=start, reverse=reverse)
 
     def _check(self, key: bytes) -> None:
-        if (workflow_id := rows.id_of(key)) not in self._checked_s:
+        if (workflow_id := columns.id_of(key)) not in self._checked_s:
             raise NotAtHand(f"the rows of {workflow_id!r} are not in this worker's memory")
 
     def write(self, committed: Batch) -> None:
@@ -79,7 +79,7 @@ class NearRows:
         for write in committed:
             key = write[0]
             ids = self._partitions.get(key[1])
-            known = None if ids is None or key[2:3] in keys.BY_TIME else ids.get(rows.id_of(key))
+            known = None if ids is None or key[2:3] in keys.BY_TIME else ids.get(columns.id_of(key))
             if known is not None:
                 kept.append(write)
                 if write[1] is None:
@@ -111,7 +111,7 @@ class NearRows:
                 each.result()
 
     async def _load(self, ids: list[str]) -> None:
-        writes, queued = rows.decode(await self._line.run(rows.LOAD, [ids, True]))
+        writes, queued = columns.decode(await self._line.run(columns.LOAD, [ids, True]))
         now_s = monotonic_s()
         for workflow_id in ids:
             if (partition := self._partitions.get(keys.partition_of(workflow_id))) is not None:
@@ -125,7 +125,7 @@ class NearRows:
     async def adopt(self, partitions: Collection[int]) -> None:
         """Load what the engine needs to adopt these partitions: their clocks, and the ids with work or undelivered envelopes."""
         self.drop(partitions)
-        found = await self._line.run(rows.RANGES, rows.whole_tables(partitions, keys.ACTIVE, keys.OUTBOX, keys.CLOCK))
+        found = await self._line.run(columns.RANGES, columns.whole_tables(partitions, keys.ACTIVE, keys.OUTBOX, keys.CLOCK))
         self._partitions.update({partition: {"": set()} for partition in partitions})
         self.write([(key, value) for workflow_id, key, value in found if not workflow_id])
         await self.bring_all({workflow_id for workflow_id, _, _ in found if workflow_id})

@@ -16,7 +16,7 @@ from durable.errors import WorkflowAlreadyExists
 from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import ENCODING, Start, Status, StatusRow
-from durable.postgres import rows
+from durable.postgres import columns
 from durable.postgres.slips import value_of
 from durable.runtime.execution import PYTHON
 from durable.runtime.localdesk import difference, not_found, purged_lately
@@ -29,10 +29,10 @@ _NOT_BORN = bytes(8)
 
 
 class Reading(NodeStorage):
-    """The result of `rows.LOAD`, read like any other store."""
+    """The result of `columns.LOAD`, read like any other store."""
 
     def __init__(self, loaded: Iterable[tuple[str, str]]) -> None:
-        writes, self._queued = rows.decode(loaded)
+        writes, self._queued = columns.decode(loaded)
         super().__init__(store := InMemoryStore())
         store.write(writes)
         for workflow_id, queued in self._queued.items():

@@ -23,9 +23,9 @@ from datetime import datetime, timedelta
 from durable.errors import ClusterError, StoreError
 from durable.journal import keys
 from durable.ports import Entropy
+from durable.postgres.columns import text
 from durable.postgres.database import Line
 from durable.postgres.log import PostgresLog
-from durable.postgres.rows import text
 from durable.postgres.schema import check_version
 from durable.world import monotonic_s
 

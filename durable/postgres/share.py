@@ -13,8 +13,8 @@ from collections.abc import Collection
 
 from durable.errors import ClusterError, NotOwner
 from durable.journal import keys
-from durable.postgres import rows
-from durable.postgres.database import Line, Refused
+from durable.postgres import columns
+from durable.postgres.database import Line, StatementRefused
 from durable.postgres.log import PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.session import Session
@@ -54,7 +54,7 @@ class Share:
             session = self._log.session
             try:
                 await self.balance()
-            except Refused as error:
+            except StatementRefused as error:
                 self._log.end(session, error)
             self._near.sweep(self._engine.live)
 
@@ -121,6 +121,6 @@ class Share:
         ends = {partition: engine.alarm.timers.window_end_ms + tenure.ahead_ms for partition, tenure in engine.here.items()}
         if ends := {partition: end_ms for partition, end_ms in ends.items() if end_ms > read[partition]}:
             bounds = [[keys.table(each, keys.TIMER) + keys.number(times[each], 8) for each in ends] for times in (read, ends)]
-            for _, key, _ in await self._line.run(rows.RANGES, bounds):
+            for _, key, _ in await self._line.run(columns.RANGES, bounds):
                 engine.alarm.add(keys.parse_timer(key))
             read.update(ends)

@@ -24,10 +24,10 @@ from msgspec import msgpack
 from durable.desk.requests import Request, Submit
 from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.postgres.chores import AT_ONCE_MAX, Chores, Gathering, Watch, nap
+from durable.postgres.columns import text
 from durable.postgres.database import Line
 from durable.postgres.log import GROUP_BYTES, PostgresLog
 from durable.postgres.near import NearRows
-from durable.postgres.rows import text
 from durable.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
 from durable.runtime.engine import Engine
 from durable.world import SystemClock

@@ -40,11 +40,11 @@ from durable.journal import forks, keys
 from durable.journal.entries import FAILURES, OPEN, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
 from durable.ports import Entropy
 from durable.postgres.chores import AT_ONCE_MAX, PAUSE_MAX_S, PAUSE_MIN_S, Chores, Gathering, Watch, closed
+from durable.postgres.columns import EXCERPT, LOAD, text, whole_tables
 from durable.postgres.database import Line
 from durable.postgres.log import PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.reading import Reading
-from durable.postgres.rows import EXCERPT, LOAD, text, whole_tables
 from durable.postgres.slips import Asking, Slip, value_of
 from durable.runtime import admin, by_time, followers, purging
 from durable.runtime.engine import Engine

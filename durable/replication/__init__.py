@@ -27,7 +27,7 @@ The messages, the disk format and the effects are in `durable.copies`. Read this
 1. `replica` (one replica's state, and the safety rules) and `home` (what a node's replicas share).
 2. The roles: `following`, `transfer` (fetching a log), `election`, `owner`.
 3. Messages that cover many partitions: `digests` (heartbeats), `quiet` (keeping them small), `reads`.
-4. Reconfiguration: `moving`, `roster`, `birth`, `rosterlog`, `voters`. For operators: `roles`, `progress`.
+4. Reconfiguration: `moving`, `roster`, `birth`, `rosterlog`, `voters`. For operators: `roles`, `lag`.
 5. `replication`, which puts it all together in the class that a shell drives.
 
 **The life of an append**, on three nodes.

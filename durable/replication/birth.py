@@ -7,7 +7,7 @@ been given the same list.
 ===================  =============================================================================================================
 step                 what happens
 ===================  =============================================================================================================
-1. Found             the founder whose name sorts first sends it to the others, every gossip interval
+1. Proposal          the founder whose name sorts first sends it to the others, every gossip interval
 2. Accepted          each founder that is empty and has the same seeds makes its answer durable and sends it; from then on it
                      joins no other first roster
 3. the cluster's id  once all have accepted, the first founder generates the id and makes roster 1 durable
@@ -24,7 +24,7 @@ Read next: `durable.replication.rosterlog`.
 
 from __future__ import annotations
 
-from durable.copies.messages import Accepted, Found, Members, Roster
+from durable.copies.messages import Accepted, Members, Proposal, Roster
 from durable.copies.rows import FOUND_KEY, encode_row
 from durable.membership.member import NodeId
 from durable.replication.home import Home
@@ -33,12 +33,12 @@ from durable.replication.home import Home
 class Birth:
     """One node's part in founding a cluster."""
 
-    def __init__(self, home: Home, found: Found | None, *, witness: bool) -> None:
+    def __init__(self, home: Home, proposal: Proposal | None, *, witness: bool) -> None:
         self._home = home
         self._witness = witness
-        self._promised = found
+        self._promised = proposal
         """The proposal that this node has accepted. It is on stable storage, or on its way there."""
-        self._wanted: Found | None = None
+        self._wanted: Proposal | None = None
         """The proposal that matches this node's own seeds and settings."""
         self._accepted: dict[NodeId, tuple[bool, bytes]] = {}
         """For each founder that has accepted: whether it is a witness, and its store id at the time."""
@@ -54,31 +54,31 @@ class Birth:
 
     def want(self, seeds: tuple[str, ...], founders: tuple[NodeId, ...]) -> None:
         """Start founding a cluster. Membership has reached every seed, and ``founders`` are their names."""
-        self._wanted = Found(tuple(sorted(seeds)), tuple(sorted(founders)), self._home.tuning.settings)
+        self._wanted = Proposal(tuple(sorted(seeds)), tuple(sorted(founders)), self._home.tuning.settings)
         self.beat()
 
     def beat(self) -> None:
         """Called every gossip interval. The first founder asks the nodes that have not accepted yet."""
-        found, home = self._wanted, self._home
-        if found is None or home.me != found.founders[0] or not self._accept(found):
+        proposal, home = self._wanted, self._home
+        if proposal is None or home.me != proposal.founders[0] or not self._accept(proposal):
             return
-        for node in found.founders:
+        for node in proposal.founders:
             if node != home.me and node not in self._accepted:
-                home.send_synced(node, found)
+                home.send_synced(node, proposal)
 
-    def _accept(self, found: Found) -> bool:
+    def _accept(self, proposal: Proposal) -> bool:
         if self._promised is None:
-            self._promised = found
-            self._mark = self._home.persist([(FOUND_KEY, encode_row(found))])
-        return self._promised == found
+            self._promised = proposal
+            self._mark = self._home.persist([(FOUND_KEY, encode_row(proposal))])
+        return self._promised == proposal
 
-    def on_found(self, sender: NodeId, found: Found) -> None:
+    def on_proposal(self, sender: NodeId, proposal: Proposal) -> None:
         """Accept a proposal only if it matches our own and comes from its first founder."""
         home = self._home
-        if found != self._wanted or sender != found.founders[0]:
+        if proposal != self._wanted or sender != proposal.founders[0]:
             home.dropped["another birth"] += 1
-        elif self._accept(found):
-            home.send_synced(sender, Accepted(found.founders, self._witness, home.stores.get(sender, b"")))
+        elif self._accept(proposal):
+            home.send_synced(sender, Accepted(proposal.founders, self._witness, home.stores.get(sender, b"")))
 
     def on_accepted(self, sender: NodeId, accepted: Accepted) -> None:
         home = self._home
@@ -90,13 +90,13 @@ class Birth:
 
     def settle(self, synced_mark: int) -> None:
         """Create the first roster if all founders have accepted and this node's own acceptance is durable."""
-        found, home = self._wanted, self._home
-        if found is None or self._promised != found or home.me != found.founders[0] or synced_mark < self._mark:
+        proposal, home = self._wanted, self._home
+        if proposal is None or self._promised != proposal or home.me != proposal.founders[0] or synced_mark < self._mark:
             return
         self._accepted = {node: said for node, said in self._accepted.items() if home.stores.get(node) == said[1]}
         self._accepted[home.me] = self._witness, home.store_id
-        if all(node in self._accepted for node in found.founders):
-            self.decided = self.first_roster({node: self._accepted[node][1] for node in found.founders})
+        if all(node in self._accepted for node in proposal.founders):
+            self.decided = self.first_roster({node: self._accepted[node][1] for node in proposal.founders})
 
     def first_roster(self, voters: Members) -> Roster:
         """Roster 1, with an id that no other cluster has."""

@@ -29,10 +29,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from durable.copies.effects import Committed, Owned
-from durable.copies.frames import ENTRY_BYTES_MAX, FRAME_BYTES
 from durable.copies.lines import Lines, checksum
 from durable.copies.messages import ZERO, Ack, Append, DigestLine, Epoch, HandOver, LineAnswer, Members, Sync
 from durable.copies.rows import Seal, encode_entry, encode_row
+from durable.copies.sizes import ENTRY_BYTES_MAX, FRAME_BYTES
 from durable.errors import NoQuorum, NotOwner, Overloaded, ValueTooLarge
 from durable.membership.member import NodeId
 from durable.ports import Batch
@@ -56,7 +56,7 @@ class Peer:
 
     def __init__(self, now: float) -> None:
         self.goal, self.goal_at = 0, now
-        """An index, and when it was the last. A copy whose ``match`` is below it has lagged since then (`progress`)."""
+        """An index, and when it was the last. A copy whose ``match`` is below it has lagged since then (`lag`)."""
         self.listed = 0
         """The checksum of the last digest line that was sent to the peer."""
         self.match = NOT_ADOPTED

@@ -37,7 +37,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from durable.copies.effects import Apply, Lost
-from durable.copies.log import LogTail
 from durable.copies.messages import ZERO, Ack, Epoch, Promise, Superseded
 from durable.copies.rows import (
     ROSTER,
@@ -52,6 +51,7 @@ from durable.copies.rows import (
     log_prefix,
     state_key,
 )
+from durable.copies.tail import LogTail
 from durable.errors import StoreCorrupted
 from durable.membership.member import NodeId
 from durable.ports import Write

@@ -510,7 +510,7 @@ class Replication:
             messages.DigestAnswer: self._digests.on_answer,
             messages.Confirm: self._reads.answer,
             messages.Confirmed: self._reads.on_confirmed,
-            messages.Found: self._voters.on_found,
+            messages.Proposal: self._voters.on_proposal,
             messages.Accepted: self._voters.on_accepted,
             messages.RosterNews: self._voters.on_roster,
             messages.AskChange: self._voters.on_ask,

@@ -2,7 +2,7 @@
 
 **Limits.** This is one node's view, based on the newest roster that it knows and the store ids that its peers last reported.
 
-Read next: `durable.replication.progress`.
+Read next: `durable.replication.lag`.
 """
 
 from __future__ import annotations

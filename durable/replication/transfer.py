@@ -32,9 +32,9 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 from durable.copies.effects import SendSnapshot
-from durable.copies.log import LogTail
 from durable.copies.messages import ZERO, BaseHeld, Epoch, Fetch, Members, Piece, Refused, SnapshotPiece
 from durable.copies.rows import ROSTER, applied_row, is_entry, log_key, log_prefix
+from durable.copies.tail import LogTail
 from durable.membership.member import NodeId
 from durable.ports import Write
 from durable.replication.home import doubled

@@ -21,11 +21,11 @@ from durable.copies.effects import RosterChanged
 from durable.copies.messages import (
     Accepted,
     AskChange,
-    Found,
     Hello,
     Members,
     Plan,
     PlanReady,
+    Proposal,
     Roster,
     RosterNews,
 )
@@ -328,11 +328,11 @@ class Voters:
             self._told_at[sender] = home.now
             home.send_synced(sender, RosterNews(roster))  # type: ignore[arg-type]
 
-    def on_found(self, sender: NodeId, found: Found) -> None:
+    def on_proposal(self, sender: NodeId, proposal: Proposal) -> None:
         if self.roster is not None:
             self.home.send_synced(sender, RosterNews(self.roster))  # a veto: a cluster already exists
         else:
-            self.birth.on_found(sender, found)
+            self.birth.on_proposal(sender, proposal)
 
     def on_accepted(self, sender: NodeId, accepted: Accepted) -> None:
         self.birth.on_accepted(sender, accepted)

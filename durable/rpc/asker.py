@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from durable.membership.member import NodeAddress
 from durable.ports import Link
-from durable.rpc.calls import RpcClient
+from durable.rpc.endpoints import RpcClient
 from durable.rpc.frames import ANSWER
 from durable.rpc.peers import Peers
 

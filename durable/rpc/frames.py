@@ -7,9 +7,9 @@ stream  ``m``  a packet of the membership core (`durable.membership.messages`)  
 stream  ``v``  a request for the node's view, from anyone with the key, member or not  a `NodeView`, in msgpack
 stream  ``h``  the same, with the details that ``durable health`` needs                a `NodeView` with a `Report`
 stream  ``d``  a `Dismissal`: an operator takes a node out of the cluster              a refusal; empty if it has begun
-link    ``q``  a request (`durable.rpc.calls`)                                         an ``a`` frame on the same link
+link    ``q``  a request (`durable.rpc.endpoints`)                                     an ``a`` frame on the same link
 link    ``a``  an answer
-link    ``c``  the card of a folder's guest (`durable.sharing.host`)                   a frame with the host's card
+link    ``c``  the card of a folder's guest (`durable.sharing.folderhost`)             a frame with the host's card
 link    ``r``  messages of the replication core                                        left to the core
 ======  =====  ======================================================================  ================================
 

@@ -6,7 +6,7 @@ one of the tables here. Two requests are not meant for a desk: `Owners` and `Wit
 An error travels as a `WireError`: the name of a class of `durable.errors`, and its arguments. Any other error arrives as a
 `ClusterError` with its text.
 
-Read next: `durable.rpc.calls`.
+Read next: `durable.rpc.endpoints`.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from durable.desk.requests import Request
 from durable.errors import ClusterError, DurableError, FunctionFailed
 from durable.membership.member import NodeAddress
 
-Owned: TypeAlias = tuple[int, str, int]
+Ownership: TypeAlias = tuple[int, str, int]
 """A partition, its owner, and the epoch's counter."""
 
 
-class Owners(Request[list[Owned]], frozen=True, tag="owners"):
+class Owners(Request[list[Ownership]], frozen=True, tag="owners"):
     """Which node owns each partition, as far as the receiver knows."""
 
 
@@ -35,7 +35,7 @@ class Withdraw(Request[None], frozen=True, tag="forget"):
     """The caller has stopped waiting for the request with this number. There is no answer."""
 
 
-ANSWERS: dict[type[Request[Any]], Any] = {**requests.ANSWERS, Owners: list[Owned]}
+ANSWERS: dict[type[Request[Any]], Any] = {**requests.ANSWERS, Owners: list[Ownership]}
 """The type of the answer to each request."""
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""Holds back calls that may not begin yet: because of a `Limit`, or because a suspect of `durable.runtime.crashes` runs alone.
+"""Holds back calls that may not begin yet: because of a `Limit`, or because a suspect of `durable.runtime.probation` runs alone.
 
 Such a call is *set aside*. It holds no slot and no thread, and its execution may be parked. The execution keeps its active row, so
 the next process asks again. When its turn comes, the call continues as if the timer before a retry had fired.
@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any
 from durable.errors import ReplayError, WorkflowError
 from durable.journal import failures, keys
 from durable.journal.entries import EntryType
-from durable.runtime.crashes import Crashes, Probation
 from durable.runtime.execution import Execution
 from durable.runtime.limits import Limits, Ticket
 from durable.runtime.operations import Answer
+from durable.runtime.probation import Crashes, Probation
 from durable.runtime.state import NodeState
 from durable.workflows.operation import Operation
 

@@ -55,7 +55,7 @@ from durable.runtime.execution import Execution
 from durable.runtime.operations import Answer
 from durable.runtime.slices import Slices
 from durable.runtime.state import Tenure
-from durable.runtime.transitions import Event
+from durable.runtime.transitions import Trigger
 from durable.workflows.definition import REGISTRY
 
 T = TypeVar("T")
@@ -258,7 +258,7 @@ class LocalDesk:
                 await self._settled(partition)
                 raise WorkflowError(f"{workflow_id!r} has stopped because its code does not match its journal")
             execution.paused = True
-            execution.move(Event.PAUSE)
+            execution.move(Trigger.PAUSE)
             engine.calls.pause(execution)
             batch = engine.put_down(execution)
             execution.status_write(batch, execution.now_ms())
@@ -273,7 +273,7 @@ class LocalDesk:
         execution = await self._found(workflow_id)
         if execution is not None and execution.paused:
             execution.paused = False
-            execution.move(Event.RESUME)
+            execution.move(Trigger.RESUME)
             execution.status_write(engine.batch(execution), execution.now_ms())
             engine.batches.after(partition, engine.scheduler.wake, execution)
         await self._recorded(partition, workflow_id)

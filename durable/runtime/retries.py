@@ -19,7 +19,7 @@ from durable.ports import Write
 from durable.runtime.batches import size_of
 from durable.runtime.execution import child_base
 from durable.runtime.state import NodeState
-from durable.runtime.transitions import Event
+from durable.runtime.transitions import Trigger
 from durable.storage.node import attempt_write, journal_prefix
 
 
@@ -41,7 +41,7 @@ def retry(
         )
     execution = engine.bring_in(workflow_id, replace(row, run=start.run, error=None))
     execution.start = start
-    execution.move(Event.RETRY)
+    execution.move(Trigger.RETRY)
     batch = engine.put_down(execution)  # it is replayed from its rows, so they must be durable first
     batch.cut()
     batch.writes += writes

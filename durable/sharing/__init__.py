@@ -4,7 +4,7 @@ The process that has the folder's lock is the *host*. The others are *guests*: t
 use. When the host ends, a guest takes the folder over.
 
 Read in this order: `succession` (which process should host), `program` (how a process describes itself), `seat` (how it
-changes its role), `guest` and `host` (the two ends of a link), `folder` (the real `durable.ports.Place`;
+changes its role), `guest` and `folderhost` (the two ends of a link), `place` (the real `durable.ports.Place`;
 `durable.sim.places` is the simulated one).
 
 Read next: `durable.sharing.succession`.

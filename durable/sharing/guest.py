@@ -9,7 +9,7 @@ How it works: a request that gets no answer is repeated, with the same id, to wh
 `Unreachable`       in all other cases; nothing was done
 ==================  ================================================================
 
-Read next: `durable.sharing.host`.
+Read next: `durable.sharing.folderhost`.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from msgspec.structs import replace
 from durable.desk.requests import A, Request, Submit, Wait
 from durable.errors import DurableError, NotRegistered, OutcomeUnknown, Overloaded, StoreClosed, Unanswered, Unreachable
 from durable.rpc.asker import LinksOnly
-from durable.rpc.calls import Questions
+from durable.rpc.endpoints import Questions
 from durable.rpc.frames import ANSWER, CARD
 from durable.rpc.remote import SLICE_S
-from durable.sharing.host import Welcome
+from durable.sharing.folderhost import Welcome
 
 if TYPE_CHECKING:
     from durable.ports import Link

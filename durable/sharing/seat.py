@@ -12,7 +12,7 @@
 How it works: one task, `Seat._live`, makes every change between `open` and `close`. Requests only wait for it. The lock is checked
 first and the link second, so a dead host's address means nothing, and a host that is merely stopped keeps its folder.
 
-A host without guests has no such task, and has imported neither `guest` nor `host`.
+A host without guests has no such task, and has imported neither `guest` nor `folderhost`.
 
 Read next: `durable.sharing.guest`.
 """
@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from durable.desk.requests import A, Request
     from durable.ports import Entropy, Place, Receiver, Store
     from durable.runtime.running import Running
+    from durable.sharing.folderhost import FolderHost
     from durable.sharing.guest import Guest
-    from durable.sharing.host import FolderHost
 
 log = logging.getLogger("durable")
 LOOK_S, LOOK_S_MAX = 0.01, 0.1
@@ -246,7 +246,7 @@ class Seat:
     async def _greet(self) -> Receiver:
         """Return the receiver for guests, once the executions have been resumed."""
         with no_fork:
-            from durable.sharing.host import FolderHost
+            from durable.sharing.folderhost import FolderHost
 
         while self.running is None:
             await self._news.wait()

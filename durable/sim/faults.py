@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from durable.membership.member import NodeId
     from durable.sim.world import SimWorld
 
-Ending = Callable[[], object]
+Undo = Callable[[], object]
 GROW_MAX = 2
 DRAWS_MAX = 20
 STAYS = 0.15
@@ -48,7 +48,7 @@ class Fault:
 
     weight: int
     """How often it happens, relative to the other kinds."""
-    begin: Callable[[Storm], Ending | None]
+    begin: Callable[[Storm], Undo | None]
     """Injects the fault and returns a function that ends it, or returns None if the fault is impossible now."""
     low_s: float
     high_s: float
@@ -94,7 +94,7 @@ class Storm:
         self._cuts: Counter[tuple[str, str]] = Counter()
         """How many faults are cutting each path. A path is mended when its count reaches 0."""
         self.healed = False
-        self.before_healing: list[Ending] = []
+        self.before_healing: list[Undo] = []
         """Ends the nodes that are still stopping, so that `heal` can start them again."""
 
     # Beginning and ending
@@ -116,7 +116,7 @@ class Storm:
                 self._plan_end(self._kinds[kind], end)
                 return
 
-    def _plan_end(self, fault: Fault, end: Ending) -> None:
+    def _plan_end(self, fault: Fault, end: Undo) -> None:
         share, stays = self.random.random() ** 2, self.random.random() < STAYS
         lasts_s = fault.low_s + (fault.high_s - fault.low_s) * share
         if not stays:
@@ -175,7 +175,7 @@ class Storm:
         self.random.shuffle(names)
         return names
 
-    def crash(self, name: str) -> Ending:
+    def crash(self, name: str) -> Undo:
         self.world.crash(name, power=self.random.random() < 0.5)
         return lambda: self.start(name)
 
@@ -183,7 +183,7 @@ class Storm:
         if not self.world.machines[name].running and name not in self.left:
             self.world.start(name)
 
-    def cut(self, pairs: Sequence[tuple[str, str]]) -> Ending:
+    def cut(self, pairs: Sequence[tuple[str, str]]) -> Undo:
         for pair in pairs:
             self._cuts[pair] += 1
             self.world.cut(*pair)
@@ -196,7 +196,7 @@ class Storm:
 
         return mend
 
-    def weather(self, **changes: Any) -> Ending:
+    def weather(self, **changes: Any) -> Undo:
         """Degrade the network for a while. If two changes to the same setting overlap, the later one wins."""
         number = len(self.happened) + self.happened.total()
         self._weather[number] = changes
@@ -227,12 +227,12 @@ class Storm:
         return True
 
 
-def _crash(storm: Storm) -> Ending | None:
+def _crash(storm: Storm) -> Undo | None:
     name = storm.anyone()
     return None if name is None else storm.crash(name)
 
 
-def _stop(storm: Storm) -> Ending | None:
+def _stop(storm: Storm) -> Undo | None:
     """As a supervisor does it: SIGTERM, SIGKILL if the node takes too long, and a new start."""
     name, world = storm.anyone(), storm.world
     if name is None:
@@ -252,7 +252,7 @@ def _stop(storm: Storm) -> Ending | None:
     return restart
 
 
-def _crash_all(storm: Storm) -> Ending | None:
+def _crash_all(storm: Storm) -> Undo | None:
     names = storm.running()
     ends = [storm.crash(name) for name in names]
     storm.random.shuffle(ends)
@@ -264,7 +264,7 @@ def _crash_all(storm: Storm) -> Ending | None:
     return start
 
 
-def _pause(storm: Storm) -> Ending | None:
+def _pause(storm: Storm) -> Undo | None:
     name = storm.anyone()
     if name is None:
         return None
@@ -272,7 +272,7 @@ def _pause(storm: Storm) -> Ending | None:
     return lambda: storm.world.resume(name)
 
 
-def _partition(storm: Storm) -> Ending | None:
+def _partition(storm: Storm) -> Undo | None:
     names = [name for name in storm.world.machines if name not in storm.left]
     if len(names) < 2:
         return None
@@ -282,12 +282,12 @@ def _partition(storm: Storm) -> Ending | None:
     return storm.cut([pair for a in one for b in two for pair in ((a, b), (b, a))])
 
 
-def _isolate(storm: Storm) -> Ending | None:
+def _isolate(storm: Storm) -> Undo | None:
     name = storm.anyone()
     return None if name is None else storm.cut([pair for other in storm.others(name) for pair in ((name, other), (other, name))])
 
 
-def _one_way(storm: Storm) -> Ending | None:
+def _one_way(storm: Storm) -> Undo | None:
     name = storm.anyone()
     if name is None:
         return None
@@ -296,30 +296,30 @@ def _one_way(storm: Storm) -> Ending | None:
     return storm.cut([(name, other) if mute else (other, name) for other in others[: storm.random.randint(1, max(1, len(others)))]])
 
 
-def _partial(storm: Storm) -> Ending | None:
+def _partial(storm: Storm) -> Undo | None:
     name = storm.anyone()
     if name is None:
         return None
     return storm.cut([pair for other in storm._company(storm.world, name) for pair in ((name, other), (other, name))])
 
 
-def _loss(storm: Storm) -> Ending | None:
+def _loss(storm: Storm) -> Undo | None:
     return storm.weather(loss=storm.random.choice([0.05, 0.2, 0.5]))
 
 
-def _delay(storm: Storm) -> Ending | None:
+def _delay(storm: Storm) -> Undo | None:
     return storm.weather(delay_s=storm.random.choice([(0.01, 0.1), (0.05, 0.5), (0.2, 2.0)]))
 
 
-def _duplication(storm: Storm) -> Ending | None:
+def _duplication(storm: Storm) -> Undo | None:
     return storm.weather(duplication=0.3)
 
 
-def _reorder(storm: Storm) -> Ending | None:
+def _reorder(storm: Storm) -> Undo | None:
     return storm.weather(reorder=0.5, reorder_s=0.5)
 
 
-def _slow_sync(storm: Storm) -> Ending | None:
+def _slow_sync(storm: Storm) -> Undo | None:
     name = storm.anyone()
     if name is None:
         return None
@@ -333,7 +333,7 @@ def _slow_sync(storm: Storm) -> Ending | None:
     return end
 
 
-def _failing_sync(storm: Storm) -> Ending | None:
+def _failing_sync(storm: Storm) -> Undo | None:
     name = storm.anyone()
     if name is None or not storm.may_lose(name):
         return None
@@ -342,7 +342,7 @@ def _failing_sync(storm: Storm) -> Ending | None:
     return lambda: storm.start(name)
 
 
-def _wipe(storm: Storm) -> Ending | None:
+def _wipe(storm: Storm) -> Undo | None:
     name = storm.anyone()
     if name is None or not storm.may_lose(name):
         return None
@@ -351,7 +351,7 @@ def _wipe(storm: Storm) -> Ending | None:
     return start
 
 
-def _clock(storm: Storm) -> Ending | None:
+def _clock(storm: Storm) -> Undo | None:
     name = storm.anyone()
     if name is None:
         return None
@@ -360,7 +360,7 @@ def _clock(storm: Storm) -> Ending | None:
     return lambda: storm.world.set_clock(name, -by_s)
 
 
-def _grow(storm: Storm) -> Ending | None:
+def _grow(storm: Storm) -> Undo | None:
     if storm.grown >= GROW_MAX:
         return None
     storm.grown += 1
@@ -368,7 +368,7 @@ def _grow(storm: Storm) -> Ending | None:
     return lambda: None
 
 
-def _shrink(storm: Storm) -> Ending | None:
+def _shrink(storm: Storm) -> Undo | None:
     running = storm.running()
     if len(running) <= RUNNING_MIN:
         return None

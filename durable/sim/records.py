@@ -49,7 +49,7 @@ class Sent:
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class Transmission:
     """Any datagram or frame that one machine sends to another, and whether it arrives."""
 
     at: float

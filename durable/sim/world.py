@@ -50,7 +50,7 @@ from durable.membership.member import NodeAddress, NodeId
 from durable.sim.eventqueue import EventQueue
 from durable.sim.network import Faults, SimNetwork
 from durable.sim.process import Machine, MakeNode, SimNode, SimProcess, Watcher
-from durable.sim.records import Note, Said, Sent, packet_of
+from durable.sim.records import Note, Sent, Transmission, packet_of
 from durable.storage.node import NodeStorage
 
 if TYPE_CHECKING:
@@ -118,7 +118,7 @@ class SimWorld:
         """The uncaught exceptions, as text."""
         self.on_sent: Callable[[Sent], object] | None = None
         """Called for each membership packet that is sent."""
-        self.on_said: Callable[[Said], object] | None = None
+        self.on_said: Callable[[Transmission], object] | None = None
         """Called for every datagram and frame that is sent."""
         self.datagrams = 0
         self.datagram_bytes_max = 0
@@ -404,7 +404,7 @@ class SimWorld:
     def _tell_sent(self, process: SimProcess, to: NodeAddress, data: bytes, delays: tuple[float, ...]) -> None:
         if self.on_said is not None:
             arrives = bool(delays) and self.passes(process.machine.address, to)
-            self.on_said(Said(process.now, NodeId(process.name), to, arrives))
+            self.on_said(Transmission(process.now, NodeId(process.name), to, arrives))
         if self.on_sent is not None:
             packet, arrivals = packet_of(data), tuple([process.now + delay_s for delay_s in delays])
             if packet is not None:

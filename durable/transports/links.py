@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from durable.ports import Receiver
 
 LINK_FRAME_BYTES_MAX = 40 * 2**20
-"""The longest entry of a replicated log (`durable.copies.frames`), plus the message around it."""
+"""The longest entry of a replicated log (`durable.copies.sizes`), plus the message around it."""
 
 LINK_BYTES_MAX = 64 * 2**20
 LINKS_MAX = 512

@@ -73,7 +73,7 @@ class Channel(Protocol):
     def open(self, sealed: bytes) -> bytes: ...
 
 
-class Seal(Protocol):
+class Sealer(Protocol):
     """Seals and opens packets. A method that raises `Rejected` has changed nothing."""
 
     def seal(self, packet: bytes) -> bytes: ...

@@ -11,17 +11,17 @@ The page uses only the public methods of a runtime, so it is the same for a fold
 =========== ==========================================================
 module      what it knows
 =========== ==========================================================
-`gate`      who may come in
+`guard`     who may come in
 `source`    how the store is asked
 `routes`    what each address reads or does
 `markup`    how text becomes HTML, and the frame around every page
 `phrases`   how times, errors, values and waits are put into words
 `lists`     the lists of executions and of schedules
-`execution` one execution, with its buttons
+`detail`    one execution, with its buttons
 `steps`     its steps, which are also its timeline
 =========== ==========================================================
 
-Read next: `durable.ui.gate`.
+Read next: `durable.ui.guard`.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ try:
 except ImportError as missing:
     raise ImportError(f"the page needs the package {missing.name}: pip install 'durable-book[ui]'") from missing
 
-from durable.ui.gate import Allow, Gate
+from durable.ui.guard import Allow, Guard
 from durable.ui.routes import Routes
 from durable.ui.source import Runtime
 
@@ -53,4 +53,4 @@ def app(orders: Face | Opening, *, allow: Allow | None = None, token: str | None
     """
     if not isinstance(orders, Face | Opening):
         raise TypeError(f"the page takes the result of durable.open or durable.connect, not a {type(orders).__name__}")
-    return Gate(Routes(Runtime(orders), name).app, allow, token)
+    return Guard(Routes(Runtime(orders), name).app, allow, token)

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from durable import StoreLocked, Unreachable
 from durable.ports import Link, Place
-from durable.sharing import folder as folders
-from durable.sharing.folder import FolderPlace
+from durable.sharing import place as folders
+from durable.sharing.place import FolderPlace
 from durable.sim.places import SimFolder, SimPlace
 from durable.sim.world import SimWorld
 from durable.world import SystemEntropy

@@ -27,13 +27,13 @@ require()
 import postgres_app as app
 import psycopg
 
-from durable.postgres import log, rows
+from durable.postgres import columns, log
 
 NO_FENCE = "create or replace function durable.fence(s bigint, g bigint, p smallint[]) returns boolean return true"
 
 
 def group(session: int, number: int, value: bytes) -> list[Any]:
-    return [session, number, [7], *rows.encode({keys.table(7, keys.CLOCK): value})]
+    return [session, number, [7], *columns.encode({keys.table(7, keys.CLOCK): value})]
 
 
 def test_a_duplicate_that_wakes_up_after_later_groups_changes_nothing(db: Schema) -> None:

@@ -414,7 +414,7 @@ FORKED_DURING_AN_IMPORT = """
 
     class Slow:
         def find_spec(self, name: str, path: object, target: object = None) -> None:
-            if name == "durable.sharing.host":
+            if name == "durable.sharing.folderhost":
                 importing.set()
                 time.sleep(0.5)
 

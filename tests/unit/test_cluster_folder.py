@@ -10,7 +10,7 @@ import pytest
 
 import durable
 from durable.cluster import ClusterClient, ClusterConfig, ClusterNode
-from durable.cluster.folder import NAME_KEY, claim
+from durable.cluster.identity import NAME_KEY, claim
 from durable.copies.messages import Members, Roster
 from durable.copies.rows import ROSTER_KEY, ReplicaState, encode_row, state_key
 from durable.errors import JoinRejected, Unreachable

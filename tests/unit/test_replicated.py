@@ -12,8 +12,8 @@ import pytest
 from stores import FailingStore
 
 from durable.cluster.replicated import WARN_EVERY_S, ReplicatedLog
-from durable.copies.frames import ENTRY_BYTES_MAX, FRAME_BYTES, FRAME_MESSAGES_MAX, frames
 from durable.copies.messages import Ack, Append, Epoch, Hello, Message, Roster, decode
+from durable.copies.sizes import ENTRY_BYTES_MAX, FRAME_BYTES, FRAME_MESSAGES_MAX, frames
 from durable.copies.tuning import ReplicationTuning
 from durable.errors import ClusterError, NotOwner, Overloaded, ProtocolError, StoreError, StoreFull, ValueTooLarge
 from durable.journal.keys import table

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from durable.copies.log import LogTail
 from durable.copies.rows import (
     PREFIX,
     Loaded,
@@ -24,6 +23,7 @@ from durable.copies.rows import (
     log_key,
     state_key,
 )
+from durable.copies.tail import LogTail
 from durable.errors import StoreCorrupted
 from durable.journal.keys import NODE
 from durable.membership.member import NodeId

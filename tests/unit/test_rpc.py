@@ -31,7 +31,7 @@ from durable.errors import (
 )
 from durable.journal.entries import Command, EntryType, Start, Status, StatusRow
 from durable.membership.member import NodeAddress
-from durable.rpc import calls as rpc
+from durable.rpc import endpoints as rpc
 from durable.rpc import peers
 from durable.rpc.frames import ANSWER, REQUEST
 from durable.rpc.wire import ANSWERS, KINDS, AnyRequest, Owners, WireError, error_of, fault_of

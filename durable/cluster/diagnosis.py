@@ -28,7 +28,7 @@ import msgspec
 from durable.cluster.ask import NodeView, Report, Survey
 from durable.journal.keys import PARTITIONS
 from durable.membership.member import MemberStatus, NodeId
-from durable.replication.progress import Progress
+from durable.replication.lag import Progress
 from durable.replication.roles import Role
 
 CLOCK_S_MAX = 1.0

@@ -1,10 +1,10 @@
 """`FolderHost`: the host's end of the links to its guests.
 
 How it works: a guest sends its card, and the host answers with a `Welcome`. All other frames are requests and their answers
-(`durable.rpc.calls`). A host that is leaving does not answer requests: its links end in a moment, and each guest asks the next
+(`durable.rpc.endpoints`). A host that is leaving does not answer requests: its links end in a moment, and each guest asks the next
 host.
 
-Read next: `durable.sharing.folder`.
+Read next: `durable.sharing.place`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from durable.desk.requests import Request, Submit
 from durable.errors import NotRegistered, StoreError
 from durable.rpc.asker import LinksOnly
-from durable.rpc.calls import RpcServer
+from durable.rpc.endpoints import RpcServer
 from durable.rpc.frames import CARD, REQUEST
 from durable.sharing.succession import HostCard, better_host, heir_of
 

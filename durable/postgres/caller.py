@@ -31,9 +31,9 @@ from durable.errors import MailRefused, NotAllowedHere
 from durable.journal import keys
 from durable.journal.codec import ANY, MISSING, VALUE_BYTES_MAX, encode_value
 from durable.postgres.chores import PAUSE_MAX_S, PAUSE_MIN_S
+from durable.postgres.columns import LOAD
 from durable.postgres.database import Arguments, in_schema
 from durable.postgres.reading import Reading
-from durable.postgres.rows import LOAD
 from durable.postgres.schema import check_version
 from durable.postgres.slips import INSERT, Slip, columns
 from durable.workflows.definition import Workflow

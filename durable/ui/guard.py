@@ -30,7 +30,7 @@ HEADERS = {
 }
 
 
-class Gate:
+class Guard:
     """ASGI middleware around the whole page. `durable.ui.app` explains ``allow`` and ``token``."""
 
     def __init__(self, app: ASGIApp, allow: Allow | None, token: str | None) -> None:

@@ -41,7 +41,7 @@ from durable.desk.requests import Outcome, Request, Wait
 from durable.errors import ClusterError, DurableError, EncodingError, Overloaded, TooManyClients, Unanswered, Unreachable
 from durable.rpc.frames import ANSWER, REQUEST
 from durable.rpc.peers import Peers
-from durable.rpc.wire import ANSWERS, Ask, Numbered, Owned, Owners, Response, WireError, Withdraw, error_of, fault_of
+from durable.rpc.wire import ANSWERS, Ask, Numbered, Owners, Ownership, Response, WireError, Withdraw, error_of, fault_of
 from durable.world import begin_later
 
 if TYPE_CHECKING:
@@ -229,7 +229,7 @@ class RpcServer:
         desk: Desk,
         dropped: Counter[str],
         *,
-        owners: Callable[[], list[Owned]] | None = None,
+        owners: Callable[[], list[Ownership]] | None = None,
         copy: Callable[[str], StatusRow | None] | None = None,
         relay: Callable[[NodeAddress, Request[Any]], Awaitable[Any]] | None = None,
     ) -> None:

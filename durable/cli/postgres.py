@@ -11,7 +11,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import Any, NoReturn, TypeVar
 
-from durable.cli.tables import complain, usage
+from durable.cli.output import complain, usage
 from durable.desk.face import Face
 from durable.runtime.opening import connect
 from durable.storage.names import is_database, without_password
