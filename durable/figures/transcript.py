@@ -35,8 +35,9 @@ from dataclasses import replace
 from durable.figures.replicascript import ReplicaStage
 from durable.membership.member import Claim, MemberStatus
 from durable.membership.messages import Exchange, Join, JoinAck, Packet, Ping, PingReq, Refused
+from durable.sim.beliefs import Beliefs
 from durable.sim.network import Faults
-from durable.sim.records import Beliefs, Note, Sent
+from durable.sim.records import Note, Sent
 from durable.sim.world import SimWorld
 
 

@@ -18,8 +18,8 @@ from typing import Any, Protocol
 
 from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
 from durable.membership.messages import Exchange, JoinAck, Packet, PingReq
-from durable.notebook.beliefs import Noted, seconds
 from durable.notebook.figure import Figure
+from durable.notebook.history import Noted, seconds
 from durable.notebook.looks import in_order
 from durable.notebook.sequence import BAD, DOUBT, GOOD, Arrow, Note, sequence
 
@@ -71,7 +71,7 @@ def packet_exchange(sent: Iterable[SentPacket], beliefs: Iterable[Noted] = (), n
     """A sequence diagram of packets, and of the changes of belief between them.
 
     Args:
-        sent: the packets, each by the host names of its ends.
+        sent: the packets, whose senders and receivers are identified by host name.
         beliefs: changes of belief, each a note on its observer's line.
         names: the members from left to right; by default all that occur, sorted.
     """

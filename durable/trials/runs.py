@@ -16,9 +16,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from durable.cluster.config import PRESETS
+from durable.sim.beliefs import Beliefs
 from durable.sim.checks import LawBroken, Laws, Membership, NothingUnhandled, hold_in_the_end
 from durable.sim.faults import Fault, Storm
-from durable.sim.records import Beliefs
 from durable.sim.world import SimWorld
 from durable.trials.clients import Clients
 from durable.trials.journals import Journals

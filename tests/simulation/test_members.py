@@ -10,9 +10,9 @@ import pytest
 
 from durable.cluster import ClusterNode
 from durable.membership.member import MemberStatus, NodeId
+from durable.sim.beliefs import Beliefs
 from durable.sim.checks import Membership, NothingUnhandled, hold_in_the_end, missing
 from durable.sim.network import Faults
-from durable.sim.records import Beliefs
 from durable.sim.world import SimWorld
 
 NAMES = [f"node-{number}" for number in range(1, 6)]

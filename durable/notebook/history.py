@@ -13,7 +13,7 @@ dots      LEFT
 (none)    nothing: it is not in the observer's list
 ========= =============================================
 
-It takes the `Belief` records of a `LocalCluster` (its ``history``) or of a simulated `Swarm` (its ``beliefs``). The text
+It takes the changes of belief of a `LocalCluster` (its ``history``) or of a simulated `Swarm` (its ``beliefs``). The text
 version gives the order of events without their times, so that two runs read alike.
 
 Read next: `durable.notebook.sequence`.
