@@ -158,11 +158,11 @@ class Replicas:
                 self.tell(station.name, lambda core: core.seen(self.queue.now, name, live))
 
     def append(self, name: NodeId, *values: str) -> None:
-        """Ask a node to append entries, all in one turn. Raises what its core raises."""
+        """Ask a node to append entries, all in one turn. Errors from its core propagate."""
         self.tell(name, lambda core: [core.append(self.queue.now, P, [(RANGE + value.encode(), b"")]) for value in values])
 
     def confirm(self, name: NodeId) -> None:
-        """Ask a node whether it still owns the partition. Raises what its core raises."""
+        """Ask a node whether it still owns the partition. Errors from its core propagate."""
         self.tell(name, lambda core: core.confirm(self.queue.now, P))
 
     def tell(self, name: NodeId, what: Callable[[Replication], object]) -> None:

@@ -11,7 +11,7 @@ of all packets for comparing runs.
 
 ===========  ===========================================================================================
 crash        the process is gone; what it had not sent is never sent
-pause        as by SIGSTOP: packets pile up in its sockets (256, then they are lost), its timers come late
+pause        as by SIGSTOP: packets pile up in its sockets (256, then they are lost), its timers fire late
 ===========  ===========================================================================================
 
 **Limits.** There are no restarts: each name is started only once.
@@ -102,7 +102,7 @@ class Swarm:
         return process
 
     def start_converged(self, count: int) -> None:
-        """Start node-1 to node-``count``, who know each other already."""
+        """Start node-1 to node-``count``, which already know each other."""
         names = [NodeId(f"node-{number}") for number in range(1, count + 1)]
         claims = [Claim(name, self.address_of(name), 1, 0, MemberStatus.ALIVE, name) for name in names]
         for name in names:
@@ -157,7 +157,7 @@ class Swarm:
         return NodeAddress(host, 7800)
 
     def alive(self) -> list[Process]:
-        """The processes that run (paused ones too), in the order of their first start."""
+        """The running processes, including paused ones, in the order they were started."""
         return [process for process in self.processes.values() if process.running]
 
     def belief(self, observer: str, subject: str) -> MemberStatus | None:

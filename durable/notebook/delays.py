@@ -1,6 +1,6 @@
-"""The delays between attempts, beside the policy that gives them.
+"""The delays between attempts, beside the policy that produces them.
 
-The band is what the policy allows; each dot is a delay that it gave under a seed; a ring is a delay that a journal recorded.
+The band is what the policy allows; each dot is the delay for one seed; a ring is a delay that a journal recorded.
 
 Read next: `durable.notebook.states`.
 """

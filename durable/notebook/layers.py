@@ -6,7 +6,7 @@ between two columns of nodes, and a long edge gets a cell in every column that i
 edge runs through a box.
 
 The source: K. Sugiyama, S. Tagawa and M. Toda, "Methods for visual understanding of hierarchical system structures", 1981.
-Pure and deterministic; its limit is size: beyond about 30 edges nobody can read the result.
+The layout is pure and deterministic. It becomes unreadable beyond about 30 edges.
 
 Read next: `durable.notebook.player`.
 """

@@ -48,7 +48,7 @@ def colours(names: Iterable[str]) -> dict[str, str]:
 
 
 def in_order(names: Iterable[str]) -> list[str]:
-    """Sorted as people count: node-2 before node-10."""
+    """Sort in natural order: node-2 before node-10."""
     return sorted(dict.fromkeys(names), key=lambda name: [(len(part), part) for part in name.replace(".", "-").split("-")])
 
 

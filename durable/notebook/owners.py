@@ -22,7 +22,7 @@ OwnerMap: TypeAlias = PartitionRing | Mapping[int, str | None] | Mapping[int, tu
 
 
 def owners_of(source: OwnerMap) -> dict[int, str | None]:
-    """The owner of each partition, None where there is none; in order."""
+    """The owner of each partition, in order, or None if it has no owner."""
     if not isinstance(source, PartitionRing):
         owners = {number: source[number] for number in sorted(source)}
         return {number: owner[0] if isinstance(owner, tuple) else owner for number, owner in owners.items()}

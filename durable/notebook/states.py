@@ -1,4 +1,4 @@
-"""State diagrams, drawn from the very table that decides: ``{(state, event): next_state}``.
+"""State diagrams, drawn from the same table that the code uses: ``{(state, event): next_state}``.
 
 A picture drawn by hand is right on the day it is drawn. This one cannot disagree with the code, because both read the same
 dictionary.
@@ -150,7 +150,7 @@ def _edge(route: EdgePath, routes: Iterable[EdgePath], lines: Sequence[str], tak
 
 
 def _port(place: Cell, route: EdgePath, routes: Iterable[EdgePath], right: bool) -> tuple[float, float]:
-    """Where an edge touches a box: edges on one side share it evenly, in the order in which they come."""
+    """Where an edge touches a box: edges on one side share it evenly, in order."""
     beside = []
     for other in routes:
         for at, near in ((0, 1), (-1, -2)):

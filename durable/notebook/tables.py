@@ -40,7 +40,7 @@ STATUS_KIND = {
 }
 NAME_CHARS = 16
 ROWS_MAX = 200
-"""More rows than that are counted, not shown: nobody reads them, and a browser chokes on a million."""
+"""Any further rows are counted, not shown: nobody reads them, and a browser chokes on a million."""
 
 
 def bundle(shown: Any) -> dict[str, str]:
@@ -219,7 +219,7 @@ def runtime_card(runtime: Any) -> Figure:
     )
 
 
-# --- the table of replay
+# --- the replay table
 
 
 def replay_table() -> Figure:

@@ -1,6 +1,6 @@
 """Formats durations, values and operations as text, for both the tables and the timelines.
 
-Everything is rounded as far as a reader cares, and relative to the start: neither the date nor the last millisecond of a
+Everything is rounded to a useful precision, and is relative to the start: neither the date nor the last millisecond of a
 run is worth a line, and two runs should read alike.
 
 Read next: `durable.notebook.tables`.
@@ -150,7 +150,7 @@ def value(recorded: str | None) -> str:
 
 
 def took_ms(entry: JournalEntry) -> int | None:
-    """How long the operation took, None while it is under way."""
+    """How long the operation took, or None while it is under way."""
     return None if entry.completed_at is None else max(0, entry.completed_at - entry.timestamp)
 
 

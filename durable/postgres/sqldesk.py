@@ -1,7 +1,7 @@
 """The whole database as one `Desk`.
 
 `PostgresDesk` reads with SQL, and changes things by leaving requests for their owners. That is all a client needs. `WorkerDesk`
-adds a short cut: it asks its own engine about the executions that run in this process.
+adds a shortcut: it asks its own engine about the executions that run in this process.
 
 Read next: `durable.postgres.runtime`.
 """
@@ -55,7 +55,7 @@ from durable.world import SystemClock, check_loop
 
 log = logging.getLogger("durable")
 FIRST_LOOK_S = 1.0
-"""However short the timeout for a result is, the database has this long to say whether the result is there already."""
+"""However short the caller's timeout, the database gets this long to say whether a result already exists."""
 PURGED_AT_ONCE = 8
 """How many partitions are purged at a time."""
 
@@ -421,7 +421,7 @@ class WorkerDesk(PostgresDesk):
         if self._engine.tenures.runs(workflow_id):
             async with self._patiently(request.repeat_id):
                 with suppress(ClusterError, OutcomeUnknown), self._near.holding([workflow_id]):
-                    # The short cut must not overtake requests in the table. Loading a new id has just checked the table for
+                    # The shortcut must not overtake requests in the table. Loading a new id has just checked the table for
                     # them.
                     is_new = isinstance(request, Submit) and not self._near.at_hand(workflow_id)
                     await self._near.bring_all([workflow_id])

@@ -108,7 +108,7 @@ class HashRing:
         """Put a node on the ring. 1/(n+1) of the keys move, all of them to it.
 
         Raises:
-            ValueError: the name is empty, or on the ring already.
+            ValueError: the name is empty, or already on the ring.
         """
         if not node:
             raise ValueError("a node needs a name")

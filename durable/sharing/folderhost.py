@@ -57,7 +57,7 @@ class FolderHost(LinksOnly, RpcServer):
 
     @property
     def should_yield(self) -> bool:
-        """Whether a guest would be a better host. After a failure of the disk, every candidate is."""
+        """Whether a guest would be a better host. After a disk failure, every candidate is."""
         heir = self.heir
         return heir is not None and (self._engine.failure is not None or better_host(self._me, heir))
 

@@ -105,7 +105,7 @@ class FolderPlace:
 
     async def leave(self, heir: str) -> None:
         store, self._store = self._store, None
-        if isinstance(store, DiskStore) and store.is_at(self.folder):  # or this would overwrite the card of another host
+        if isinstance(store, DiskStore) and store.is_at(self.folder):  # otherwise this would overwrite the card of another host
             say_busy(self.folder, heir)
         await self._door.close()
 

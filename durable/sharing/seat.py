@@ -107,7 +107,7 @@ class Seat:
         self._begin()
         if not await self.until(lambda: self.running or guest.welcome, self.patience_s):
             raise (Unreachable if self._run is None else StoreLocked)(self.place.problem())
-        await self.until(lambda: self.running or not guest.invited, INVITED_S)  # or older code would run its first orders
+        await self.until(lambda: self.running or not guest.invited, INVITED_S)  # otherwise older code would run its submits
 
     async def close(self) -> None:
         """Leave. A host first lets its functions finish, and names an heir."""

@@ -1,7 +1,7 @@
-"""Keeps a forked process away from its parent's engines, and lets it end.
+"""Keeps a forked process away from its parent's engines, and lets it exit.
 
 Why it exists: ``os.fork`` copies the memory of an engine, but none of its threads. If the forked process closes an engine, or only
-collects it as garbage, it waits for a thread that does not exist. The engine's own last steps at the exit of the process wait for
+collects it as garbage, it waits for a thread that does not exist. The engine's own exit handlers wait for
 it too, even if every store was closed before the fork.
 
 How it works: `keep_for_ever` keeps an object away from the garbage collector until the process is gone. `end_before_engines` ends

@@ -15,7 +15,7 @@ next write to a shared page copies it (*copy on write*), so a snapshot costs alm
     pages    [apple, fig]  [kiwi, lime, ...]  [plum, quince]
 
 Limits: nothing outlives the process, and ``sync`` only counts its calls. Reads on another thread are safe; a
-scan of the live store there may see the first half of a batch and not the second, a snapshot never does.
+scan of the live store there may see the first half of a batch and not the second; a snapshot never does.
 
 Read next: `durable.storage.ranges`.
 """
@@ -75,7 +75,7 @@ class _Pages:
 class InMemoryStore:
     """An ordered key-value store in memory. Make one with `open`.
 
-    ``syncs`` counts the calls of `sync`.
+    ``syncs`` counts the calls to `sync`.
 
     >>> store = InMemoryStore.open()
     >>> store.write([(b"b", b"2"), (b"a", b"1"), (b"c", b"3"), (b"b", None)])
@@ -177,7 +177,7 @@ class InMemoryStore:
 
     def _walk(self, low: bytes, high: bytes | None) -> Iterator[tuple[bytes, bytes]]:
         while not is_empty(low, high):
-            index = self._opened()  # again for each page: between two rows anything may have been written
+            index = self._opened()  # repeated for each page, because writes may happen between two rows
             at = index.find(low)
             yield from _rows(index.pages[at], low, high)
             if at + 1 == len(index.firsts):

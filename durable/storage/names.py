@@ -1,9 +1,9 @@
 """Reads the name of a store: the path of a folder, or a URL that begins with the engine.
 
-Why it exists: to a file system nearly every text is a path. A program that is given the URL of a database by mistake would make a
+Why it exists: to a file system almost any string is a path. A program that is given the URL of a database by mistake would make a
 folder ``postgresql:``, and leave its data behind there when the mistake is corrected.
 
-How it works: a text that looks like a URL is refused, unless it begins with one of the three engines, or there is a folder with
+How it works: a name that looks like a URL is refused, unless it begins with one of the three engines, or there is a folder with
 exactly this name. A colon alone does not make a URL: ``orders:2024`` is a folder.
 
 =============================  ===================================================================================
@@ -97,7 +97,7 @@ def _path(path: str | bytes | os.PathLike[str]) -> str:
     if not isinstance(path, str):
         return text
     if not text or (_looks_like_a_url(text) and not Path(text).exists()):
-        shown = without_password(text)  # an error is logged, and a password must not be
+        shown = without_password(text)  # errors get logged, and passwords must not
         urls = ", ".join(f"'{scheme}:PATH'" for scheme in BY_SCHEME)
         raise ValueError(
             f"{shown!r} is not the name of a store. Give the path of a folder, or {urls} or 'memory:'. "
@@ -118,5 +118,5 @@ def _looks_like_a_url(text: str) -> bool:
 
 
 def _at_home(path: str) -> str:
-    """Put the home folder in place of ``~``. ``~name``, the home of another user, stays as it is: it is more often a folder."""
+    """Expand ``~`` to the home folder. ``~name`` is left alone: it more often names a folder than another user's home."""
     return str(Path(path).expanduser()) if path.split("/", 1)[0] == "~" and not Path(path).exists() else path

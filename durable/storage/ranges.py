@@ -11,7 +11,7 @@ from __future__ import annotations
 
 
 def key_range(prefix: bytes, start: bytes | None, reverse: bool) -> tuple[bytes, bytes | None]:
-    """The range ``(low, high)`` of a scan: ``low`` is in it, ``high`` is not, None means no upper end.
+    """The range ``(low, high)`` of a scan: ``low`` is in it, ``high`` is not, and None means no upper bound.
 
     The range is empty when ``high`` is not above ``low``: see `is_empty`.
 
@@ -27,12 +27,12 @@ def key_range(prefix: bytes, start: bytes | None, reverse: bool) -> tuple[bytes,
         return low, high
     if not reverse:
         return max(low, start), high
-    just_after = start + b"\0"  # the least key above `start`: a reversed scan includes `start` itself
+    just_after = start + b"\0"  # the smallest key above `start`: a reversed scan includes `start` itself
     return low, just_after if high is None else min(high, just_after)
 
 
 def after_prefix(prefix: bytes) -> bytes | None:
-    """The least key above every key with this prefix; None when there is none (it is all ``0xff``)."""
+    """The smallest key above every key with this prefix; None when there is none (it is all ``0xff``)."""
     head = prefix.rstrip(b"\xff")
     return head[:-1] + bytes([head[-1] + 1]) if head else None
 

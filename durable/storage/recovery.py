@@ -174,7 +174,7 @@ def recover(folders: Sequence[str | Path], to: str | Path, keyring: Keyring | No
 def _are_of_one_cluster(folders: Sequence[_Folder]) -> None:
     for one in folders[1:]:
         if one.cluster_id != folders[0].cluster_id:
-            raise StoreError(f"{folders[0].path} and {one.path} belong to two clusters. Nothing was touched. Recover each alone.")
+            raise StoreError(f"{folders[0].path} and {one.path} belong to two clusters. Nothing was touched. Recover each in turn.")
 
 
 def _recover(folders: Sequence[_Folder], target: Path, engine: str, keyring: Keyring | None) -> Recovered:

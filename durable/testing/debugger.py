@@ -122,7 +122,7 @@ def debug(journal: str, at: int | None = None, workflow: Workflow[Any, Any] | st
 
     ``workflow`` is the code to run, by default what is registered under the name in the export.
 
-    Raises `NonDeterminismError` when the code differs from the journal before that place, and `WorkflowError` for a position
+    Raises `NonDeterminismError` if the code differs from the journal before that point, and `WorkflowError` for a position
     that the journal does not have.
 
     >>> import durable

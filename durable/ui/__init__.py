@@ -48,7 +48,7 @@ def app(orders: Face | Opening, *, allow: Allow | None = None, token: str | None
     Args:
         orders: the result of `durable.open` or `durable.connect`; or a runtime, node or client on the server's event loop.
         allow: gets each Starlette ``Request`` and returns whether to answer it; it may be async. Only a POST changes anything.
-        token: a secret of 16 characters or more. A browser brings it once as ``?token=...``, a program as a bearer token.
+        token: a secret of 16 characters or more. A browser presents it once as ``?token=...``, a program as a bearer token.
         name: what the page calls the store.
     """
     if not isinstance(orders, Face | Opening):

@@ -81,12 +81,12 @@ class Guard:
 
 
 def root_of(request: Request) -> str:
-    """Return the path under which the page is mounted, without a slash at its end."""
+    """Return the path under which the page is mounted, without a trailing slash."""
     return str(request.scope.get("root_path", "")).rstrip("/")
 
 
 def _is_from_here(request: Request) -> bool:
-    """``Sec-Fetch-Site`` stays right behind a proxy that rewrites ``Host``, but browsers send it only to HTTPS and to loopback."""
+    """``Sec-Fetch-Site`` is reliable behind a proxy that rewrites ``Host``, but browsers send it only to HTTPS and to loopback."""
     if site := request.headers.get("sec-fetch-site"):
         return site == "same-origin"
     return request.headers.get("origin", "").partition("://")[2] == request.headers.get("host")

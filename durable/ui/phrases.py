@@ -62,7 +62,7 @@ def badge(status: Status) -> Markup:
 
 
 def brief(text: str, characters: int) -> str:
-    """Like `shorten`, without reading all of a value that may have megabytes."""
+    """Like `shorten`, without reading all of a value that may be megabytes long."""
     return shorten(text[: 10 * characters], characters)
 
 

@@ -307,7 +307,7 @@ def test_a_folder_of_the_other_engine_is_refused_untouched(first: str, then: str
     store = open_engine(first, tmp_path)
     store.write([(b"1", b"v")])
     store.close()
-    with pytest.raises(StoreError, match=f"(?i)belongs to {first} and was to be opened with {then}"):
+    with pytest.raises(StoreError, match=f"(?i)belongs to {first} and cannot be opened with {then}"):
         open_engine(then, tmp_path)
     store = open_engine(first, tmp_path)
     assert kept(store) == [1]
