@@ -142,7 +142,9 @@ class LocalDesk:
     async def outcome(self, workflow_id: str, timeout_s: float | None) -> StatusRow | None:
         engine = self._engine
         partition = self._check(workflow_id)
-        waiter = engine.waiters.add(workflow_id)  # first, because the execution may end while its status is being read
+        waiter: asyncio.Future[StatusRow] = engine.batches.promise(partition)  # `Engine.ended` completes it
+        waiters = engine.waiters.setdefault(workflow_id, [])
+        waiters.append(waiter)  # first, because the execution may end while its status is being read
         try:
             live = engine.live.get(workflow_id)
             if live is None or live.status is Status.DIVERGED:  # any other execution notifies the waiter when it ends
@@ -158,7 +160,10 @@ class LocalDesk:
         except TimeoutError:
             return None
         finally:
-            engine.waiters.forget(workflow_id, waiter)
+            engine.batches.keep(waiter)
+            waiters.remove(waiter)
+            if not waiters:
+                del engine.waiters[workflow_id]
 
     async def _ended_before(self, partition: int, workflow_id: str) -> StatusRow | None:
         """Return where an execution stands if it has finished or stopped. Raises `WorkflowNotFound`."""
