@@ -34,12 +34,13 @@ THE_END = "The tour of the source ends here."
 
 SUBMIT = {
     "Face.submit": "Encodes the input, and sends a Submit request to the desk.",
-    "LocalDesk.submit": "Checks the id. It returns once the first rows are durable.",
+    "LocalDesk.submit": "Checks the id. In _recorded, it waits until the first rows are durable.",
     "create": "Puts the first rows into a batch, and wakes the new execution.",
+    "Batches.of": "Opens that batch, and schedules its flush.",
     "Batches.flush": "Hands the batch to the log. Its effects wait.",
     "Scheduler._turn": "Takes the executions that are ready, without waiting for the disk.",
     "Engine.drive": "Runs one of them until it has to wait.",
-    "Execution.begin": "Builds the machine, and afterwards turns its commands into rows.",
+    "Execution.begin": "Builds the machine, and then turns its commands into rows (_collect).",
     "WorkflowMachine.begin": "Starts the workflow's code on an event loop without I/O.",
     "Context.call": "The workflow asks for a function.",
     "WorkflowMachine.make": "Finds no such call in the journal, and so issues a command.",

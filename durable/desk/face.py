@@ -101,7 +101,7 @@ class Face:
             request = delayed(request, delay, at)
         if self._observers is not None:
             request = replace(request, trace=self._observers.tell("submitted", request.workflow, request.workflow_id, ""))
-        await self._desk.ask(request)
+        await self._desk.ask(request)  # calls `LocalDesk.submit` with the request's fields, here or on the owner's node
         return WorkflowHandle(self, request.workflow_id, result_type)
 
     def handle(self, workflow_id: str) -> WorkflowHandle[Any]:

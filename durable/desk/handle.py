@@ -75,7 +75,8 @@ class WorkflowHandle(Generic[R]):
         or `JournalCorrupted` if the execution has stopped. Raises `TimeoutError` after ``timeout`` seconds, but the
         execution continues.
         """
-        row = await self._face._desk.ask(Outcome(self.workflow_id, None if timeout is None else seconds(timeout)))
+        request = Outcome(self.workflow_id, None if timeout is None else seconds(timeout))
+        row = await self._face._desk.ask(request)  # calls `LocalDesk.outcome`, here or on the owner's node
         if row is None:
             raise TimeoutError(f"{self.workflow_id!r} has not finished within {timeout}; it goes on")
         value: R = result_of(self.workflow_id, row, self._result_type)

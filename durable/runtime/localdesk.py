@@ -160,7 +160,7 @@ class LocalDesk:
         except TimeoutError:
             return None
         finally:
-            engine.batches.keep(waiter)
+            engine.batches.forget(waiter)
             waiters.remove(waiter)
             if not waiters:
                 del engine.waiters[workflow_id]

@@ -73,6 +73,7 @@ class LocalLog:
         return self._confirmed
 
     def _flush(self) -> None:
+        """Write the group and fsync it. The syncer calls ``store.sync()``, on the loop or in a thread, and then `_synced`."""
         group, writes = self._group, self._writes
         if group is None:
             return
