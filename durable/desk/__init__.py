@@ -2,7 +2,7 @@
 
 In reading order: `requests` (the questions, as plain data), `desk` (where they are answered), `face` (the same with Python
 values: submit, list, export), `arguments` (its checks), `listing` (its lists), `handle` (one execution, seen from outside),
-`following` (its progress), `blocking` (for callers that are not async). On one node, the answers come from
+`feeds` (its progress), `blocking` (for callers that are not async). On one node, the answers come from
 `durable.runtime.localdesk`.
 
 Read next: `durable.desk.requests`.

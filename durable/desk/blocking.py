@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from durable.desk.arguments import Since, check_id
 from durable.desk.face import Face
-from durable.desk.following import Entries, Heartbeat, Position, Recorded, States
+from durable.desk.feeds import Entries, Heartbeat, Position, Recorded, States
 from durable.desk.handle import WorkflowHandle
 from durable.desk.listing import Executions, Latest, Purged, Retried, Totals
 from durable.journal.codec import ANY, MISSING, ValueType

@@ -2,7 +2,7 @@
 
 It holds nothing but the id. Every request goes to the desk of the execution's owner, which answers only from durable state.
 
-Read next: `durable.desk.following`.
+Read next: `durable.desk.feeds`.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 import msgspec
 
 from durable.desk.arguments import check_id, check_number, check_text, checked_seconds
-from durable.desk.following import Entries, Heartbeat, Position, Recorded, States
+from durable.desk.feeds import Entries, Heartbeat, Position, Recorded, States
 from durable.desk.requests import (
     Cancel,
     Fork,
     JournalOf,
     Metadata,
-    Outcome,
+    OutcomeOf,
     Pause,
     PurgeOne,
     ReplyTo,
@@ -75,7 +75,7 @@ class WorkflowHandle(Generic[R]):
         or `JournalCorrupted` if the execution has stopped. Raises `TimeoutError` after ``timeout`` seconds, but the
         execution continues.
         """
-        request = Outcome(self.workflow_id, None if timeout is None else seconds(timeout))
+        request = OutcomeOf(self.workflow_id, None if timeout is None else seconds(timeout))
         row = await self._face._desk.ask(request)  # calls `LocalDesk.outcome`, here or on the owner's node
         if row is None:
             raise TimeoutError(f"{self.workflow_id!r} has not finished within {timeout}; it goes on")

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, get_args
 import msgspec
 from msgspec.structs import astuple, replace
 
-from durable.desk.following import Position, Recorded
+from durable.desk.feeds import Position, Recorded
 from durable.desk.listing import Executions, Found, Mark, Purged, Totals, merge
 from durable.errors import DurableError
 from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
@@ -138,7 +138,7 @@ class Fork(Change[None], frozen=True, tag="fork"):
 # --- looking at one; each of these raises `WorkflowNotFound`
 
 
-class Outcome(Wait[StatusRow | None], frozen=True, tag="outcome"):
+class OutcomeOf(Wait[StatusRow | None], frozen=True, tag="outcome"):
     """The last status row, once the execution has finished or diverged."""
 
 

@@ -22,13 +22,13 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from durable.desk.arguments import NUMBER_MAX
-from durable.desk.following import Position, Recorded
+from durable.desk.feeds import Position, Recorded
 from durable.desk.listing import Found, Purged, Totals
 from durable.desk.requests import (
     A,
     Change,
     Metadata,
-    Outcome,
+    OutcomeOf,
     Post,
     Purge,
     Request,
@@ -402,7 +402,7 @@ class WorkerDesk(PostgresDesk):
         began = engine.loop.time()
         if workflow_id in engine.live:
             with suppress(ClusterError):
-                row: StatusRow | None = await self.here(Outcome(workflow_id, timeout_s), workflow_id)
+                row: StatusRow | None = await self.here(OutcomeOf(workflow_id, timeout_s), workflow_id)
                 return row
         with engine.scheduler.lend(engine.calls.caller()):
             return await super().outcome(workflow_id, None if timeout_s is None else began + timeout_s - engine.loop.time())

@@ -19,7 +19,7 @@ class ByName(Desk):
         await self.ask(requests.Submit(workflow, version, input_json, workflow_id))
 
     async def outcome(self, workflow_id: str, timeout_s: float | None) -> StatusRow | None:
-        return await self.ask(requests.Outcome(workflow_id, timeout_s))
+        return await self.ask(requests.OutcomeOf(workflow_id, timeout_s))
 
     async def metadata(self, workflow_id: str) -> WorkflowMetadata:
         return await self.ask(requests.Metadata(workflow_id))

@@ -37,7 +37,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
 
-from durable.desk.requests import Outcome, Request, Wait
+from durable.desk.requests import OutcomeOf, Request, Wait
 from durable.errors import ClusterError, DurableError, EncodingError, Overloaded, TooManyClients, Unanswered, Unreachable
 from durable.rpc.frames import ANSWER, REQUEST
 from durable.rpc.peers import Peers
@@ -303,7 +303,7 @@ class RpcServer:
     async def _answer(self, request: Request[Any]) -> Any:
         if isinstance(request, Owners):
             return self._owners() if self._owners is not None else []
-        if isinstance(request, Outcome) and self._copy is not None:
+        if isinstance(request, OutcomeOf) and self._copy is not None:
             row = self._copy(request.workflow_id)
             if row is not None:
                 return row

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from itertools import islice
 from zlib import crc32
 
-from durable.desk.following import Position, Recorded
+from durable.desk.feeds import Position, Recorded
 from durable.errors import WorkflowError
 from durable.journal import keys
 from durable.journal.entries import OPEN, Row, StatusRow

@@ -21,7 +21,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from durable.desk.following import Position, Recorded
+from durable.desk.feeds import Position, Recorded
 from durable.desk.listing import Found, Totals
 from durable.desk.requests import A, Purge, Request, Search
 from durable.errors import (

@@ -15,7 +15,7 @@ from nodes import asynchronous, turns, until
 from stations import LOOPBACK, ScriptedDesk, stations
 
 from durable import errors
-from durable.desk.requests import Cancel, Export, Fork, Listing, Metadata, Outcome, SendMessage, Submit
+from durable.desk.requests import Cancel, Export, Fork, Listing, Metadata, OutcomeOf, SendMessage, Submit
 from durable.errors import (
     ClusterError,
     DurableError,
@@ -66,7 +66,7 @@ async def test_an_answer_has_its_declared_type() -> None:
     answers = {"outcome": row(Status.COMPLETED, b'"hi"'), "export": "text", "rows_before": rows, "submit": None}
     desk = ScriptedDesk(lambda name, *_: answers[name])
     async with stations(ScriptedDesk(nobody), desk) as (a, b):
-        assert await a.client.call(b.address, Outcome("x", 1.5), SOON) == answers["outcome"]
+        assert await a.client.call(b.address, OutcomeOf("x", 1.5), SOON) == answers["outcome"]
         assert await a.client.call(b.address, Export("x"), SOON) == "text"
         assert await a.client.call(b.address, Submit("hello", None, b"1", "x"), SOON) is None
         answers["fork"] = None
@@ -209,17 +209,17 @@ async def test_waits_for_results_are_in_nobodys_way_and_nobody_is_in_theirs(monk
     gates = {name: asyncio.get_running_loop().create_future() for name in ("outcome", "cancel")}
     desk = ScriptedDesk(lambda name, *_: asyncio.shield(gates[name]))
     async with stations(ScriptedDesk(nobody), desk) as (a, b):
-        calls = [asyncio.create_task(a.client.call(b.address, Outcome("x", None), SOON)) for _ in range(3)]
+        calls = [asyncio.create_task(a.client.call(b.address, OutcomeOf("x", None), SOON)) for _ in range(3)]
         await until(lambda: len(b.server) == 3)
         calls += [asyncio.create_task(a.client.call(b.address, Cancel(str(n)), SOON)) for n in range(2)]
         await until(lambda: len(b.server) == 5)
-        for one, why in ((Outcome("x", None), "3 waits for results"), (Cancel("3"), "2 requests")):
+        for one, why in ((OutcomeOf("x", None), "3 waits for results"), (Cancel("3"), "2 requests")):
             with pytest.raises(Overloaded, match=why):
                 await a.client.call(b.address, one, SOON)
         link = await a.peers.link(b.address)
         heard: list[bytes] = []
         a.client.frame = lambda link, data: heard.append(data)  # type: ignore[method-assign]
-        for number, one in ((98, Outcome("x", None)), (99, Cancel("4"))):  # a caller that does not count
+        for number, one in ((98, OutcomeOf("x", None)), (99, Cancel("4"))):  # a caller that does not count
             link.send(REQUEST + msgspec.msgpack.encode(rpc.Ask(number, one)))
         await until(lambda: len(heard) == 2)
         faults = [msgspec.msgpack.decode(data, type=rpc.Response).fault for data in heard]
@@ -228,12 +228,12 @@ async def test_waits_for_results_are_in_nobodys_way_and_nobody_is_in_theirs(monk
         del a.client.frame
         calls.pop(0).cancel()
         await until(lambda: len(b.server) == 4)
-        calls.append(asyncio.create_task(a.client.call(b.address, Outcome("y", None), SOON)))
+        calls.append(asyncio.create_task(a.client.call(b.address, OutcomeOf("y", None), SOON)))
         await until(lambda: len(b.server) == 5)
         for gate in gates.values():
             gate.set_result(None)
         await asyncio.gather(*calls)
-        await a.client.call(b.address, Outcome("x", None), SOON)
+        await a.client.call(b.address, OutcomeOf("x", None), SOON)
 
 
 @asynchronous
@@ -309,9 +309,9 @@ async def test_a_finished_result_is_told_from_a_copy() -> None:
     desk = ScriptedDesk(lambda *_: None)
     async with stations(ScriptedDesk(nobody), desk) as (a, b):
         b.server._copy = copies.get
-        assert await a.client.call(b.address, Outcome("done", 0.0), SOON) == copies["done"]
+        assert await a.client.call(b.address, OutcomeOf("done", 0.0), SOON) == copies["done"]
         assert not desk.asked
-        assert await a.client.call(b.address, Outcome("unknown", 0.0), SOON) is None
+        assert await a.client.call(b.address, OutcomeOf("unknown", 0.0), SOON) is None
         assert len(desk.asked) == 1
 
 
