@@ -274,10 +274,13 @@ class Election:
             self._fail()
 
     def on_hand_over(self, sender: NodeId, order: HandOver) -> None:
-        """Campaign at once, because the owner has stepped down in our favour. An order from an earlier owner is ignored."""
+        """Campaign at once, because the owner has stepped down in our favour. An order from an earlier owner is ignored.
+
+        A pre-vote does not stand in the way. A node that has just started is still in the one that it began before it heard anyone.
+        """
         replica = self.replica
         current = order.generation == replica.generation and order.epoch == replica.log_epoch
-        if current and (order.epoch == ZERO or order.epoch[1] == sender) and not self.stage:
+        if current and (order.epoch == ZERO or order.epoch[1] == sender) and self.stage < Stage.PREPARING:
             self.campaign()
 
     def _send(self, message: PreVote) -> None:
