@@ -81,10 +81,10 @@ async def run(
         await faults.run(seconds)
         await faults.heal()
         faults.say("everything is taken back")
-        await stage.cluster.wait_converged()
         load.stop(FINISH_S)
         faults.say("the last sessions end")
         await stage.loaded()
+        await stage.cluster.wait_converged(FINISH_S)  # only now: on a busy machine, the load keeps causing suspicions
         await load.read_again(stage.clients)
         stage.sets = await whole_sets(stage.cluster, WHOLE_S)
         await asyncio.sleep(SETTLE_S)  # the last commits reach every copy with the next digest
@@ -150,11 +150,11 @@ def _teller() -> Callable[[str], None]:
 
 
 def _runs(process: int) -> bool:
+    """Whether this child still runs. During a long run, the id of one that has ended may go to a stranger."""
     try:
-        os.kill(process, 0)
-    except ProcessLookupError:
+        return os.waitpid(process, os.WNOHANG) == (0, 0)
+    except ChildProcessError:
         return False
-    return True
 
 
 def command(store: str, seed: int, minutes: float) -> str:

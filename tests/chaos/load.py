@@ -68,7 +68,7 @@ class Load:
         self._draw = draw
         self._sessions = sessions
         self._number = 0
-        self._give_up_at = self._stopped_at = float("inf")
+        self._give_up_at = self._stopped_at = self._patience_s = float("inf")
         self._stopping = asyncio.Event()
         self._ended = asyncio.Event()
 
@@ -82,7 +82,7 @@ class Load:
 
     def stop(self, patience_s: float) -> None:
         """No new sessions. What is not done after so long is lost."""
-        self._stopped_at = time.monotonic()
+        self._stopped_at, self._patience_s = time.monotonic(), patience_s
         self._give_up_at = self._stopped_at + patience_s
         self._stopping.set()
 
@@ -120,6 +120,7 @@ class Load:
                     continue
                 try:
                     await self._result(name, client, workflow_id)
+                    self._give_up_at = time.monotonic() + self._patience_s  # reading back a long run takes minutes
                 except Exception as error:
                     self.losses.append(f"{workflow_id}: read again by {name}: {type(error).__name__}: {error}")
 

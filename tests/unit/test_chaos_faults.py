@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import random
+import subprocess
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
+from chaos.cluster import _runs
 from chaos.faults import FAULTS, Faults, Hit
+from chaos.load import Load, Told
 from chaos.report import Report, owed
 from chaos.watch import FAILOVER_BOUND_S, Failover, PartialCut, cuts_to_choose, sets_of, until_taken, whole_sets
 
@@ -360,3 +365,19 @@ def test_whole_copies_are_waited_for_and_named_all_the_same() -> None:
 def test_what_came_too_late_is_a_loss_and_no_contradiction() -> None:
     report = Report("rocksdb", 1, losses=["w: Lost: result is still answered by TimeoutError"])
     assert report.contradictions == [] and not report.good
+
+
+def test_a_stranger_with_the_id_of_a_former_node_was_not_left_behind() -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
+        assert _runs(child.pid)
+    assert not _runs(child.pid) and not _runs(os.getpid())
+
+
+def test_one_timeout_late_in_a_long_reading_is_not_a_loss(monkeypatch: pytest.MonkeyPatch) -> None:
+    handle = SimpleNamespace(result=AsyncMock(side_effect=[1, 2, 3, TimeoutError, 4]))
+    monkeypatch.setattr("chaos.load.time", SimpleNamespace(monotonic=lambda: 50.0 * handle.result.call_count))
+    load = Load({}, random.Random(1))
+    load.told = {name: Told("chaos-three", 0) for name in "abcd"}
+    load.stop(120.0)
+    asyncio.run(load.read_again({"client": SimpleNamespace(handle=lambda _: handle)}))
+    assert load.losses == [] and load.told["d"].results == ["4"]
