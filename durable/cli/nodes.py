@@ -11,6 +11,8 @@ from __future__ import annotations
 import asyncio
 import os
 from argparse import ArgumentParser, Namespace
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from textwrap import shorten
 from typing import TYPE_CHECKING, Any
 
@@ -29,9 +31,12 @@ if TYPE_CHECKING:
 
 PATIENCE_S = 3.0
 """How long nodes have to answer the commands that need not be quick."""
+ANSWER_S = 0.4
+"""How long nodes have to answer ``health``. The rest of its second is for starting Python."""
 POLL_S = 0.25
 HANDOVER_S = 0.1
-"""A partition that is handed over has no owner for a few milliseconds. ``health`` looks again after this long."""
+"""A hand-over leaves a partition without an owner for a moment. ``health`` looks again after this long, up to `RETRIES` times."""
+RETRIES = 3
 PASSING = "no owner", "too few copies", "lagging"
 """The problems that a hand-over can explain."""
 
@@ -52,7 +57,8 @@ def add_commands(commands: Any, cluster: ArgumentParser, as_json: ArgumentParser
     what = "for readiness probes: judge only the node at --seed (default: CLUSTER_BIND_HOST and CLUSTER_BIND_PORT)"
     health.add_argument("--local", action="store_true", help=what)
     health.add_argument("--wait", type=patience_of, default=0, metavar="SECONDS", help="wait this long for it to become healthy")
-    health.add_argument("--timeout", type=patience_of, metavar="SECONDS", help="how long nodes have to answer (default: 0.5)")
+    what = f"how long nodes have to answer (default: {ANSWER_S})"
+    health.add_argument("--timeout", type=patience_of, metavar="SECONDS", help=what)
     health.set_defaults(command=lambda options: asyncio.run(_health(options)))
 
     waiting = ArgumentParser(add_help=False, parents=[seeds])
@@ -89,10 +95,10 @@ class _Cluster:
         self._name: str = credentials["cluster_name"]
         self._transport = SocketTransport(None, seal_of(credentials["secret_key"], self._name))
 
-    async def survey(self, within_s: float | None, *, spread: bool = True) -> Survey:
-        from durable.cluster.ask import SURVEY_S, survey
+    async def survey(self, within_s: float, *, spread: bool = True) -> Survey:
+        from durable.cluster.ask import survey
 
-        return await survey(self._transport, self.seeds, self._name, within_s or SURVEY_S, spread=spread)
+        return await survey(self._transport, self.seeds, self._name, within_s, spread=spread)
 
     async def look(self) -> Survey:
         """Return a survey with at least one view. Raises `Unreachable`."""
@@ -177,11 +183,15 @@ async def _health(options: Namespace) -> int:
     if options.local and len(cluster.seeds) > 1:
         raise UsageError("--local judges one node: give one address")
     judge, loop = readiness if options.local else diagnose, asyncio.get_running_loop()
-    deadline = loop.time() + (options.wait or 3 * HANDOVER_S)
-    while not (health := judge(await cluster.survey(options.timeout, spread=not options.local))).ok and loop.time() < deadline:
-        if not options.wait and any(problem.kind not in PASSING for problem in health.problems):
-            break
-        await asyncio.sleep(POLL_S if options.wait else HANDOVER_S)
+    within_s, deadline = options.timeout or ANSWER_S, loop.time() + options.wait
+
+    async def look() -> Health:
+        return judge(await cluster.survey(within_s, spread=not options.local))
+
+    health = await _verdict(look, within_s)
+    while not health.ok and loop.time() < deadline:
+        await asyncio.sleep(POLL_S)
+        health = await _verdict(look, within_s)
     if options.json:
         put_json(health)
     elif options.prometheus:
@@ -192,6 +202,20 @@ async def _health(options: Namespace) -> int:
         say(f"{health.status}: {who if health.answered else 'no node answers'}")
         _put_problems(health)
     return OK if health.ok else NOT_OK
+
+
+async def _verdict(look: Callable[[], Awaitable[Health]], within_s: float) -> Health:
+    """Look, and look again if a hand-over could explain every problem. All the looks share ``within_s``."""
+    deadline = asyncio.get_running_loop().time() + within_s
+    health = await look()
+    with suppress(TimeoutError):
+        async with asyncio.timeout_at(deadline):
+            for _ in range(RETRIES):
+                if health.ok or any(problem.kind not in PASSING for problem in health.problems):
+                    break
+                await asyncio.sleep(HANDOVER_S)
+                health = await look()
+    return health
 
 
 def _own_address() -> str:

@@ -24,6 +24,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from durable.cluster.ask import NodeView, Report, Survey
 from durable.journal.keys import PARTITIONS
@@ -40,6 +41,7 @@ ADVICE = {
     "no majority": "Bring back the missing nodes, or repair the network. Accepted work waits until then.",
     "too few copies": "Don't stop another node until the copies are back.",
     "lagging": "A node that has just started catches up by itself. Otherwise, check its disk and its network.",
+    "disk": "Check its disk. The node can make nothing durable until the fsync returns.",
     "down": "Start it again. If it is gone for good, start a new node, then run `durable remove {node}`.",
     "cut off": "Check the network between them, for UDP and TCP.",
     "no tcp": "Check that both run, and that the firewall lets TCP through in both directions.",
@@ -145,9 +147,10 @@ def _nobody(found: Survey, unowned: Sequence[int] = ()) -> Health:
 
 
 def _owned(views: Sequence[NodeView]) -> dict[int, Progress]:
-    """Return what the newest owner of each partition says, if it reaches a majority."""
-    claims = [one for view in views if view.report for one in view.report.owned if one.has_majority]
-    return {one.partition: one for one in sorted(claims, key=lambda one: one.epoch)}
+    """Return what the newest owner of each partition says, if it reaches a majority. An owner's hung disk is not a whole copy."""
+    reports = [view.report for view in views if view.report]
+    claims = [replace(one, whole=one.whole - 1) if report.hung_s else one for report in reports for one in report.owned]
+    return {one.partition: one for one in sorted(claims, key=lambda one: one.epoch) if one.has_majority}
 
 
 def _of_nodes(found: Survey, newest: NodeView) -> Iterator[Problem]:
@@ -218,6 +221,8 @@ def _of_itself(view: NodeView, report: Report) -> Iterator[Problem]:
         yield _problem("waiting", me, f"{me} waits for its copies of {count(view.copies.lacking, 'partition')}")
     elif view.roles.get(me) in (Role.LEARNER, Role.NEW_DISK):
         yield _problem("waiting", me, f"{me} is not a voter")
+    if report.hung_s:
+        yield _problem("disk", me, f"{me} has waited {report.hung_s:.1f} s for an fsync")
     if report.no_udp:
         yield _problem("no udp", me, f"{me} hears other nodes over TCP, but none over UDP")
 

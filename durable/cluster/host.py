@@ -408,6 +408,7 @@ class Host:
             no_majority=[partition for partition, nodes in sets if nodes and 2 * len(votes.intersection(nodes)) <= len(nodes)],
             contacts=contacts,
             tcp_only=[self._addresses[node] for node in buried if not self.pulses.contact(node).silent_s],
+            hung_s=self.log.hung_s(),
         )
 
     async def carry(self, envelope: Envelope) -> Failure | None:

@@ -7,7 +7,7 @@ one line, however many partitions move. A problem is logged when it has lasted f
 level    lines
 =======  ===========================================================================================================
 INFO     members and voters that change; partitions won and lost; what the node waits for; a problem that is over
-WARNING  a voter that is down or lags; blocked TCP or UDP; another version; a wrong clock; who was refused, and why
+WARNING  a voter that is down or lags; a hung disk; blocked TCP or UDP; another version; a wrong clock; a refusal
 ERROR    a lost majority
 =======  ===========================================================================================================
 
@@ -35,6 +35,7 @@ OVER = {
     "no majority": "{me} reaches a majority for every partition again",
     "down": "{node} is no longer missing",
     "lagging": "{node} no longer lags",
+    "disk": "the disk of {me} responds again",
     "no tcp": "{node} reaches {me} over TCP again",
     "no udp": "{me} hears other nodes over UDP again",
     "unreadable": "{me} can read what {node} sends again",
@@ -90,7 +91,8 @@ class _Logbook:
         heard = {node for node, contact in report.contacts.items() if not contact.silent_s}
         for kind, node in [key for key in self._logged if key not in problems and key not in self._seen]:
             del self._logged[kind, node]
-            if kind == "down" or node in ("", self._me, *heard):  # otherwise it has not recovered: it has gone
+            back = report.contacts if kind == "down" else heard
+            if node in ("", self._me, *back):  # otherwise it has not recovered: it has gone
                 log.info("%s", OVER[kind].format(me=self._me, node=node))
         self._seen = set(problems)
 

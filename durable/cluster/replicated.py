@@ -121,6 +121,8 @@ class ReplicatedLog:
         """The last marks that were written and synced. Even rows found at the start need an fsync: a crash may have left them in
         the kernel's cache.
         """
+        self._sync_began_at = 0.0
+        """When the latest fsync began."""
         self._stamped = -1
         """The last mark that was recorded in the store (`durable.cluster.stamps`)."""
         self._watchers: list[asyncio.Event] = []
@@ -348,6 +350,11 @@ class ReplicatedLog:
 
     # The disk
 
+    def hung_s(self) -> float:
+        """Return how long the current fsync has lasted if that is more than `SLOW_INTERVALS`, otherwise 0."""
+        lasted_s = self._loop.time() - self._sync_began_at
+        return lasted_s if self._syncer.busy and lasted_s > SLOW_INTERVALS * self.core.tuning.gossip_interval_s else 0.0
+
     def _sync(self) -> None:
         if self._syncer.busy or self._failure is not None or self._closed:
             return  # when it is done, it begins again
@@ -356,6 +363,7 @@ class ReplicatedLog:
         if mark == self._synced:
             self._release(held)  # all that it speaks of is on the disk
         else:
+            self._sync_began_at = self._loop.time()
             self._syncer.start(lambda error: self._on_disk(mark, held, error))
 
     def _on_disk(self, mark: int, held: list[tuple[NodeId, Message]], error: StoreError | None) -> None:
