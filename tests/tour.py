@@ -33,7 +33,7 @@ FILES_MAX, VISITS_MAX = 15, 2
 THE_END = "The tour of the source ends here."
 
 SUBMIT = {
-    "Face.submit": "Encodes the input, and sends a Submit request to the desk.",
+    "Face.submit": "This is runtime.submit. It encodes the input, and asks the desk.",
     "LocalDesk.submit": "Checks the id. In _recorded, it waits until the first rows are durable.",
     "create": "Puts the first rows into a batch, and wakes the new execution.",
     "Batches.of": "Opens that batch, and schedules its flush.",
@@ -193,6 +193,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Write the signposts in the source.")
     parser.add_argument("--check", action="store_true", help="change nothing, and fail if any are stale")
     check = parser.parse_args().check
+    if not check and not SOURCE.samefile(Path(__file__).parents[1] / "durable"):
+        sys.exit(f"durable is imported from {SOURCE}, not from this checkout: run `pip install -e .` first")
     order, walk_in, stale = list(reading_order(SOURCE)), walks(), []
     for path, following in zip_longest(order, order[1:]):
         old = path.read_text("utf-8")

@@ -104,7 +104,7 @@ class Gate:
         """Return the permit of a call whose body may begin now. Otherwise the call is run again later, or has failed."""
         number = operation.sequence_number
         if not self.admits(execution, operation):
-            self._engine.settle(execution)
+            self._engine.scheduler.settle(execution)
             return None
         permit = self._permits[execution.workflow_id][number]
         if permit.probation is None and self._engine.config.max_crashes and _may_have_crashed(operation):

@@ -18,7 +18,7 @@ FOREIGN = [
     "mysql://host/orders",
     "postgresql+asyncpg://me:word@host:5432/orders",
     "mysql+x://host",
-    "sqlite:///orders.db",
+    "nosuchengine:///orders.db",
     "redis://",
     "redis:",
     "file:///var/data",
