@@ -117,6 +117,24 @@ class LocalDesk:
             raise WorkflowAlreadyExists(problem)
         await self._recorded(partition, workflow_id)
 
+    async def _recorded(self, partition: int, request_id: str | None) -> None:
+        """Wait until all writes so far are durable. If none is left to prove that this node is the owner, ask the log."""
+        proven = partition in self._engine.batches.opened()
+        await self._kept(self._engine.batches.barrier(partition), request_id)
+        if not proven:
+            await self._engine.log.confirm(partition)
+
+    async def _kept(self, recorded: asyncio.Future[None], request_id: str | None) -> None:
+        try:
+            await recorded
+        except ClusterError as error:
+            again = "" if request_id is None else f" Ask again with the same id, {request_id!r}: it is recognised."
+            raise OutcomeUnknown(
+                f"it was written, and then this node lost the partition: it may take effect, or not. Nothing that was "
+                f"acknowledged is lost.{again} ({error})",
+                request_id,
+            ) from error
+
     async def rows_before(self, workflow_id: str, at: int) -> list[Row]:
         storage = self._engine.storage
 
@@ -458,24 +476,6 @@ class LocalDesk:
             if partition not in engine.batches.opened():
                 unproven[partition] = tenure
         return unproven
-
-    async def _recorded(self, partition: int, request_id: str | None) -> None:
-        """Wait until all writes so far are durable. If none is left to prove that this node is the owner, ask the log."""
-        proven = partition in self._engine.batches.opened()
-        await self._kept(self._engine.batches.barrier(partition), request_id)
-        if not proven:
-            await self._engine.log.confirm(partition)
-
-    async def _kept(self, recorded: asyncio.Future[None], request_id: str | None) -> None:
-        try:
-            await recorded
-        except ClusterError as error:
-            again = "" if request_id is None else f" Ask again with the same id, {request_id!r}: it is recognised."
-            raise OutcomeUnknown(
-                f"it was written, and then this node lost the partition: it may take effect, or not. Nothing that was "
-                f"acknowledged is lost.{again} ({error})",
-                request_id,
-            ) from error
 
     async def _settled(self, partition: int) -> None:
         """Wait until everything read so far is durable, and confirm that this node is still the owner."""
