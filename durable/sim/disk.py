@@ -59,7 +59,7 @@ class SimDisk:
         """How many times a loss has cut through the middle of a batch."""
         self.lost_batches = 0
         """How many unsynced batches have been lost."""
-        self.wiped: dict[bytes, bytes] = {}
+        self.wiped = InMemoryStore.open()
         """The rows that were durable when the disk was wiped, for laws to inspect."""
         self._random = random
         self._rows = InMemoryStore.open()
@@ -84,7 +84,7 @@ class SimDisk:
 
     def wipe(self) -> None:
         """Put an empty disk in its place."""
-        self.wiped |= self.durable()
+        self.wiped.write(list(self.durable().items()))
         self.crash()
         self._rows = InMemoryStore.open()
 

@@ -115,7 +115,7 @@ class InMemoryStore:
     def write(self, batch: Batch) -> None:
         self._opened()
         for key, value in batch:  # checked first: a batch that cannot be applied whole is not begun
-            if not isinstance(key, bytes) or not isinstance(value, bytes | None):
+            if not isinstance(key, bytes) or not (value is None or isinstance(value, bytes)):
                 raise TypeError(f"a store takes bytes, not {type(key).__name__}: {type(value).__name__}")
         with self._changing:
             for key, value in batch:
@@ -232,5 +232,5 @@ def _rows(page: _Page, low: bytes, high: bytes | None) -> list[tuple[bytes, byte
     keys = page.keys
     end = len(keys) if high is None else bisect_left(keys, high)
     values = page.values
-    found = [(key, values.get(key)) for key in keys[bisect_left(keys, low) : end]]
-    return [(key, value) for key, value in found if value is not None]  # None: deleted meanwhile
+    inside = keys[bisect_left(keys, low) : end]
+    return [(key, value) for key in inside if (value := values.get(key)) is not None]  # None: deleted meanwhile

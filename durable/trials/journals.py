@@ -38,6 +38,7 @@ from durable.storage.node import MAIL_ROW, STATUS_ROW
 from durable.trials.logs import Logs
 
 if TYPE_CHECKING:
+    from durable.sim.disk import SimDisk
     from durable.sim.process import Machine, SimProcess
     from durable.sim.world import SimWorld
 
@@ -177,14 +178,11 @@ class Journals(Law):
 
         The row may be applied or still in the log. A disk that held it until it was wiped counts too.
         """
-        count = 0
+        count, log = 0, log_prefix(partition)
         for machine in self.world.machines.values():
-            disk, log = machine.disk, log_prefix(partition)
-            applied = [row for prefix in prefixes for row in disk.durable(prefix).values()]
-            applied += [row for key, row in disk.wiped.items() if key.startswith(prefixes)]
-            logged = [*disk.durable(log).values(), *(row for key, row in disk.wiped.items() if key.startswith(log))]
-            if any(needle in row for row in applied) or any(
-                needle in entry and any(prefix in entry for prefix in prefixes) for entry in logged
+            disk = machine.disk
+            if any(needle in row for prefix in prefixes for row in _ever_durable(disk, prefix)) or any(
+                prefix in entry and needle in entry for entry in reversed(_ever_durable(disk, log)) for prefix in prefixes
             ):
                 count += 1
                 if count == enough:
@@ -227,6 +225,11 @@ class Journals(Law):
             if wrong := misindexed(copies[0].items()):
                 raise LawBroken("rows by time", world, *sorted(wrong))
         return None
+
+
+def _ever_durable(disk: SimDisk, prefix: bytes) -> list[bytes]:
+    """The values under a prefix that are durable on this disk, or were when it was wiped."""
+    return [*disk.durable(prefix).values(), *[row for _, row in disk.wiped.scan(prefix)]]
 
 
 def misindexed(rows: Iterable[tuple[bytes, bytes]]) -> set[bytes]:

@@ -25,7 +25,7 @@ Read next: `durable.trials.workloads`.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
@@ -54,7 +54,7 @@ class Logs:
         """The entries that the owner wrote, by (partition, epoch) and then by index."""
         self._bases: dict[tuple[int, Epoch], int] = {}
         """How far the owner had truncated its log when its epoch began. Followers may still have those entries."""
-        self._applied: dict[int, Counter[tuple[int, Epoch]]] = {}
+        self._applied: defaultdict[int, Counter[tuple[int, Epoch]]] = defaultdict(Counter)
         """The highest index applied on any disk, by partition and then by (generation, epoch)."""
         self._begun: dict[int, dict[int, int]] = {}
         """The lowest applied index with which any disk entered a generation, by partition and generation."""
@@ -117,7 +117,7 @@ class Logs:
 
     def _was_applied(self, machine: Machine, number: int, index: int, fresh: dict[bytes, bytes | None]) -> None:
         state = self._state(machine, number, fresh)
-        applied = self._applied.setdefault(number, Counter())
+        applied = self._applied[number]
         # A generation's first state row has no log epoch yet. The entries applied with it were committed in the previous
         # log's epoch, or came in a snapshot from a node that had applied them.
         epoch = state.log_epoch if state.log_epoch != ZERO else self._state(machine, number).log_epoch
@@ -146,7 +146,7 @@ class Logs:
         last = max([state.base, self._applied_to(machine, number, fresh), *(index for index, _ in entries)])
         # A node that wins after a majority has moved on may lack entries from later epochs, but it cannot commit anything.
         until = state.generation if entries and is_seal(entries[-1][1]) else COUNTER_MAX
-        applied_at = self._applied.get(number, Counter()).items()
+        applied_at = self._applied[number].items()
         needed = [index for (of, epoch), index in applied_at if of <= until and epoch < state.log_epoch]
         if needed and last < max(needed):
             facts = (f"partition {number}", state.log_epoch, f"it ends at {last}, and {max(needed)} was applied")
