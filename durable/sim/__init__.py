@@ -2,7 +2,7 @@
 
 Read in this order:
 
-1. `network` (what can happen to a packet), `eventqueue` (what happens next), `loop` (an event loop on virtual time);
+1. `network` (what can happen to a packet), `eventqueue` (what happens next), `agenda` and `loop` (an event loop on virtual time);
 2. `disk`, `process`, `sockets`, `links`, `places` (a machine and its processes' ports), `world` (whole nodes on them);
 3. `records` and `beliefs` (the trace), `checks` (the invariants), `faults` (fault injection), `__main__` (playing many seeds).
 

@@ -2,7 +2,7 @@
 
 **How it works.** Events at the same moment happen in the order in which they were scheduled, so a run is a function of its seed.
 
-Read next: `durable.sim.loop`.
+Read next: `durable.sim.agenda`.
 """
 
 from __future__ import annotations

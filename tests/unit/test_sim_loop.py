@@ -10,7 +10,8 @@ from collections.abc import Callable
 import pytest
 
 from durable.errors import NotAllowedHere
-from durable.sim.loop import ITERATIONS_MAX, SimLoop
+from durable.sim.agenda import ITERATIONS_MAX
+from durable.sim.loop import SimLoop
 
 
 class Told:
@@ -137,3 +138,19 @@ def test_a_loop_that_was_stopped_runs_nothing_more_and_no_finally(told: Told) ->
     assert told.at(100.0) == []
     told.loop.bury()
     assert told.seen == ["finally"]  # when the world has ended, and nobody looks any more
+
+
+def test_an_exception_in_a_callback_is_reported_and_the_next_callback_runs(told: Told) -> None:
+    told.loop.set_exception_handler(lambda _, context: told.seen.append(type(context["exception"])))
+    told.loop.call_soon(divmod, 1, 0)
+    told.loop.call_soon(told.seen.append, "next")
+    assert told.at(0.0) == [ZeroDivisionError, "next"]
+
+
+def test_a_callback_can_cancel_or_stop_those_that_are_ready_behind_it(told: Told) -> None:
+    told.loop.call_soon(lambda: cancelled.cancel())
+    cancelled = told.loop.call_soon(told.seen.append, "cancelled")
+    told.loop.call_soon(told.seen.append, "alive")
+    told.loop.call_soon(told.loop.stop_for_ever)
+    told.loop.call_soon(told.seen.append, "dead")
+    assert told.at(0.0) == ["alive"]
