@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -117,7 +118,9 @@ def _phase(
 
 
 def _tail(log: Path) -> str:
-    lines = [line.strip() for line in log.read_text(errors="replace").splitlines() if line.strip()]
+    """The last lines of a log. Results are published, so a traceback's files lose their folders."""
+    text = re.sub(r'File "[^"]*/', 'File "', log.read_text(errors="replace"))
+    lines = [line.strip() for line in text.splitlines() if line.strip()]
     return " | ".join(lines[-LOG_LINES_KEPT:]) or "its log is empty"
 
 

@@ -187,6 +187,7 @@ def test_a_run_that_fails_or_hangs_is_a_record_with_its_reason(tmp_path: Path) -
     failed = run.run_once(broken, "durable", 0, tmp_path)
     assert failed["metrics"] == {}
     assert "no-such-driver ended with 1" in failed["error"]
+    assert 'File "drive.py"' in failed["error"]
     assert "KeyError" in failed["error"] or "Error" in failed["error"]
     hanging = Workload("W1", "", "", Size(1, 1), "until_killed", "steps_per_s", "steps/s", True, limit_s=0.05)
     assert "not done within 0.05 s" in run.run_once(hanging, "durable", 0, tmp_path)["error"]

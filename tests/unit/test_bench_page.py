@@ -140,7 +140,7 @@ def test_a_cell_says_whether_a_workload_is_for_that_engine_and_what_became_of_it
     error = "waiting ended with 1: Traceback | File 1\nits log"
     failed = [{**run, "metrics": {}, "error": error} for run in runs("W5", "dbos", rounds=2)]
     text = page.page(result(runs("W5", start_s=1.0, memory_mb=9.0, rounds=2), failed), {})
-    assert "| **1** s (1 to 1) | no figure: waiting ended with 1: Traceback |" in text
+    assert "| **1** s (1 to 1) | no figure: the run failed with exit code 1 |" in text
     assert "workflows of 10 steps, all at once | not measured | \N{EN DASH} |" in text, "W2L is for durable alone"
 
 
