@@ -149,8 +149,11 @@ def _curve(curve: Curve, points: Sequence[dict[str, Any]], path: Path) -> Path:
                 color=colour,
             )
     axes.set_xscale("log")
-    axes.set_yscale("log")
     axes.margins(x=0.22, y=0.15)
+    if axes.dataLim.ymax > 10 * axes.dataLim.ymin:
+        axes.set_yscale("log")
+    else:  # a log scale would make a flat curve look steep
+        axes.set_ylim(0, 1.5 * axes.dataLim.ymax)
     axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: human(value)))
     axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: human(value)))
     axes.grid(True, which="major", color=GREY, alpha=0.25, linewidth=0.7)
