@@ -295,7 +295,8 @@ def runs_are_explained(effects: Sequence[Effect], hits: Sequence[Hit]) -> tuple[
         if len(lives) < len(of):
             losses.append(Contradiction(f"{key} ran twice in one epoch of one process"))
         first, last = min(effect.at for effect in of), max(effect.at for effect in of)
-        near = sum(hit.began <= last and hit.ended + TAKEOVER_S >= first for hit in hits)
-        if len(of) - 1 > near:
-            losses.append(f"{key} ran {len(of)} times, and {near} faults were near")
+        near = [hit.kind for hit in hits if hit.began <= last and hit.ended + TAKEOVER_S >= first]
+        if len(of) - 1 > len(near):
+            where = "; ".join(f"+{effect.at - first:.1f} s, process {effect.process}, epoch {effect.epoch}" for effect in of)
+            losses.append(f"{key} ran {len(of)} times ({where}). Faults nearby: {', '.join(near) or 'none'}")
     return losses, again

@@ -254,8 +254,9 @@ def test_a_body_runs_again_only_where_a_fault_was_near_and_never_in_the_same_lif
     hit = Hit("kill", ("node-1",), 10.0, 12.0)
     assert judge.runs_are_explained([effect(9.0), effect(13.0, process=2)], [hit]) == ([], 1)
     losses, again = judge.runs_are_explained([effect(9.0), effect(13.0, epoch="2"), effect(14.0, epoch="3")], [hit])
-    assert losses == ["k ran 3 times, and 1 faults were near"] and again == 2
-    assert judge.runs_are_explained([effect(40.0), effect(41.0, epoch="2")], [hit])[0] == ["k ran 2 times, and 0 faults were near"]
+    runs = "+0.0 s, process 1, epoch 1; +4.0 s, process 1, epoch 2; +5.0 s, process 1, epoch 3"
+    assert losses == [f"k ran 3 times ({runs}). Faults nearby: kill"] and again == 2
+    assert judge.runs_are_explained([effect(40.0), effect(41.0, epoch="2")], [hit])[0][0].endswith("Faults nearby: none")
     assert "k ran twice in one epoch of one process" in judge.runs_are_explained([effect(9.0), effect(9.5)], [hit])[0]
 
 
