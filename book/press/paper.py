@@ -11,7 +11,7 @@ import posixpath
 import re
 import shutil
 import tempfile
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from html import escape
 from itertools import groupby
@@ -28,9 +28,6 @@ PDF, CARD = "durable.pdf", "card.png"
 STYLE = Path(__file__).with_name("paper.css")
 LOAD_TIMEOUT_MS = 300_000
 FOR_SCREENS = "script, .headerlink, .press-run, .press-online, .bookstitch-source, details.hide > summary, .sd-summary-state-marker"
-NUMBER_THE_CONTENTS = """pages => {
-  for (const link of document.querySelectorAll('.contents a')) link.lastChild.textContent = pages[link.hash.slice(1)];
-}"""
 
 
 def chromium() -> str | None:
@@ -38,17 +35,26 @@ def chromium() -> str | None:
 
 
 def print_book(site: Path, title: str, summary: str, pages: list[Page]) -> None:
-    from pypdf import PdfReader
-
     names = {page.name for page in pages}
     cover = f"""<div class="cover"><b>{escape(title)}</b><p>{escape(summary)}</p>
         <small>Built on {day()}. In the web edition, you can run the figures and check the exercises.</small></div>"""
     articles = "".join(str(article(read(site, page), page, names)) for page in pages)
-    with opened(site, pages[0], title, cover + table_of_contents(pages) + articles, "print") as tab:
-        draft = PdfReader(io.BytesIO(tab.pdf(prefer_css_page_size=True)))
-        places = {name.lstrip("/"): draft.get_destination_page_number(place) for name, place in draft.named_destinations.items()}
-        tab.evaluate(NUMBER_THE_CONTENTS, {name: index + 1 for name, index in places.items() if index is not None})
-        tab.pdf(path=site / PDF, prefer_css_page_size=True, print_background=True, tagged=True, outline=True)
+
+    def printed(numbers: Mapping[str, int]) -> bytes:
+        # Each print needs a new tab: Chromium may break the pages differently when it prints the same tab again.
+        with opened(site, pages[0], title, cover + table_of_contents(pages, numbers) + articles, "print") as tab:
+            return bytes(tab.pdf(prefer_css_page_size=True, print_background=True, tagged=True, outline=True))
+
+    (site / PDF).write_bytes(printed(page_numbers(printed({}))))
+
+
+def page_numbers(pdf: bytes) -> dict[str, int]:
+    """Return the page number of every anchor that is linked to."""
+    from pypdf import PdfReader
+
+    reader = PdfReader(io.BytesIO(pdf))
+    places = {name.lstrip("/"): reader.get_destination_page_number(place) for name, place in reader.named_destinations.items()}
+    return {name: index + 1 for name, index in places.items() if index is not None}
 
 
 def draw_card(site: Path, title: str, summary: str, first: Page) -> None:
@@ -60,11 +66,13 @@ def draw_card(site: Path, title: str, summary: str, first: Page) -> None:
         tab.locator(".social").screenshot(path=site / CARD)
 
 
-def table_of_contents(pages: list[Page]) -> str:
+def table_of_contents(pages: list[Page], numbers: Mapping[str, int]) -> str:
     lines = []
     for part, members in groupby(pages[1:], lambda page: page.part):
         lines.append(f"<p>{escape(part)}</p>")
-        lines += [f'<a class="depth-{page.depth}" href="#{anchor(page.name)}">{escape(page.title)}<i></i></a>' for page in members]
+        for page in members:
+            to = anchor(page.name)
+            lines.append(f'<a class="depth-{page.depth}" href="#{to}">{escape(page.title)}<i>{numbers.get(to, "")}</i></a>')
     return f'<div class="contents"><h1>Contents</h1>{"".join(lines)}</div>'
 
 
