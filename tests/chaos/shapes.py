@@ -30,31 +30,31 @@ def note(value: Any) -> Any:
     return value
 
 
-@function("chaos-draw")
+@function("kill-draw")
 async def draw(label: str) -> int:
     """Another value each time it runs: a second run would show."""
     await asyncio.sleep(random.random() * 0.003)
     return int(note(random.getrandbits(40)))
 
 
-@function("chaos-thread")
+@function("kill-thread")
 def draw_in_thread(label: str) -> int:
     return int(note(random.getrandbits(40)))
 
 
-@function("chaos-flaky", retry=RetryPolicy(initial_delay=0.002, max_delay=0.01, max_attempts=50))
+@function("kill-flaky", retry=RetryPolicy(initial_delay=0.002, max_delay=0.01, max_attempts=50))
 async def flaky(label: str) -> int:
     if random.random() < 0.6:
         raise ConnectionError(f"{label} is away")
     return int(note(random.getrandbits(40)))
 
 
-@function("chaos-fail")
+@function("kill-fail")
 async def fail(label: str) -> int:
     raise ValueError(f"{label} is refused")
 
 
-@workflow("chaos-counter")
+@workflow("kill-counter")
 async def counter(ctx: Context, count: int) -> list[int]:
     drawn = []
     for n in range(count):
@@ -64,7 +64,7 @@ async def counter(ctx: Context, count: int) -> list[int]:
     return drawn
 
 
-@workflow("chaos-saga")
+@workflow("kill-saga")
 async def saga(ctx: Context, fail_at: int) -> list[int]:
     done: list[int] = []
     undone: list[int] = []
@@ -80,7 +80,7 @@ async def saga(ctx: Context, fail_at: int) -> list[int]:
     return done + undone
 
 
-@workflow("chaos-fan-out")
+@workflow("kill-fan-out")
 async def fan_out(ctx: Context, width: int) -> list[int]:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(_worker(ctx, n)) for n in range(width)]
@@ -93,7 +93,7 @@ async def _worker(ctx: Context, n: int) -> int:
     return (first + second) % 1_000_003
 
 
-@workflow("chaos-ping")
+@workflow("kill-ping")
 async def ping(ctx: Context, rounds: int) -> list[int]:
     pong_id = f"{ctx.workflow_id}-pong"
     child = ctx.start(pong, rounds, workflow_id=pong_id)
@@ -105,7 +105,7 @@ async def ping(ctx: Context, rounds: int) -> list[int]:
     return heard
 
 
-@workflow("chaos-pong")
+@workflow("kill-pong")
 async def pong(ctx: Context, rounds: int) -> int:
     for expected in range(rounds):
         sender, n = await ctx.receive("ping")
@@ -114,7 +114,7 @@ async def pong(ctx: Context, rounds: int) -> int:
     return rounds
 
 
-@workflow("chaos-timer")
+@workflow("kill-timer")
 async def timer(ctx: Context, count: int) -> int:
     began = ctx.now()
     for _ in range(count):
@@ -127,19 +127,19 @@ async def timer(ctx: Context, count: int) -> int:
     return await ctx.call(draw, "after the sleep")
 
 
-@workflow("chaos-retry")
+@workflow("kill-retry")
 async def retry(ctx: Context, count: int) -> list[int]:
     return [await ctx.call(flaky, f"f{n}") for n in range(count)]
 
 
-@workflow("chaos-children")
+@workflow("kill-children")
 async def children(ctx: Context, width: int) -> list[int]:
     started = [ctx.start(counter, 2) for _ in range(width)]
     results = await asyncio.gather(*started)
     return [sum(result) % 1_000_003 for result in results]
 
 
-@workflow("chaos-month")
+@workflow("kill-month")
 async def month(ctx: Context, number: int) -> list[Any]:
     drawn = await ctx.call(draw, f"month {number}")
     ctx.state[f"m{number}"] = drawn
@@ -148,7 +148,7 @@ async def month(ctx: Context, number: int) -> list[Any]:
     return [ctx.state[key] for key in sorted(ctx.state)]
 
 
-@workflow("chaos-race")
+@workflow("kill-race")
 async def race(ctx: Context, count: int) -> list[str]:
     won = []
     for n in range(count):
