@@ -11,10 +11,12 @@ from __future__ import annotations
 import asyncio
 import os
 from argparse import ArgumentParser, Namespace
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from textwrap import shorten
-from typing import TYPE_CHECKING, Any
+from threading import Thread
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
@@ -25,10 +27,11 @@ from durable.desk.listing import ranges
 from durable.errors import ClusterError, Unreachable
 
 if TYPE_CHECKING:
-    from durable.cluster.ask import NodeView, Survey
+    from durable.cluster.ask import Dismissal, NodeView, Survey
     from durable.cluster.diagnosis import Health
     from durable.membership.member import NodeId
 
+T = TypeVar("T")
 PATIENCE_S = 3.0
 """How long nodes have to answer the commands that need not be quick."""
 ANSWER_S = 0.4
@@ -47,7 +50,7 @@ def add_commands(commands: Any, cluster: ArgumentParser, as_json: ArgumentParser
     what = "some nodes of the cluster; one that answers is enough (CLUSTER_SEED_NODES)"
     seeds.add_argument("--seed", "--seeds", dest="seeds", metavar="HOST:PORT,...", help=what)
     members = commands.add_parser("members", parents=[seeds, as_json], help="list the members of a cluster as one node sees them")
-    members.set_defaults(command=lambda options: asyncio.run(_members(options)))
+    members.set_defaults(command=lambda options: _run(_members(options)))
 
     text = "The exit code is 0 if the cluster is healthy, and 1 if it is degraded or unavailable."
     health = commands.add_parser("health", parents=[seeds], help="say what is wrong with a cluster, if anything", description=text)
@@ -59,7 +62,7 @@ def add_commands(commands: Any, cluster: ArgumentParser, as_json: ArgumentParser
     health.add_argument("--wait", type=patience_of, default=0, metavar="SECONDS", help="wait this long for it to become healthy")
     what = f"how long nodes have to answer (default: {ANSWER_S})"
     health.add_argument("--timeout", type=patience_of, metavar="SECONDS", help=what)
-    health.set_defaults(command=lambda options: asyncio.run(_health(options)))
+    health.set_defaults(command=lambda options: _run(_health(options)))
 
     waiting = ArgumentParser(add_help=False, parents=[seeds])
     what = "stop waiting after this long; the cluster carries on (default: 600)"
@@ -67,11 +70,34 @@ def add_commands(commands: Any, cluster: ArgumentParser, as_json: ArgumentParser
     text = "The node hands its work and its copies to the others, and ends. To restart a node, send it SIGTERM instead."
     leave = commands.add_parser("leave", parents=[waiting], help="take a running node out of a cluster for good", description=text)
     leave.add_argument("node", metavar="NODE", nargs="?", help="its name (default: the node at --seed, if that is one address)")
-    leave.set_defaults(command=lambda options: asyncio.run(_leave(options)))
+    leave.set_defaults(command=lambda options: _run(_leave(options)))
     text = "The other nodes make new copies of what it held. A majority of the voters must be up."
     remove = commands.add_parser("remove", parents=[waiting], help="take a dead node out of a cluster", description=text)
     remove.add_argument("node", metavar="NODE", help="its name")
-    remove.set_defaults(command=lambda options: asyncio.run(_remove(options)))
+    remove.set_defaults(command=lambda options: _run(_remove(options)))
+
+
+def _run(command: Coroutine[Any, Any, int]) -> int:
+    with asyncio.Runner() as runner:
+        runner.get_loop().set_default_executor(_Daemons())
+        return runner.run(command)
+
+
+class _Daemons(ThreadPoolExecutor):
+    """Runs asyncio's lookups of host names in daemon threads. Otherwise a silent name server would delay the exit."""
+
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        future: Future[T] = Future()
+        future.set_running_or_notify_cancel()
+
+        def run() -> None:
+            try:
+                future.set_result(fn(*args, **kwargs))
+            except Exception as error:
+                future.set_exception(error)
+
+        Thread(target=run, daemon=True).start()
+        return future
 
 
 class _Cluster:
@@ -115,13 +141,14 @@ class _Cluster:
             raise ClusterError(f"{by.node_id} runs an older version, which has no such command. It leaves when it gets SIGTERM")
         if by.node_id not in by.live:
             raise ClusterError(f"{by.node_id} is stopping. Nothing was changed")
-        await dismiss(self._transport, by.live[by.node_id], Dismissal(self._name, node, is_dead=node != by.node_id))
+        order = Dismissal(self._name, node, is_dead=node != by.node_id)
+        await dismiss(self._transport, by.live[by.node_id], order)
         self.seeds = list(by.live.values())  # the only seed may be the node that is leaving
         said, loop = "", asyncio.get_running_loop()
         deadline = loop.time() + within_s
-        while why := _holds_up(node, views := (await self.survey(PATIENCE_S)).views, was_voter=node in by.voters):
+        while why := _holds_up(order, views := (await self.survey(PATIENCE_S)).views, was_voter=node in by.voters):
             if loop.time() > deadline:
-                raise ClusterError(f"{node} is not out after {within_s:g} s: {why}. The cluster keeps trying; see `durable health`")
+                raise ClusterError(f"not finished after {within_s:g} s: {why}. The cluster keeps trying; see `durable health`")
             if why != said:
                 say(f"waiting: {(said := why)}")
             await asyncio.sleep(POLL_S)
@@ -131,17 +158,22 @@ class _Cluster:
             say("With fewer than three voters, the cluster can't survive the loss of a node")
 
 
-def _holds_up(node: NodeId, views: list[NodeView], *, was_voter: bool) -> str:
-    """Say why a node is not out of the cluster yet; empty if it is. Raises `ClusterError` if it is going to stay."""
+def _holds_up(order: Dismissal, views: list[NodeView], *, was_voter: bool) -> str:
+    """Say what an order still waits for; empty if it is carried out. Raises `ClusterError` if the node is going to stay."""
+    node = order.node
     for view in views:
         if view.node_id == node:
             if node in view.voters and view.report and not view.report.waits_for:
-                raise ClusterError(f"{node} is no longer leaving: it has come back, or no node could take over. See its log")
+                raise ClusterError(f"{node} is no longer leaving: it was stopped, or no node could take over. See its log")
             return (view.report and view.report.waits_for) or f"{node} is still running"
+    if not order.is_dead and views and all(node in view.stopped for view in views):
+        raise ClusterError(f"{node} was stopped before it had left, and is still a voter. Start it, and give the order again")
     if any(node in view.voters for view in views):
         return f"{node} is still a voter"
     if any(node in view.live for view in views) or (was_voter and not views):
         return f"{node} does not answer"
+    if short := [view.node_id for view in views if view.node_id in view.voters and view.copies and view.copies.lacking]:
+        return f"copies are still moving to {', '.join(sorted(short))}"
     return ""
 
 

@@ -28,7 +28,7 @@ from msgspec.structs import replace
 
 from durable.cluster.ask import NodeView, Report, Survey
 from durable.journal.keys import PARTITIONS
-from durable.membership.member import MemberStatus, NodeId
+from durable.membership.member import NodeId
 from durable.replication.lag import Progress
 from durable.replication.roles import Role
 
@@ -48,6 +48,7 @@ ADVICE = {
     "no udp": "Let UDP through on the same port as TCP.",
     "unreadable": "Run the same version of durable on every node.",
     "clock": "Timers fire by their owner's clock. Synchronise the clocks, then restart a node whose clock was ahead.",
+    "no workflows": "Restart it with --app, or with --witness if it is not meant to run any.",
     "waiting": "If this lasts, read that node's log.",
     "two clusters": "Stop the one that was founded by mistake, with --bootstrap on a new disk.",
 }
@@ -164,6 +165,10 @@ def _of_nodes(found: Survey, newest: NodeView) -> Iterator[Problem]:
             yield _down(newest, node)
         elif cut_off := [view.node_id for view in found.views if view.node_id in newest.voters and node not in view.live]:
             yield _problem("cut off", node, f"{node} runs, but is out of reach for {', '.join(sorted(cut_off))}")
+    equipped = {name: view.report.has_workflows for name, view in sorted(views.items()) if view.report}
+    if any(equipped.values()):
+        bare = [name for name, has_workflows in equipped.items() if has_workflows is False]
+        yield from (_problem("no workflows", name, f"{name} has no workflows, and can't run its share of them") for name in bare)
     complaints = []
     for name, view in sorted(views.items()):
         if view.report is not None:
@@ -184,6 +189,8 @@ def _notes(views: Sequence[NodeView], newest: NodeView) -> Iterator[str]:
             yield f"{view.node_id} runs an older version, which doesn't say whether the copies of its partitions keep up"
         else:
             yield from (f"{view.node_id} {refusal}" for refusal in view.report.refusals)
+            if unknown := view.report.unknown_workflows:  # not a problem, or it would halt the upgrade that brings them
+                yield f"{view.node_id} has executions of workflows that it does not know: {', '.join(unknown)}"
 
 
 # One node
@@ -239,8 +246,7 @@ def _of_peers(me: NodeId, report: Report) -> Iterator[Problem]:
 
 
 def _down(view: NodeView, node: NodeId) -> Problem:
-    has_stopped = any(one.node_id == node and one.status is MemberStatus.LEFT for one in view.members)
-    return _problem("down", node, f"{node} {'was stopped' if has_stopped else 'is down'}, and is still a voter")
+    return _problem("down", node, f"{node} {'was stopped' if node in view.stopped else 'is down'}, and is still a voter")
 
 
 def _lagging(owned: Collection[Progress]) -> Iterator[Problem]:

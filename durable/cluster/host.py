@@ -74,6 +74,7 @@ from durable.storage.diskstore import on_disk
 from durable.storage.folder import distrust
 from durable.storage.node import NodeStorage
 from durable.storage.syncer import Syncs
+from durable.workflows.definition import REGISTRY, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
 GRACE_S = 1.0
@@ -409,6 +410,8 @@ class Host:
             contacts=contacts,
             tcp_only=[self._addresses[node] for node in buried if not self.pulses.contact(node).silent_s],
             hung_s=self.log.hung_s(),
+            has_workflows=bool(REGISTRY.workflows.keys() - {SCHEDULE_WORKFLOW}) if core.role(self._me) is Role.VOTER else None,
+            unknown_workflows=self.engine.newcomers.unknown(),
         )
 
     async def carry(self, envelope: Envelope) -> Failure | None:

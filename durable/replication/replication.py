@@ -286,6 +286,11 @@ class Replication:
         """Stop asking for another node to be taken out of the roster."""
         self._voters.wishes.pop(node, None)
 
+    def withdraw_leave(self, now: float) -> None:
+        """Undo this node's `ask_out`. That is too late if the roster without it is already being written."""
+        self.home.now = now
+        self._voters.withdraw_leave()
+
     def hand_over_all(self, now: float) -> None:
         """Stop standing for election, and hand each partition to another member as soon as one has caught up."""
         self.home.now = now
@@ -294,7 +299,7 @@ class Replication:
 
     def stay(self, now: float) -> None:
         """Undo this node's `ask_out` and `hand_over_all`."""
-        self.ask_in(now)
+        self.withdraw_leave(now)
         self.home.electable = not self._voters.witness
         self.home.changes += 1
 

@@ -153,6 +153,11 @@ class Voters:
     def want_in(self) -> None:
         self.wish(AskChange(self.home.me, self.home.store_id, self.witness))
 
+    def withdraw_leave(self) -> None:
+        """Ask to stay, and tell everybody at once: the planner would act on the old request until that expires."""
+        self.want_in()
+        self._request(self.wishes[self.home.me])
+
     def wish(self, change: AskChange) -> None:
         """Request a change, repeatedly, until the roster reflects it."""
         self.wishes[change.node] = change
@@ -170,9 +175,12 @@ class Voters:
             self._move_on(roster)
         for node, change in self.wishes.items():
             if roster is None or roster.voters.get(node) != change.store_id:
-                self.planner.ask(change)
-                for peer in self.peers():
-                    self.home.send(peer, change)
+                self._request(change)
+
+    def _request(self, change: AskChange) -> None:
+        self.planner.ask(change)
+        for peer in self.peers():
+            self.home.send(peer, change)
 
     # The decided roster
 

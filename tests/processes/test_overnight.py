@@ -9,6 +9,7 @@ import asyncio
 import re
 import resource
 import shutil
+import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
@@ -17,8 +18,9 @@ from signal import SIGKILL, SIGTERM
 from typing import Any
 
 import pytest
-from fleets import PATIENCE_S, SECRET, Fleet, eventually, order
+from fleets import DURABLE, PATIENCE_S, SECRET, Fleet, eventually, order
 
+import durable
 from durable.cluster import ClusterClient
 from durable.errors import TooManyClients
 from durable.transports.descriptors import raise_limit
@@ -177,6 +179,37 @@ def test_health_members_and_the_log_name_a_node_whose_tcp_is_cut_while_udp_passe
             tcp.close()
 
     asyncio.run(run())
+
+
+def test_health_names_a_node_that_was_restarted_without_its_workflows(fleet: Fleet) -> None:
+    async def submit() -> None:
+        async with fleet.client() as client:
+            await asyncio.gather(*(client.submit(unknown, workflow_id=f"unknown-{number}") for number in range(30)))
+
+    @durable.workflow("fleet-unknown")
+    async def unknown(ctx: durable.Context) -> None:
+        """Only the client has this workflow, as at the start of an upgrade."""
+
+    for number in (1, 2, 3):
+        fleet.start(number)
+    fleet.until_healthy()
+    asyncio.run(submit())
+    eventually(lambda: "n1 has executions of workflows that it does not know: fleet-unknown" in fleet.until_healthy()["notes"])
+
+    fleet.end(2, SIGTERM)
+    fleet.launch(2, [*DURABLE, "node", "--id", "n2", "--bind", fleet.address(2), "--data", "n2.db", "--preset", "lan"], {})
+    eventually(lambda: [(one["kind"], one["node"]) for one in fleet.health()["problems"]] == [("no workflows", "n2")])
+
+
+def test_health_ends_while_a_name_server_is_silent() -> None:
+    program = """
+import socket, sys, threading
+from durable.cli import main
+socket.getaddrinfo = lambda *_, **__: threading.Event().wait()
+sys.exit(main(["health", "--seeds", "silent.invalid:7800"]))
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=30, check=False)
+    assert done.returncode == 1 and "silent.invalid:7800 did not answer" in done.stdout
 
 
 def test_an_operator_restores_a_folder_replaces_a_dead_node_and_lets_another_leave(fleet: Fleet) -> None:
