@@ -166,15 +166,24 @@ def _holds_up(order: Dismissal, views: list[NodeView], *, was_voter: bool) -> st
             if node in view.voters and view.report and not view.report.waits_for:
                 raise ClusterError(f"{node} is no longer leaving: it was stopped, or no node could take over. See its log")
             return (view.report and view.report.waits_for) or f"{node} is still running"
-    if not order.is_dead and views and all(node in view.stopped for view in views):
+    informed = [view for view in views if view.voters]  # a node without a storage knows no roster
+    if not order.is_dead and informed and all(node in view.stopped for view in informed):
         raise ClusterError(f"{node} was stopped before it had left, and is still a voter. Start it, and give the order again")
     if any(node in view.voters for view in views):
         return f"{node} is still a voter"
     if any(node in view.live for view in views) or (was_voter and not views):
         return f"{node} does not answer"
-    if short := [view.node_id for view in views if view.node_id in view.voters and view.copies and view.copies.lacking]:
-        return f"copies are still moving to {', '.join(sorted(short))}"
-    return ""
+    return _still_copying(node, informed)
+
+
+def _still_copying(node: NodeId, views: list[NodeView]) -> str:
+    """Say which voters have yet to take over the copies of a node that is out of the roster; empty if none."""
+    short = sorted(view.node_id for view in views if view.node_id in view.voters and view.copies and view.copies.lacking)
+    if not short:
+        return ""
+    down = sorted({voter for view in views for voter in view.voters} - {view.node_id for view in views})
+    stuck = f". Some may not arrive until these voters are back: {', '.join(down)}" if down else ""
+    return f"{node} is no longer a voter, but copies are still missing on {', '.join(short)}{stuck}"
 
 
 async def _leave(options: Namespace) -> int:

@@ -143,6 +143,7 @@ class Host:
             most = ReplicatedLog.batch_bytes_max // 2
             raise ValueError(f"value_bytes_max is {node_config.value_bytes_max:,}; in a cluster it is {most:,} at most")
         self._me = NodeId(config.node_id)
+        self._is_witness = config.witness
         self._addresses = addresses
         self._entropy = entropy
         self._dropped = transport.dropped
@@ -410,7 +411,7 @@ class Host:
             contacts=contacts,
             tcp_only=[self._addresses[node] for node in buried if not self.pulses.contact(node).silent_s],
             hung_s=self.log.hung_s(),
-            has_workflows=bool(REGISTRY.workflows.keys() - {SCHEDULE_WORKFLOW}) if core.role(self._me) is Role.VOTER else None,
+            has_workflows=None if self._is_witness else bool(REGISTRY.workflows.keys() - {SCHEDULE_WORKFLOW}),
             unknown_workflows=self.engine.newcomers.unknown(),
         )
 

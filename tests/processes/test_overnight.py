@@ -197,8 +197,13 @@ def test_health_names_a_node_that_was_restarted_without_its_workflows(fleet: Fle
     eventually(lambda: "n1 has executions of workflows that it does not know: fleet-unknown" in fleet.until_healthy()["notes"])
 
     fleet.end(2, SIGTERM)
-    fleet.launch(2, [*DURABLE, "node", "--id", "n2", "--bind", fleet.address(2), "--data", "n2.db", "--preset", "lan"], {})
+    bare = [*DURABLE, "node", "--id", "n2", "--bind", fleet.address(2), "--data", "n2.db", "--preset", "lan"]
+    fleet.launch(2, bare, {})
     eventually(lambda: [(one["kind"], one["node"]) for one in fleet.health()["problems"]] == [("no workflows", "n2")])
+
+    fleet.end(2, SIGTERM)
+    fleet.launch(2, [*bare, "--witness"], {})  # as the advice says
+    eventually(lambda: fleet.health()["status"] == "healthy")
 
 
 def test_health_ends_while_a_name_server_is_silent() -> None:
