@@ -10,9 +10,11 @@ neither.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import random
 import time
+from contextlib import closing
 
 import msgspec
 
@@ -72,6 +74,21 @@ def step(label: str) -> int:
 @function("chaos-refuse")
 def refuse(label: str) -> int:
     raise ValueError(f"{label} is refused")
+
+
+@function("chaos-wait-at-gate")
+async def wait_at_gate(port: int) -> int:
+    """Stay at work until the control's gate (`chaos.control`) hangs up."""
+    value = trace()
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    with closing(writer):
+        await reader.read()
+    return value
+
+
+@workflow("chaos-held")
+async def held(ctx: Context, port: int) -> int:
+    return await ctx.call(wait_at_gate, port)
 
 
 @workflow("chaos-three")

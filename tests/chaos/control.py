@@ -1,14 +1,16 @@
 """The control: with the epoch check switched off, the harness must find contradictions; with it on, under the same faults, none.
 
-``python -m chaos --control`` runs both, each for seconds: what is not finished after a moment is not waited for. So what counts is
-only what no patience would heal (`chaos.losses`), and a cluster in which all is well has nothing of it.
+``python -m chaos --control`` runs both. Each takes seconds and does not wait for stragglers, so only contradictions count
+(`chaos.losses`): a healthy cluster has none, however slow it is.
 
-**How it works.** An owner with work under way stands still, or hears nobody, until others own what it owned; then it goes on, and
-does not know. With sabotaged copies its appends are taken beside those of its successors. After each fault it is looked whether
-the clients have been told what cannot be: then that is the end.
+**How it works.** While the usual load runs, one body is held at a gate. Its owner is paused, or cut off, until a successor has run
+that body again and a client has been told the result. Then the old owner comes back and its body returns another value. With the
+epoch check it cannot commit that value, and reports its successor's. Without the check it reports its own.
 
-**Limits.** One rule is switched off, R1 for entries. That each of the others is needed is shown by the mutations of the model and
-of the simulator.
+The load alone is not enough. A fault may find no body at work, and a later election may overwrite the copies that disagreed.
+
+**Limits.** Only one rule is switched off, R1 for entries. The mutations of the model and of the simulator show that each of the
+others is needed.
 
 Read next: `chaos.sabotage`.
 """
@@ -17,9 +19,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import Counter
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, closing, suppress
 
 from chaos import history
 from chaos.cluster import Stage, perform
@@ -27,80 +28,103 @@ from chaos.faults import Hit
 from chaos.load import Load
 from chaos.losses import contradictions
 from chaos.report import Report
-from chaos.watch import until_taken
 
-FAULTS_MAX = 2
-TAKEN_S = 5.0
+FAULTS = ("pause", "isolate")
+CLIENT = "client-1"
+PATIENCE_S = 60.0
+"""How long one fault may take, from the submit to the old owner's answer."""
 ENDS = 20
 AFTER_S = 3.0
-"""Before each fault, and after the last, so many executions come to their end, or this time passes: both owners are asked."""
+"""Before each fault, and after the last, the load runs until `ENDS` more executions have ended, or for this long."""
 FINISH_S = 4.0
-"""How long the executions under way are waited for at the end; then each result told is read again, for as long at most."""
+"""How long to wait for the executions under way at the end, and then again for reading each result back."""
 
 
 async def run(seed: int = 1, store: str = "rocksdb", *, sabotaged: bool, say: Callable[[str], None] = print) -> Report:
-    """One cluster under the faults of the control. It ends at the first contradiction that clients see."""
+    """Run one cluster under the control's faults. Stop at the first contradiction that clients see."""
+    report = Report(store, seed, owed=["an answer from each owner, after each fault"])
 
     async def play(stage: Stage) -> None:
-        await stage.load.more_ends(ENDS, AFTER_S)
-        for number in range(FAULTS_MAX):
-            await mislead(stage, busiest(stage), stand_still=number % 2 == 0, say=say)
+        for kind in FAULTS:
             await stage.load.more_ends(ENDS, AFTER_S)
+            await ask_two_owners(stage, kind)
             if seen := evidence(stage.load):
-                say(f"seen after {number + 1} faults: {seen[0][:160]}")
+                say(f"seen after the fault {kind!r}: {seen[0][:160]}")
+                report.owed.clear()
                 return
+        report.owed.clear()
+        await stage.load.more_ends(ENDS, AFTER_S)
         stage.load.stop(FINISH_S)
         with suppress(TimeoutError):
             async with asyncio.timeout(2 * FINISH_S):
                 await stage.loaded()
                 await stage.load.read_again(stage.clients, finished_only=True)
 
-    return await perform(Report(store, seed), play, sabotage="epochs" if sabotaged else "")
+    return await perform(report, play, sabotage="epochs" if sabotaged else "")
 
 
-def busiest(stage: Stage) -> str:
-    """The owner of most of what was accepted and is not finished; of two, the one that owns more partitions."""
-    under_way = [name for name, told in stage.load.told.items() if told.accepted_at and not told.finished_at]
-    busy = Counter(map(stage.cluster.owner, under_way))
-    owned = Counter(owner for owner, _ in stage.cluster.owners().values())
-    return max(stage.cluster.running, key=lambda node: (busy[node], owned[node]))
+async def ask_two_owners(stage: Stage, kind: str) -> None:
+    """Make an owner and its successor run the same body, and ask each of them for the result."""
+    cluster, load, workflow_id = stage.cluster, stage.load, f"held-{kind}"
+    async with asyncio.timeout(PATIENCE_S), gate() as (port, first), asyncio.TaskGroup() as group:
+        await load.submit(CLIENT, "chaos-held", port, workflow_id)
+        with closing(await first):
+            await cluster.wait_until(lambda: cluster.owner(workflow_id) is not None)
+            owner = cluster.owner(workflow_id)
+            old_answer = group.create_task(cluster.result(workflow_id, at=owner))
+            await group.create_task(cluster.view(owner))  # sent second, so its answer shows that the question has arrived
+            async with misled(stage, owner, kind):
+                await load.result(CLIENT, stage.clients[CLIENT], workflow_id)
+        load.hear(owner, workflow_id, await old_answer)
 
 
-async def mislead(stage: Stage, node: str, *, stand_still: bool, say: Callable[[str], None]) -> None:
-    """Keep an owner from learning that others own what it owned, until they do."""
-    cluster, kind = stage.cluster, "pause" if stand_still else "isolate"
-    hit = Hit(kind, (node,), time.monotonic())
+@asynccontextmanager
+async def gate() -> AsyncIterator[tuple[int, asyncio.Future[asyncio.StreamWriter]]]:
+    """Yield a port and its first caller, who waits until that connection is closed. Later callers pass straight through."""
+    first: asyncio.Future[asyncio.StreamWriter] = asyncio.get_running_loop().create_future()
+
+    def arrive(_: asyncio.StreamReader, caller: asyncio.StreamWriter) -> None:
+        if first.done():
+            caller.close()
+        else:
+            first.set_result(caller)
+
+    with closing(await asyncio.start_server(arrive, "127.0.0.1", 0)) as server:
+        yield server.sockets[0].getsockname()[1], first
+
+
+@asynccontextmanager
+async def misled(stage: Stage, node: str, kind: str) -> AsyncIterator[None]:
+    """Keep a node from learning what the others decide."""
+    cluster, hit = stage.cluster, Hit(kind, (node,), time.monotonic())
     stage.faults.hits.append(hit)
-    taking = asyncio.create_task(until_taken(cluster, node, time.monotonic, TAKEN_S))
-    await asyncio.sleep(0)  # it looks at who owns what before that changes
-    if stand_still:
+    if kind == "pause":
         await cluster.pause(node)
-    else:
-        await cluster.cut([(node, other) for other in cluster.nodes if other != node])
-    partitions, took_s = await taking
-    say(f"{kind}: {node}, which owned {partitions} partitions; others own them after {took_s:.2f} s")
-    if stand_still:
+        yield
         await cluster.resume(node)
     else:
+        await cluster.cut([(node, other) for other in cluster.nodes if other != node])
+        yield
         await cluster.heal()
     hit.ended = time.monotonic()
 
 
 def evidence(load: Load) -> list[str]:
-    """What clients were told that cannot be, so far."""
+    """The contradictions in what clients have been told so far."""
     return [*contradictions(load.losses), *history.judge(load.history)]
 
 
 def main(seed: int, store: str) -> bool:
-    """Both runs; whether the first found nothing, and the second something."""
+    """Do both runs. Return whether the first found nothing and the second found something."""
     good = True
     for sabotaged in (False, True):
         began = time.monotonic()
         report = asyncio.run(run(seed, store, sabotaged=sabotaged))
         found = len(report.contradictions)
         print(report)
+        right = bool(found) is sabotaged and not report.owed
         words = "without the epoch check" if sabotaged else "with the epoch check"
-        expected = "as must be" if bool(found) is sabotaged else "WHICH MUST NOT BE"
-        print(f"control {words}: {found} contradictions in {time.monotonic() - began:.0f} s, {expected}", flush=True)
-        good = good and bool(found) is sabotaged
+        verdict = "as expected" if right else "THE CONTROL FAILED"
+        print(f"control {words}: {found} contradictions in {time.monotonic() - began:.0f} s, {verdict}", flush=True)
+        good = good and right
     return good

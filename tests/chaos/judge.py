@@ -42,7 +42,12 @@ from durable.trials.story import ClientCall
 TAKEOVER_S = 10.0
 """A fault may still cause a body to run again for so long after it was taken back."""
 
-STEPS = {"chaos-three": lambda given: 3, "chaos-saga": lambda given: 2 * given, "chaos-timer": lambda given: 2}
+STEPS = {
+    "chaos-three": lambda given: 3,
+    "chaos-saga": lambda given: 2 * given,
+    "chaos-timer": lambda given: 2,
+    "chaos-held": lambda given: 1,
+}
 
 
 @dataclass(frozen=True)

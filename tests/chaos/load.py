@@ -119,7 +119,7 @@ class Load:
                 if finished_only and not told.finished_at:
                     continue
                 try:
-                    await self._result(name, client, workflow_id)
+                    await self.result(name, client, workflow_id)
                     self._give_up_at = time.monotonic() + self._patience_s  # reading back a long run takes minutes
                 except Exception as error:
                     self.losses.append(f"{workflow_id}: read again by {name}: {type(error).__name__}: {error}")
@@ -143,33 +143,39 @@ class Load:
         given = self._draw.randint(*INPUTS[workflow])
         others = [other for other in self._clients if other != name]
         submitters = [name, *(others[:1] if self._draw.random() < 0.25 else [])]
-        self.told[workflow_id] = Told(workflow, given)
         over = asyncio.Event()
         watching = asyncio.create_task(self._watch(self._draw.choice(others or [name]), workflow_id, over))
         try:
-            await asyncio.gather(*(self._submit(one, workflow, given, workflow_id) for one in submitters))
+            await asyncio.gather(*(self.submit(one, workflow, given, workflow_id) for one in submitters))
             if workflow == "chaos-ledger":
                 await self._fill(submitters, workflow_id)
-            await asyncio.gather(*(self._result(one, self._clients[one], workflow_id) for one in submitters))
+            await asyncio.gather(*(self.result(one, self._clients[one], workflow_id) for one in submitters))
         finally:
             over.set()
             await watching
 
-    async def _submit(self, name: str, workflow: str, given: int, workflow_id: str) -> None:
+    async def submit(self, name: str, workflow: str, given: int, workflow_id: str) -> None:
+        """Submit a workflow as the client ``name``, until it is accepted."""
+        told = self.told.setdefault(workflow_id, Told(workflow, given))
+
         async def submit() -> None:
             await self._clients[name].submit(workflow, given, workflow_id=workflow_id)
 
         await self._persist(name, "submit", workflow_id, (workflow, given), submit, lambda _: CREATED)
-        told = self.told[workflow_id]
         told.accepted_at = told.accepted_at or time.monotonic()
 
-    async def _result(self, name: str, client: Any, workflow_id: str) -> None:
+    async def result(self, name: str, client: Any, workflow_id: str) -> None:
+        """Ask for a result until it comes, and note it."""
+
         def ask() -> Awaitable[Any]:
             return client.handle(workflow_id).result(timeout=RESULT_TIMEOUT_S)
 
         not_found = {errors.WorkflowNotFound: NOT_FOUND}
-        answer = repr(await self._persist(name, "result", workflow_id, (), ask, repr, not_found))
-        told = self.told[workflow_id]
+        self.hear(name, workflow_id, await self._persist(name, "result", workflow_id, (), ask, repr, not_found))
+
+    def hear(self, name: str, workflow_id: str, result: Any) -> None:
+        """Note the result that ``name`` was told. It must match every earlier answer."""
+        told, answer = self.told[workflow_id], repr(result)
         told.finished_at = told.finished_at or time.monotonic()
         self._ended.set()
         if told.results and answer != told.results[0]:

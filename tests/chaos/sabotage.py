@@ -20,8 +20,9 @@ def apply(what: str) -> None:
 
 
 def _no_epochs() -> None:
-    """R1 for entries: a copy takes the entries of an owner whose epoch it has given up for another one, and says so to it; and that
-    owner believes in nobody newer.
+    """Break R1 for entries: a copy accepts and acknowledges the entries of an owner that has been replaced.
+
+    That owner ignores all news of its successor, and never gives up for lack of answers, however long the fault lasts.
     """
     from durable.copies.messages import Ack
     from durable.replication import following
@@ -45,11 +46,17 @@ def _no_epochs() -> None:
 
         return unless_owner
 
+    def insist(owner: Any, sender: Any, promised: Any) -> None:
+        """Answer the news of a successor with the unacknowledged entries, which may have been lost during the fault."""
+        if sender in owner.peers:
+            owner._send_missed(sender, owner.peers[sender].match)
+
     following.on_append = unchecked
     following.on_prepare = deaf(following.on_prepare)
     following.on_sync = deaf(following.on_sync)
     for where, name, instead in (
-        (Owner, "on_higher", lambda owner, sender, promised: None),
+        (Owner, "on_higher", insist),
+        (Owner, "watch", lambda owner: None),
         (Replica, "accepts", lambda replica, epoch: True),
     ):
         setattr(where, name, instead)
