@@ -44,7 +44,7 @@ def test_half_a_journal_goes_on_as_if_there_had_been_no_crash(
 ) -> None:
     """A crash leaves a prefix of the rows. Replaying it and giving the same answers makes the same rows again."""
     world = World(shape, seed, cancel_at).run()
-    cut = data.draw(st.integers(1, len(world.rows)), "rows that survive")
+    cut = data.draw(st.integers(1, len(world.rows)), label="rows that survive")
     survivors = world.rows[:cut]
     machine = replay(tree, world.start, survivors, "tree-1", now_ms=START_MS)
     rows: list[Row] = [*survivors, *(command for command, _ in machine.take_commands())]
