@@ -94,7 +94,10 @@ async def run(
 
 
 async def perform(report: Report, play: Callable[[Stage], Awaitable[None]], sabotage: str = "") -> Report:
-    """Let ``play`` do what it does to a cluster under load, stop that, and judge what is left. For ``sabotage`` see there."""
+    """Let ``play`` do what it does to a cluster under load, stop that, and judge what is left.
+
+    ``sabotage`` is the folder that `chaos.sabotage` reads, or empty.
+    """
     with tempfile.TemporaryDirectory(prefix="chaos-") as name:
         folder = Path(name)
         effects = folder / "effects"

@@ -1,11 +1,10 @@
-"""What the nodes of a cluster under chaos run: five shapes of workflow whose bodies leave a trace outside of every journal.
+"""What the nodes of a cluster under chaos run: workflows whose bodies leave a trace outside every journal.
 
 Each run of a body appends one line to the side-effect file (O_APPEND, one write, one fsync), and returns a number that was drawn in
 that run. So a result in a journal names the run that it came from, and a second run of the same step shows.
 
 The children of `LocalCluster` import this module (``app="chaos.cluster_app"``); two variables of their environment belong to it:
-CHAOS_EFFECTS, the side-effect file, and CHAOS_SABOTAGE, what to switch off for the control (`chaos.sabotage`). `durable` knows of
-neither.
+CHAOS_EFFECTS, the side-effect file, and CHAOS_SABOTAGE, which only the control sets (`chaos.sabotage`). `durable` knows of neither.
 """
 
 from __future__ import annotations
@@ -15,6 +14,7 @@ import os
 import random
 import time
 from contextlib import closing
+from pathlib import Path
 
 import msgspec
 
@@ -24,7 +24,8 @@ from durable import Context, current_call, function, workflow
 EFFECTS = "CHAOS_EFFECTS"
 END = "end"
 
-sabotage.apply(os.environ.get(sabotage.VARIABLE, ""))
+if exempt := os.environ.get(sabotage.VARIABLE):
+    sabotage.apply(Path(exempt))
 
 
 class Effect(msgspec.Struct, frozen=True):
@@ -78,10 +79,11 @@ def refuse(label: str) -> int:
 
 @function("chaos-wait-at-gate")
 async def wait_at_gate(port: int) -> int:
-    """Stay at work until the control's gate (`chaos.control`) hangs up."""
+    """Tell the control's gate (`chaos.control`) which process this is, and stay at work until it hangs up."""
     value = trace()
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     with closing(writer):
+        writer.write(b"%d\n" % os.getpid())
         await reader.read()
     return value
 

@@ -39,5 +39,5 @@ def test_contradictions_are_found_where_epochs_are_not_checked_and_only_there(sa
     seed = chosen_seed()
     report = asyncio.run(control.run(seed, sabotaged=sabotaged))
     assert bool(report.contradictions) is sabotaged, f"{report}\nAgain: nox -s chaos -- --control --seed {seed}"
-    assert sabotaged or not report.owed, f"{report}\nThe faults were not played to their end"
+    assert not report.owed, f"{report}\nThe faults were not played to their end"
     assert sabotaged or report.completed > 20, f"{report}\nSo few executions prove nothing"
