@@ -14,7 +14,9 @@ import signal
 import socket
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -130,11 +132,12 @@ def test_intruders_change_nothing_and_are_counted() -> None:
         for _ in range(20):
             with socket.create_connection((target.host, target.port)) as intruder:
                 intruder.sendall(chance.randbytes(41))
-        view = await cluster.view("node-1")
-        while sum(view.dropped.values()) < 300:
-            view = await cluster.view("node-1")
-        assert view.dropped["not sealed"] > 50 and view.dropped["another key or cluster"] > 50
-        assert view.dropped["not one of ours"] > 0
+        uncounted = expected = Counter({"not sealed": 51, "another key or cluster": 51, "not one of ours": 1})
+        with suppress(TimeoutError):
+            async with asyncio.timeout(10):
+                while uncounted:  # datagrams and connections are read in no particular order
+                    uncounted = expected - Counter((await cluster.view("node-1")).dropped)
+        assert not uncounted
         assert cluster.converged() and len(cluster.history) == beliefs
 
     with_cluster(3, body, secret_key=SECRET)
