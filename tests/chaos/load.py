@@ -119,7 +119,7 @@ class Load:
                 if finished_only and not told.finished_at:
                     continue
                 try:
-                    await self.result(name, client, workflow_id)
+                    await self._result(name, client, workflow_id)
                     self._give_up_at = time.monotonic() + self._patience_s  # reading back a long run takes minutes
                 except Exception as error:
                     self.losses.append(f"{workflow_id}: read again by {name}: {type(error).__name__}: {error}")
@@ -149,7 +149,7 @@ class Load:
             await asyncio.gather(*(self.submit(one, workflow, given, workflow_id) for one in submitters))
             if workflow == "chaos-ledger":
                 await self._fill(submitters, workflow_id)
-            await asyncio.gather(*(self.result(one, self._clients[one], workflow_id) for one in submitters))
+            await asyncio.gather(*(self._result(one, self._clients[one], workflow_id) for one in submitters))
         finally:
             over.set()
             await watching
@@ -164,7 +164,7 @@ class Load:
         await self._persist(name, "submit", workflow_id, (workflow, given), submit, lambda _: CREATED)
         told.accepted_at = told.accepted_at or time.monotonic()
 
-    async def result(self, name: str, client: Any, workflow_id: str) -> None:
+    async def _result(self, name: str, client: Any, workflow_id: str) -> None:
         """Ask for a result until it comes, and note it."""
 
         def ask() -> Awaitable[Any]:
