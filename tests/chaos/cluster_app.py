@@ -1,10 +1,10 @@
-"""What the nodes of a cluster under chaos run: workflows whose bodies leave a trace outside every journal.
+"""The workflows that the nodes run during a chaos test. Their functions record every run in a file, apart from the journal.
 
-Each run of a body appends one line to the side-effect file (O_APPEND, one write, one fsync), and returns a number that was drawn in
-that run. So a result in a journal names the run that it came from, and a second run of the same step shows.
+Each run of a body appends one line to the side-effect file (O_APPEND, one write, one fsync) and returns a fresh random number. So a
+result in a journal identifies the run that produced it, and a step that ran twice is easy to spot.
 
-The children of `LocalCluster` import this module (``app="chaos.cluster_app"``); two variables of their environment belong to it:
-CHAOS_EFFECTS, the side-effect file, and CHAOS_SABOTAGE, which only the control sets (`chaos.sabotage`). `durable` knows of neither.
+The children of `LocalCluster` import this module (``app="chaos.cluster_app"``). It reads two environment variables: CHAOS_EFFECTS,
+the side-effect file, and CHAOS_SABOTAGE, which only the control sets (`chaos.sabotage`). `durable` knows of neither.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@
 (`chaos.losses`): a healthy cluster has none, however slow it is.
 
 **How it works.** While the usual load runs, one body is held at a gate. Its owner is paused, or cut off, until a successor has run
-that body again and reported the result. Then the old owner comes back and its body returns another value. With the
-epoch check it cannot commit that value, and reports its successor's. Without the check it reports its own.
+that body again and reported the result. Then the old owner comes back and its body returns another value. With the epoch check it
+cannot commit that value, and reports its successor's. Without the check it reports its own.
 
 The load alone is not enough. A fault may find no body at work, and a later election may overwrite the copies that disagreed.
 
