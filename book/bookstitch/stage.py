@@ -11,7 +11,7 @@ page. When the reader presses the button, the browser opens the same class in Py
 
 Time in a figure is virtual, in whole milliseconds, and a figure must not use the machine's clock or randomness. So a seed
 and a *trail* (what was done, and when) fully determine a picture: `1450k.3200k` means that `k` was done after 1.45 s and
-again after 3.2 s. Links, "Take back", tests and the picture in the page all rely on this.
+again after 3.2 s. Links, "Undo", tests and the picture in the page all rely on this.
 
 `Stage` plays a figure, and the page talks to `answer`. Both run in the browser, so this module imports only the standard
 library, plus `cell` for exercises.

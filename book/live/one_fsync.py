@@ -118,6 +118,8 @@ class OneFsync(Figure):
             return "A workflow calls its next function when the result of the last one is on the disk."
         if self.workflows == 1 == max(each.steps for each in self.depot.fsyncs[-4:]):
             return "Alone, a workflow has every fsync to itself, and waits for all of it."
+        if round(pace.steps) <= round(pace.fsyncs):
+            return "No two steps have been ready together lately, so each has had an fsync to itself."
         if pace.busy < 0.95:
             return "Steps that are ready together share an fsync. In between, the disk rests."
         return "The disk hardly ever rests. Steps that become ready during one fsync share the next."

@@ -123,7 +123,7 @@ class WhoseKey(Figure):
         ring, remainder = len(change.by_ring), len(change.by_remainder)
         moved = f"all {'to' if change.came else 'from'} {change.node}"
         came = f"{change.node} has {'come' if change.came else 'gone'}"
-        return f"{came}. By hash % n {remainder} orders move; on the ring {ring}, {moved}. There, {ORDER} {stays} {owner}."
+        return f"{came}. With hash % n, {remainder} orders move; on the ring {ring}, {moved}. There, {ORDER} {stays} {owner}."
 
     # The picture: the same orders twice, each at its own hash, in the colour of its owner
 
@@ -135,7 +135,7 @@ class WhoseKey(Figure):
             "div",
             tag("div", *names, class_="key-names"),
             self._circle("On the ring", self.owners, ring, self._band()),
-            self._circle("By hash % n", self.remainders, remainder, [tag("circle", cx=MIDDLE, cy=MIDDLE, r=BAND)]),
+            self._circle("With hash % n", self.remainders, remainder, [tag("circle", cx=MIDDLE, cy=MIDDLE, r=BAND)]),
             class_="keys",
         )
 

@@ -92,3 +92,13 @@ def test_whatever_is_pressed_no_step_is_lost_and_the_disk_does_one_fsync_at_a_ti
             recorded += sum(type(each).__name__ == "Completion" for each in rows)
     assert recorded == sum(fsync.steps for fsync in depot.fsyncs), "a brick is a step on the disk"
     played.figure.close()
+
+
+def test_the_caption_speaks_of_sharing_only_while_steps_outnumber_fsyncs() -> None:
+    played, unshared = Stage(FSYNC, 1, "100m.100q.100q"), 0
+    for until_ms in range(200, 20_000, 200):
+        played.play(until_ms)
+        if (pace := played.figure.pace()) and pace.steps == pace.fsyncs:  # type: ignore[attr-defined]
+            unshared += 1
+            assert "share" not in played.shown()["said"]
+    assert unshared

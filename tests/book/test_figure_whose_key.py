@@ -44,9 +44,9 @@ def test_the_words_of_the_chapter_are_true() -> None:
     said = {words: Stage(KEY, 1, parse_qs(moment)["do"][0]).shown()["said"] for words, moment in links.items()}
     assert said["the owner of order-7 leaves"].startswith("node-1 has gone.")
     assert said["comes back"].endswith("on the ring 26, all to node-1. There, order-7 now belongs to node-1.")
-    assert said["the eighth node"].startswith("node-8 has come. By hash % n 88 orders move; on the ring 13,")
+    assert said["the eighth node"].startswith("node-8 has come. With hash % n, 88 orders move; on the ring 13,")
     recorded = Stage(KEY, 1, "0a").shown()["said"]
-    assert "By hash % n 80 orders move; on the ring 20, all to node-5. There, order-7 stays with node-1." in recorded
+    assert "With hash % n, 80 orders move; on the ring 20, all to node-5. There, order-7 stays with node-1." in recorded
 
 
 def test_whatever_comes_and_goes_only_its_own_orders_move_on_the_ring() -> None:

@@ -2,7 +2,12 @@
 (() => {
   if (!livePython) return;                             // a page from a file: task, code and solution can be read
   const { ask, end, progress, make } = livePython;
-  const INDENT = "    ";
+  const INDENT = "    ", SLOW_MS = 10_000;
+  // A comment, a string, a keyword or a number. The classes are those of Pygments, so the page's style sheet colours them.
+  const TOKEN = /(#.*)|((?:\b[rbf]{1,2})?(?:"""[^]*?"""|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'))|\b(and|as|assert|async|await|break|class|continue|def|del|elif|else|except|finally|for|from|if|import|in|is|lambda|not|or|pass|raise|return|try|while|with|yield|None|True|False)\b|\b(\d[\d_.]*)/;
+  const CLASSES = [null, "c1", "s2", "k", "mi"];
+  const coloured = (code) => code.split(TOKEN).flatMap((part, at) =>
+    !part ? [] : at % CLASSES.length ? make("span", { class: CLASSES[at % CLASSES.length] }, part) : part);
 
   class Exercise {
     constructor(box) {
@@ -23,7 +28,9 @@
       this.bar = make("div", { class: "live-bar" }, this.check, this.stop, this.again, this.note);
       this.stop.hidden = true;
       this.said.setAttribute("role", "status");
-      given.replaceWith(make("div", { class: "exercise-code" }, this.lines, this.code), keys, this.bar);
+      this.colours = make("div", { class: "exercise-colours highlight", "aria-hidden": "true" });   // behind the transparent text
+      given.replaceWith(make("div", { class: "exercise-code" }, this.lines, this.colours, this.code), keys, this.bar);
+      this.code.addEventListener("scroll", () => { this.colours.scrollLeft = this.code.scrollLeft; });
       this.code.addEventListener("input", () => this.changed());
       this.code.addEventListener("keydown", (event) => this.key(event));
       this.write(this.kept() ?? this.given);
@@ -44,15 +51,20 @@
     write(code) {
       this.code.value = code;
       this.code.setSelectionRange(0, 0);               // otherwise the focus scrolls to the end
-      this.said.className = "exercise-said";
-      this.said.replaceChildren(...(code === this.given ? this.recorded : []));
       this.changed();
+    }
+
+    clear(...kept) {                                   // a verdict never stays beside other code than it was given for
+      this.said.className = "exercise-said";
+      this.said.replaceChildren(...kept);
     }
 
     changed() {
       const code = this.code.value, count = code.split("\n").length;
       this.code.rows = count;
       this.lines.textContent = Array.from({ length: count }, (_, at) => at + 1).join("\n");
+      this.colours.replaceChildren(...coloured(code));
+      this.clear(...(code === this.given ? this.recorded : []));
       this.again.hidden = code === this.given;
       this.keep(code);
     }
@@ -94,16 +106,24 @@
       if (this.running) return;
       this.running = true;
       this.stop.hidden = false;
-      const say = (words) => { this.note.textContent = words; };
-      say("Running your code …");
+      this.clear();
+      const code = this.code.value, say = (words) => { this.note.textContent = words; };
+      let slow;
+      const report = (words) => {                      // the wait counts from the last news, so loading Python is not blamed on the code
+        say(words);
+        clearTimeout(slow);
+        slow = setTimeout(() => { if (!words.startsWith("Loading")) say("Still running. An endless loop? Stop ends it."); }, SLOW_MS);
+      };
+      report("Running your code …");
       try {
-        const { ok } = await progress(this.bar, say, () => ask({ op: "check", exercise: this.name, code: this.code.value }));
-        say("");
-        this.show(ok);
+        const { ok } = await progress(this.bar, report, () => ask({ op: "check", exercise: this.name, code }));
+        say(code === this.code.value ? "" : "The code has changed meanwhile. Check it again.");
+        if (code === this.code.value) this.show(ok);
       } catch (error) {
         say(error.ended ? "Stopped. The next check starts Python anew." : `This did not work: ${error.message}`);
         if (!error.ended) end();                       // code can break Python itself
       } finally {
+        clearTimeout(slow);
         this.running = false;
         this.stop.hidden = true;
       }
