@@ -54,10 +54,6 @@ def _unit(goal: Goal, workload: str, summary: Summary) -> float | None:
     return None if measured is None else measured["median"]
 
 
-def judged(workload: Workload, summary: Summary) -> list[Verdict | None]:
-    return [judge(goal, workload.name, summary) for goal in workload.goals]
-
-
 def rows(workload: Workload, summary: Summary) -> list[str]:
     """Return a row for each goal of the workload."""
     return [row(_wanted(goal), judge(goal, workload.name, summary), named(goal.metric)[1]) for goal in workload.goals]
@@ -95,9 +91,3 @@ def named(metric: str) -> tuple[str, str]:
         if metric.endswith(ending):
             return metric.removesuffix(ending).replace("_", " "), unit
     return metric.replace("_", " "), ""
-
-
-def quantity(metric: str, value: float) -> str:
-    """A metric and its value: "memory 28.2 MB", "22,200 steps/s"."""
-    words, unit = named(metric)
-    return f"{words} {human(value)} {unit}".strip()

@@ -88,10 +88,10 @@ def test_a_commit_that_no_copy_is_seen_to_make_durable_is_not_told() -> None:
         commit.medians_ms([OWNER, {"heard": []}])
 
 
-def test_the_page_says_where_the_time_of_a_commit_goes_if_it_misses_the_goal_and_was_traced() -> None:
+def test_the_page_says_where_the_time_of_a_commit_goes_if_it_was_traced() -> None:
     document = w8("durable", "durable_cluster")
     traced = {"created": "2026-01-02T00:00:00Z", "load": 0.5, "ms": dict.fromkeys((*commit.PARTS, *commit.BESIDE), 0.25)}
-    for ratio, also, said in ((4.0, {"commit": traced}, True), (4.0, {}, False), (2.9, {"commit": traced}, False)):
+    for ratio, also, said in ((4.0, {"commit": traced}, True), (4.0, {}, False), (2.9, {"commit": traced}, True)):
         document["runs"][1]["metrics"] |= {"commit_over_floor": ratio, "fsync_ms": 0.3, "round_trip_ms": 0.1}
         text = page.page({**document, **also}, {})
         assert ("The parts add up to 1.75 ms" in text) is said

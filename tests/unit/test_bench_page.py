@@ -108,30 +108,30 @@ def test_what_misses_by_little_does_not_look_like_the_bound() -> None:
 @pytest.mark.parametrize(
     ("metric", "value", "text"),
     [
-        ("p50_ms", 0.2621, "p50 0.262 ms"), ("from_open_s", 1.5, "from open 1.5 s"), ("memory_mb", 28.2255, "memory 28.2 MB"),
-        ("started_per_s", 7_770.0, "7,770 started/s"), ("bytes_each", 2_820.0, "bytes each 2,820"),
+        ("p50_ms", 0.2621, "p50 | 0.262 ms"), ("from_open_s", 1.5, "from open | 1.5 s"), ("memory_mb", 28.2255, "memory | 28.2 MB"),
+        ("started_per_s", 7_770.0, "rate | 7,770 started/s"), ("bytes_each", 2_820.0, "memory for each workflow | 2,820 bytes"),
     ],
 )  # fmt: skip
-def test_a_metric_is_shown_with_its_unit_behind_its_value(metric: str, value: float, text: str) -> None:
-    assert goals.quantity(metric, value) == text
+def test_a_metric_has_a_heading_and_its_unit_behind_its_value(metric: str, value: float, text: str) -> None:
+    assert f"\n| {text} |\n" in page.page(result(runs("W1", steps_per_s=9.0, **{metric: value})), {})
 
 
-def test_the_page_opens_with_its_headlines_and_ends_with_every_goal() -> None:
-    peer = runs("W3", "restate", p50_ms=5.0, p99_ms=10.0)
-    opening, *middle, last = page.page(result(runs("W3", p50_ms=0.5, p99_ms=6.0), peer), {}).split("\n## ")
-    [headline] = [line for line in opening.splitlines() if line.startswith("- ")]
+def test_the_page_opens_with_its_headlines_and_leaves_the_goals_to_the_terminal() -> None:
+    document = result(runs("W3", p50_ms=0.5, p99_ms=6.0), runs("W3", "restate", p50_ms=5.0, p99_ms=10.0))
+    text, table = page.page(document, {}), page.goals(document, {})
+    [headline] = [line for line in text.partition("\n## ")[0].splitlines() if line.startswith("- ")]
     assert headline.startswith("- [**0.5 ms**](#measured-w3) ")
-    assert "**missed**" not in "".join(middle)
-    assert "| [W3](#measured-w3) | p99 at most 0.45 times Restate's p99 | 4.5 ms | 6 ms | **missed** |" in last
-    assert last.count("\n| [W") == sum(len(workload.goals) for workload in WORKLOADS.values() if workload.in_table)
+    assert "goal" not in text and "**missed**" not in text
+    assert "| W3 | p99 at most 0.45 times Restate's p99 | 4.5 ms | 6 ms | **missed** |" in table
+    assert table.count("\n| W") == sum(len(workload.goals) for workload in WORKLOADS.values() if workload.in_table)
 
 
-def test_a_workload_that_was_not_measured_stands_there_with_its_goal() -> None:
+def test_a_workload_that_was_not_measured_says_so() -> None:
     text = page.page(result(runs("W7", rows_per_s=1.0)), {})
     assert "| [W5L](#measured-w5l): 1,000,000 workflows that wait for a message | not measured |" in text
     section = text.partition("(measured-w5l)=\n### 1,000,000 workflows")[2].partition("\n### ")[0]
     assert "has not been measured" in section
-    assert "| [W5L](#measured-w5l) | at least 20,000 started/s | | | not measured |" in text
+    assert "| W5L | at least 20,000 started/s | | | not measured |" in page.goals(result(), {})
     assert "w5l.svg" not in section, "there is none"
     assert "(measured-open)=" not in text, "a curve's alone"
 
@@ -144,13 +144,9 @@ def test_a_cell_says_whether_a_workload_is_for_that_engine_and_what_became_of_it
     assert "workflows of 10 steps, all at once | not measured | \N{EN DASH} |" in text, "W2L is for durable alone"
 
 
-def test_where_a_goal_of_profiled_work_is_missed_the_page_leads_to_the_profile() -> None:
-    told = "For the misses in W2, see [where the time of a step goes](#step-time)"  # W4 misses too, but is not profiled
-    profile = {"profile": [["asyncio", 0.5]]}
-    others = [*runs("W2", "restate", steps_per_s=1_500.0), *runs("W4", total_s=9.0), *runs("W4", "restate", total_s=2.0)]
-    for steps_per_s, also, there in ((29_000.0, profile, True), (29_000.0, {}, False), (31_000.0, profile, False)):
-        text = page.page(result(runs("W2", steps_per_s=steps_per_s), others, **also), {})
-        assert (told in text) is there
+def test_the_page_has_a_profile_only_if_one_was_taken() -> None:
+    for also in ({"profile": [["asyncio", 0.5]]}, {}):
+        text = page.page(result(runs("W2", steps_per_s=29_000.0), **also), {})
         assert ("(step-time)=\n## Where the time of a step goes" in text) is ("profile" in also)
 
 
@@ -158,8 +154,8 @@ def test_the_disk_is_told_workload_by_workload_and_peer_by_peer() -> None:
     restate = [{**run, "probe": {**PROBE, "rate_per_s": 4_800.0}} for run in runs("W1", "restate", steps_per_s=9.0)]
     text = page.page(result(restate, runs("W1", steps_per_s=9.0), runs("W4", total_s=9.0)), {})
     first, second = (text.partition(f"(measured-{name})=")[2].partition("\n(measured")[0] for name in ("w1", "w4"))
-    assert "| durable |  | 2,500 fdatasync/s |\n| Restate |  | 4,800 fdatasync/s |\n:::" in first
-    assert "| durable |  | 2,500 fdatasync/s |\n:::" in second
+    assert "| durable | Restate |\n|---|---:|---:|\n| the probe | 2,500 fdatasync/s | 4,800 fdatasync/s |\n:::" in first
+    assert "| the probe | 2,500 fdatasync/s |\n:::" in second
     assert "can be faster" not in text and "the probe then" not in text, "no engine is held to the disk of another moment"
 
 
@@ -215,12 +211,12 @@ def test_the_ring_is_told_with_its_goals_and_where_the_yardstick_is_from() -> No
     rings["uhashring"] |= {"lookup": [800.0], "change": [0.003]}
     rings["uhashring, ketama"] |= {"lookup": [600.0], "change": [0.4]}
     study["values"]["spread"]["partitions"]["node_1_to_10"] = 1.51
-    text = page.page(result(), {"W10": study})
+    text = page.goals(result(), {"W10": study})
     assert "| at least uhashring's lookups/s | 800 | 700 | **missed** |" in text
     assert "| a change no slower than uhashring's | 3 ms | 2 ms | reached |" in text
     assert "| single keys on node-1 to node-10 at most 1.25 times the mean | 1.25 | 1.12 | reached |" in text
     assert "| 256 partitions on node-1 to node-10 at most 1.5 times the mean | 1.5 | 1.51 | **missed** |" in text
-    assert "[uhashring](#ref-uhashring)" in text
+    assert "[uhashring](#ref-uhashring)" in page.page(result(), {"W10": study})
     study["values"]["rings"] = {"durable": rings["durable"]}
     assert [row.endswith("not measured") for row in cluster_page.ring_goals(study["values"])] == [True, True, False, False, False]
 
@@ -269,4 +265,4 @@ def test_a_stripped_down_engine_writes_both_rows_of_every_step(engine: str) -> N
 
 def test_the_page_says_how_much_of_a_step_is_spent_on_tasks() -> None:
     us = {"rows": 8.0, "workflow_tasks": 10.0, "body_tasks": 15.0, "durable": 50.0}
-    assert "Tasks account for 7 of the 42 µs" in page.page(result(runs("W7", rows_per_s=1.0), floor=us), {})
+    assert "Tasks account for 17% of what" in page.page(result(runs("W7", rows_per_s=1.0), floor=us), {})
