@@ -106,7 +106,7 @@ def contents() -> dict[str, list[str]]:
 def copy_of_this_book(target: Path) -> Book:
     """This project's own book (style, configuration, chapters), without its notebooks and results."""
     target.mkdir(parents=True)
-    for name in ("_config.yml", "_toc.yml", "README.md"):
+    for name in ("_config.yml", "_toc.yml"):
         shutil.copy(REPOSITORY / name, target)
     shutil.copytree(REPOSITORY / "book", target / "book", ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copytree(REPOSITORY / "durable", target / "durable", ignore=shutil.ignore_patterns("__pycache__"))

@@ -1,4 +1,4 @@
-"""Web frameworks in real servers, with one process or many, and their orders in one folder. They run the README's programs."""
+"""Web frameworks in real servers, with one process or many, and their orders in one folder. They run the book's programs."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from durable.storage.card import read_card
 
 ROOT = Path(__file__).resolve().parents[2]
 PATIENCE_S = 60
-BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text("utf8"), re.DOTALL)
+BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "book/chapters/web-apps.md").read_text("utf8"), re.DOTALL)
 FLASK_APP = next(block for block in BLOCKS if "from flask import" in block)
 FASTAPI_APP = next(block for block in BLOCKS if "from fastapi import" in block)
 SCRIPT = next(block for block in BLOCKS if "with durable.connect" in block and "from-the-script" in block)
@@ -128,7 +128,7 @@ def post_all(urls: list[str]) -> list[str]:
 
 @pytest.fixture
 def shop(tmp_path: Path) -> Path:
-    """The README's Flask app."""
+    """The book's Flask app."""
     pytest.importorskip("flask")
     (tmp_path / "orders.py").write_text(BLOCKS[0], "utf8")
     (tmp_path / "app.py").write_text(FLASK_APP, "utf8")

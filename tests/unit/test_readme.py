@@ -1,189 +1,73 @@
-"""The README's order workflow: it is as short as promised, it runs, and it survives a crash at every journal write."""
+"""The README is short, and everything in it is true. `.ci/run` runs its three long commands; these tests run the others."""
 
 from __future__ import annotations
 
-import asyncio
 import os
 import re
-import shlex
-import socket
+import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
-from types import ModuleType
-from typing import Any
 
 import pytest
+from databases import wait_for
 
 import durable
-from durable.testing import crash_everywhere, run
 
 ROOT = Path(__file__).resolve().parents[2]
-LINES_MAX = 20
+README = (ROOT / "README.md").read_text("utf8")
 
 
-def blocks() -> list[str]:
-    return re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text("utf8"), re.DOTALL)
+def blocks(language: str) -> list[str]:
+    return re.findall(rf"```{language}\n(.*?)```", README, re.DOTALL)
 
 
-def block(word: str) -> str:
-    """The one program that has this word."""
-    [found] = [block for block in blocks() if word in block]
-    return found
+def test_it_is_short_and_its_first_screen_builds_the_book_and_runs_the_tests() -> None:
+    lines = README.splitlines()
+    assert len(lines) <= 150
+    assert [line.rpartition("/")[2] for line in lines[:25] if line.startswith("python3 ")] == ["nox -s book", "nox -s tests"]
 
 
-@pytest.fixture
-def order(monkeypatch: pytest.MonkeyPatch) -> Any:
-    """The workflow's block, as the module that the next block imports."""
-    made = ModuleType("orders")
-    monkeypatch.setitem(sys.modules, made.__name__, made)
-    exec(compile(blocks()[0], "README.md", "exec"), made.__dict__)
-    return made
+def test_the_gate_runs_every_shell_block_as_it_is_printed() -> None:
+    patterns = re.findall(r"^ *as_printed '(.+?)'", (ROOT / ".ci/run").read_text("utf8"), re.MULTILINE)
+    taken = [next(line for line in README.splitlines() if re.search(pattern, line)) for pattern in patterns]
+    assert sorted(taken) == sorted(block.strip() for block in blocks("sh"))
 
 
-async def ordered(order: Any, *answers: bool, failures: int = 0) -> tuple[str, durable.journal.journal.Journal]:
-    bodies = 0
-
-    async def charge(name: str) -> str:
-        nonlocal bodies
-        bodies += 1
-        if bodies <= failures:
-            raise ConnectionError("the bank does not answer")
-        return f"payment-of-{name}"
-
-    order.charge.body = charge
-    async with durable.open("memory:") as runtime:
-        handle = await runtime.submit(order.process_order, "order-7", workflow_id="order-7")
-        for answer in answers:
-            await handle.send("approval", answer)
-        result = await handle.result()
-        return result, await handle.journal()
+def test_every_session_that_it_names_exists() -> None:
+    sessions = set(re.findall(r"^def (\w+)\(session", (ROOT / "noxfile.py").read_text("utf8"), re.MULTILINE))
+    assert set(re.findall(r"nox -s (\w+)", README)) <= sessions
 
 
-def test_the_order_workflow_takes_at_most_twenty_lines() -> None:
-    lines = [line for line in blocks()[0].splitlines() if line.strip()]
-    assert len(lines) <= LINES_MAX
+def test_the_example_is_interrupted_and_finishes_as_printed(tmp_path: Path) -> None:
+    [program], [transcript] = blocks("python"), blocks("console")
+    (tmp_path / "shop.py").write_text(program, "utf8")
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    shell = {"shell": True, "cwd": tmp_path, "text": True, "env": os.environ | {"PATH": path, "PYTHONUNBUFFERED": "1"}}
+    (first, begun), *others = re.findall(r"^\$ (.*)\n([^$]*)", transcript, re.MULTILINE)
+    with subprocess.Popen(f"exec {first}", stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, **shell) as running:
+        try:
+            assert running.stdout.readline() + "^C\n" == begun
+            with durable.connect(tmp_path / "orders.db") as orders:
+                wait_for(lambda: len(orders.handle("order-7").journal()) == 2, "the order to wait for its address")
+        finally:
+            running.send_signal(signal.SIGINT)
+    for command, printed in others:
+        said = subprocess.check_output(command, timeout=90, **shell)
+        assert said == printed or not printed  # the README leaves out what `send` answers
+    [look] = re.findall(r"`(durable journal .*?)`", README)
+    assert "12 Mill Lane" in subprocess.check_output(look, timeout=90, **shell)
 
 
-def test_an_approved_order_is_charged_shipped_and_asked_about_after_two_weeks(order: Any) -> None:
-    result, journal = run(ordered(order, True))
-    assert result == "payment-of-order-7, parcel-of-order-7"
-    assert (journal[-1].name, journal[-1].completed) == ("ask", True)
-    assert journal[-1].timestamp - journal[0].timestamp >= 14 * 86_400 * 1000
+def test_every_link_and_picture_leads_to_a_file() -> None:
+    targets = re.findall(r'(?:\]\(|src=")([^)"#]+)', README)
+    assert len(targets) > 20
+    assert [target for target in targets if not (ROOT / target).exists()] == []
 
 
-@pytest.mark.parametrize("answers", [(), (False,)], ids=["nobody answers", "refused"])
-def test_an_order_that_is_not_approved_is_not_shipped(order: Any, answers: tuple[bool, ...]) -> None:
-    result, journal = run(ordered(order, *answers))
-    assert result == "payment-of-order-7, nothing"
-    assert "ship" not in [entry.name for entry in journal]
-
-
-def test_the_charge_is_tried_again(order: Any) -> None:
-    result, journal = run(ordered(order, True, failures=4))
-    assert result == "payment-of-order-7, parcel-of-order-7"
-    assert len(journal[0].attempts) == 4
-
-
-def test_it_ends_alike_whichever_journal_write_is_struck_by_a_crash(order: Any) -> None:
-    report = crash_everywhere(order.process_order, "order-7", sends=[("approval", True)])
-    assert not report.problems, str(report)
-
-
-def test_the_program_runs_as_it_is_written_and_runs_again(
-    order: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    program, last_line = blocks()[1].rstrip().rsplit("\n", 1)
-    assert last_line == "asyncio.run(main())"
-    exec(compile(program, "README.md", "exec"), order.__dict__)
-    run(order.main())
-    assert capsys.readouterr().out == "How was it, order-7?\npayment-of-order-7, parcel-of-order-7\n"
-    assert (tmp_path / "orders.db").is_dir()
-
-
-class Several:
-    """The README's block of several nodes: a line with & behind it is a process, any other is run to its end."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        listening = [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]
-        self.ports = {f":780{n}": f":{one.getsockname()[1]}" for n, one in enumerate(listening, 1)}
-        for one in listening:
-            one.close()
-        self.given = {name: value for name, value in os.environ.items() if not name.startswith("CLUSTER_")}
-        self.given["PYTHONPATH"] = os.pathsep.join([str(ROOT), os.environ.get("PYTHONPATH", "")])
-        self.nodes: dict[str, subprocess.Popen[bytes]] = {}
-        (folder / "orders.py").write_text(blocks()[0], "utf8")
-
-    def here(self, text: str) -> str:
-        """With ports that are free."""
-        for printed, port in self.ports.items():
-            text = text.replace(printed, port)
-        return text
-
-    def play(self, line: str) -> str:
-        words = shlex.split(line.removesuffix("&"))
-        assert words[0] == "durable"
-        command = [sys.executable, "-m", *words]
-        if line.endswith("&"):
-            self.nodes[words[words.index("--id") + 1]] = subprocess.Popen(
-                command, cwd=self.folder, env=self.given, stdout=subprocess.PIPE
-            )
-            return ""
-        done = subprocess.run(command, cwd=self.folder, env=self.given, capture_output=True, text=True, timeout=90, check=False)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
-
-
-    def wait_until_joined(self) -> None:
-        for name, node in self.nodes.items():
-            assert node.stdout is not None
-            assert any(f"{name} has joined".encode() in line for line in node.stdout), f"{name} ended before it had joined"
-
-
-@pytest.fixture
-def several(tmp_path: Path) -> Iterator[Several]:
-    made = Several(tmp_path)
-    yield made
-    for node in made.nodes.values():
-        node.kill()
-        node.communicate()
-
-
-def test_three_nodes_are_one_cluster_and_one_of_them_may_be_killed(
-    several: Several, order: Any, capsys: pytest.CaptureFixture[str]
-) -> None:
-    found = re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text("utf8"), re.DOTALL)
-    starting, asking = (several.here(block) for block in found if "$seeds" in block)
-    first, *starts = starting.splitlines()
-    lines = [line.replace("$seeds", first.removeprefix("seeds=")) for line in (*starts, *asking.splitlines())]
-    for line in lines[:3]:
-        several.play(line)
-    several.wait_until_joined()
-    assert several.play(lines[3]) == "order-7\n"
-    said = several.play(lines[4])
-    assert "process_order" in said
-
-    owner = next(node for node in several.nodes if node in said)
-    several.nodes[owner].kill()
-    shown = several.play(lines[4])  # waits until it has another owner
-    assert "process_order" in shown and owner not in shown
-
-    program, last_line = several.here(block("ClusterClient")).rstrip().rsplit("\n", 1)
-    assert last_line == "asyncio.run(approve())"
-    exec(compile(program, "README.md", "exec"), order.__dict__)
-    asyncio.run(order.approve())
-    assert capsys.readouterr().out.startswith("['charge'")
-
-
-def test_the_agent_pays_under_one_key_whichever_journal_write_is_struck_by_a_crash() -> None:
-    pytest.importorskip("pydantic_ai", reason="agents need Pydantic AI (durable-book[pydantic-ai])")
-    names: dict[str, Any] = {"__name__": "agents"}
-    exec(compile(block("pydantic_ai"), "README.md", "exec"), names)
-    report = crash_everywhere(names["settle"], "Pay invoice 7").check()
-    assert b"the bank knows it as under-test:" in (report.ending.output_json or b"")
+def test_its_figures_are_the_headlines_of_the_benchmarks() -> None:
+    headlines = re.findall(r"^- \[\*\*(.*?)\*\*\]", (ROOT / "book/chapters/measures.md").read_text("utf8"), re.MULTILINE)
+    assert re.findall(r"\| (\d[^|]*) \|$", README, re.MULTILINE) == headlines
 
 
 def test_the_promise_is_the_book_s_word_for_word() -> None:
@@ -199,8 +83,8 @@ def test_the_promise_is_the_book_s_word_for_word() -> None:
     assert promise in words("book/chapters/01-exactly-once.md")
 
 
-def test_the_table_names_every_folder() -> None:
-    rows = re.findall(r"^\| (`.*?) \| (.*) \|$", (ROOT / "README.md").read_text("utf8"), re.MULTILINE)
+def test_the_colophon_names_every_folder() -> None:
+    rows = re.findall(r"^\| (`.*?) \| (.*) \|$", (ROOT / "book/chapters/colophon.md").read_text("utf8"), re.MULTILINE)
     (tests,) = (words for folder, words in rows if folder == "`tests/`")
     rooms = {name.removeprefix("durable/") for folder, _ in rows for name in re.findall(r"`(.*?)`", folder)}
     listed = subprocess.run(["git", "ls-files", "durable", "tests"], capture_output=True, text=True, cwd=ROOT, check=False)
