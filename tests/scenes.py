@@ -105,8 +105,6 @@ def take_out(folder: Path, notebooks: Iterable[Path] = NOTEBOOKS) -> None:
 
 
 def load(source: Path) -> ModuleType:
-    if str(DEMOS) not in sys.path:
-        sys.path.insert(0, str(DEMOS))  # for `support`
     spec = importlib.util.spec_from_file_location("demo_" + re.sub(r"\W", "_", source.stem), source)
     assert spec is not None and spec.loader is not None
     module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)

@@ -4,7 +4,7 @@ JupyterLite normally loads Python and its packages from other hosts. Here it get
 that knows only the wheels of `book/lite/requirements.txt` and the library. The kernel loads them all as it starts, so no notebook
 needs a `%pip install`.
 
-A browser has no processes. Most notebooks simulate their kills there (see `demos/support.py`). One whose metadata says
+A browser has no processes. Most notebooks simulate their kills there (see `durable.playground.workers`). One whose metadata says
 `needs_processes` shows the outputs of the book's build instead, and refuses to run.
 """
 

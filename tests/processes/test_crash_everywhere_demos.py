@@ -17,8 +17,6 @@ from scenes import NOTEBOOKS, SCENES, Staged, staged, take_out, uncovered
 from durable.testing import crash_everywhere
 from durable.workflows.definition import REGISTRY
 
-pytest.importorskip("cloudpickle", reason="two of the notebooks import `support`, which needs it (durable-book[notebook])")
-
 NAMES = list(SCENES)
 WRITTEN = "`workflow` is written 2 times, and 1 were found"
 GROUPS = {"even": NAMES[::2], "odd": NAMES[1::2]}  # two, so that two cores share them

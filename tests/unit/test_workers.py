@@ -1,4 +1,4 @@
-"""`demos/support.py`: kills are real, moments are exact, and nothing is left behind."""
+"""A notebook's workers and services: kills are real, moments are exact, and nothing is left behind."""
 
 import asyncio
 import contextlib
@@ -13,12 +13,11 @@ import cloudpickle
 import pytest
 
 import durable
-from durable import Context, RetryPolicy, current_call
+from durable import Context, RetryPolicy, current_call, notebook
 from durable.cluster.ask import NodeView
+from durable.playground import gates, workers
 
 DEMOS = Path(__file__).parents[2] / "demos"
-sys.path.insert(0, str(DEMOS))
-support = pytest.importorskip("support", reason="needs cloudpickle (durable-book[notebook])")
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -45,7 +44,7 @@ async def add_one(number: int) -> int:
     return number + 1
 
 
-@durable.workflow("support-count")
+@durable.workflow("worker-count")
 async def count(ctx: Context, limit: int) -> int:
     number = 0
     while number < limit:
@@ -63,23 +62,23 @@ async def stumble() -> int:
     return call.attempt
 
 
-@durable.workflow("support-stumble")
+@durable.workflow("worker-stumble")
 async def stumbling(ctx: Context) -> int:
     return await ctx.call(stumble)
 
 
-@durable.workflow("support-nap")
+@durable.workflow("worker-nap")
 async def nap(ctx: Context) -> str:
     await ctx.sleep(0.05)
     return await ctx.receive("word", str)
 
 
-@durable.workflow("support-refuse")
+@durable.workflow("worker-refuse")
 async def refuse(ctx: Context) -> None:
     raise Refused("no")
 
 
-@durable.workflow("support-die")
+@durable.workflow("worker-die")
 async def die(ctx: Context) -> None:
     await ctx.side_effect("die", lambda: os._exit(3))
 
@@ -98,7 +97,7 @@ def gone(pid: int) -> bool:
 
 def test_a_kill_is_a_sigkill_at_exactly_the_moment_asked_for(store, capsys):
     async def main():
-        first = await support.worker(store, count)
+        first = await notebook.start_worker(store, count)
         await first.submit(count, 8, workflow_id="c")
         await first.run_until(finished="add_one", times=5)
         pid = first._process.pid
@@ -106,9 +105,9 @@ def test_a_kill_is_a_sigkill_at_exactly_the_moment_asked_for(store, capsys):
         await first.kill()
         assert gone(pid)
         assert first._process.returncode == -9
-        calls = [e for e in support.read_journal(store, "c") if e.name == "add_one"]
+        calls = [e for e in notebook.read_journal(store, "c") if e.name == "add_one"]
         assert [e.completed for e in calls] == [True] * 5 or [e.completed for e in calls] == [True] * 5 + [False]
-        second = await support.worker(store, count)
+        second = await notebook.start_worker(store, count)
         assert await second.result("c") == 8
         await second.stop()
         assert second._process.returncode == 0
@@ -122,11 +121,11 @@ def test_a_kill_is_a_sigkill_at_exactly_the_moment_asked_for(store, capsys):
 
 def test_the_moment_is_the_same_on_every_run(tmp_path):
     async def once(store: str) -> list[bool]:
-        first = await support.worker(store, count)
+        first = await notebook.start_worker(store, count)
         await first.submit(count, 8, workflow_id="c")
         await first.run_until(finished="checkpoint", times=3)
         await first.kill()
-        return [entry.completed for entry in support.read_journal(store, "c")]
+        return [entry.completed for entry in notebook.read_journal(store, "c")]
 
     async def main():
         return [await once(str(tmp_path / str(n))) for n in range(4)]
@@ -137,13 +136,13 @@ def test_the_moment_is_the_same_on_every_run(tmp_path):
 
 def test_a_kill_between_doing_and_recording(store, capsys):
     async def main():
-        first = await support.worker(store, count)
+        first = await notebook.start_worker(store, count)
         await first.submit(count, 4, workflow_id="c")
         await first.run_until(said="adding one to 2")
         await first.kill()
-        calls = [e for e in support.read_journal(store, "c") if e.name == "add_one"]
+        calls = [e for e in notebook.read_journal(store, "c") if e.name == "add_one"]
         assert [e.completed for e in calls] == [True, True, False]
-        second = await support.worker(store, count)
+        second = await notebook.start_worker(store, count)
         await second.run_until(said="adding one to 2")
         await second.run_until(finished="add_one")
         assert await second.result("c") == 4
@@ -155,14 +154,14 @@ def test_a_kill_between_doing_and_recording(store, capsys):
 
 def test_failed_attempts_and_heartbeats_are_moments_too(store):
     async def main():
-        first = await support.worker(store, stumbling)
+        first = await notebook.start_worker(store, stumbling)
         await first.submit(stumbling, workflow_id="s")
         await first.run_until(heartbeat="stumble")
         await first.run_until(failed="stumble", times=2)
         await first.kill()
-        [entry] = support.read_journal(store, "s")
+        [entry] = notebook.read_journal(store, "s")
         assert len(entry.attempts) == 2
-        second = await support.worker(store, stumbling)
+        second = await notebook.start_worker(store, stumbling)
         assert await second.result("s") == 4
         await second.stop()
 
@@ -171,11 +170,11 @@ def test_failed_attempts_and_heartbeats_are_moments_too(store):
 
 def test_a_second_process_is_stopped_by_what_the_first_had_begun(store):
     async def main():
-        first = await support.worker(store, nap)
+        first = await notebook.start_worker(store, nap)
         await first.submit(nap, workflow_id="n")
         await first.run_until(started="sleep")
         await first.kill()
-        second = await support.worker(store, nap)
+        second = await notebook.start_worker(store, nap)
         await second.run_until(finished="sleep")
         await second.send("n", "word", "good morning")
         assert await second.result("n") == "good morning"
@@ -186,11 +185,11 @@ def test_a_second_process_is_stopped_by_what_the_first_had_begun(store):
 
 def test_what_goes_wrong_in_a_worker_is_raised_here(store):
     async def main():
-        one = await support.worker(store, refuse, die)
+        one = await notebook.start_worker(store, refuse, die)
         await one.submit(refuse, workflow_id="r")
         with pytest.raises(durable.WorkflowFailed, match="Refused: no"):
             await one.result("r")
-        with pytest.raises(support.ProcessGone, match="process 1 ended before it answered"):
+        with pytest.raises(notebook.ProcessGone, match="process 1 ended before it answered"):
             await one.submit(die, workflow_id="d")
             await one.result("d")
         assert not one.alive or await one._process.wait() == 3
@@ -200,9 +199,9 @@ def test_what_goes_wrong_in_a_worker_is_raised_here(store):
 
 def test_a_new_worker_takes_the_place_of_one_that_still_holds_the_folder(store):
     async def main():
-        first = await support.worker(store, count)
+        first = await notebook.start_worker(store, count)
         await first.submit(count, 2, workflow_id="c")
-        second = await support.worker(store, count)
+        second = await notebook.start_worker(store, count)
         assert not first.alive
         assert await second.result("c") == 2
         await second.kill()
@@ -221,7 +220,7 @@ def test_a_service_answers_until_it_is_killed():
         return urllib.request.urlopen(urllib.request.Request(url, data), timeout=10).read()
 
     async def main():
-        shop = await support.service("shop", answer)
+        shop = await notebook.start_service("shop", answer)
         assert b'"asked": 1' in await asyncio.to_thread(post, f"{shop.url}/stock", b"[1]")
         assert b'"asked": 2' in await asyncio.to_thread(post, f"{shop.url}/stock", b"[1]")
         with pytest.raises(urllib.error.HTTPError, match="409"):
@@ -234,12 +233,13 @@ def test_a_service_answers_until_it_is_killed():
 
 
 NOTEBOOK = """
-import asyncio, os, support
+import asyncio, os
+from durable import notebook
 
 async def main():
-    place = support.folder("store")
-    worker = await support.worker(place)
-    service = await support.service("shop", lambda path, body: (200, None))
+    place = notebook.temporary_folder("store")
+    worker = await notebook.start_worker(place)
+    service = await notebook.start_service("shop", lambda path, body: (200, None))
     print(os.path.dirname(place), worker._process.pid, service._process.pid, flush=True)
     END
 
@@ -249,7 +249,7 @@ asyncio.run(main())
 
 @pytest.mark.parametrize("end", ["return", "raise SystemExit(1)", "os.kill(os.getpid(), 9)"])
 def test_nothing_is_left_behind_however_the_notebook_ends(end, tmp_path):
-    environment = {**os.environ, "PYTHONPATH": str(DEMOS), "TMPDIR": str(tmp_path)}
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
     program = [sys.executable, "-c", NOTEBOOK.replace("END", end)]
     done = subprocess.run(program, env=environment, capture_output=True, text=True, timeout=60)
     _, *pids = done.stdout.split()
@@ -264,32 +264,32 @@ def test_nothing_is_left_behind_however_the_notebook_ends(end, tmp_path):
 
 
 def test_a_folder_does_not_show_where_it_is():
-    place = support.folder("x.db")
+    place = notebook.temporary_folder("x.db")
     assert repr(place) == "<folder x.db>"
     assert Path(place).parent.is_dir()
 
 
 def test_the_time_without_a_process_is_known(store):
     async def main():
-        first = await support.worker(store, nap)
+        first = await notebook.start_worker(store, nap)
         await first.submit(nap, workflow_id="n")
         await first.run_until(started="sleep")
         await first.kill()
-        second = await support.worker(store, nap)
+        second = await notebook.start_worker(store, nap)
         await second.run_until(started="receive")
         await second.kill()
-        [(killed, back), (again, now)] = support.gaps(store, support.read_journal(store, "n"))
+        [(killed, back), (again, now)] = notebook.downtime(store, notebook.read_journal(store, "n"))
         assert killed < back < again <= now
 
     run(main())
 
 
 def test_a_gate_is_one_for_all_processes_and_says_who_came_and_who_went():
-    gate = support.gate()
+    gate = notebook.Gate()
 
     def program(node: str) -> subprocess.Popen[bytes]:
-        code = f"import pickle, support; pickle.loads({cloudpickle.dumps(gate)!r}).wait()"
-        environment = {**os.environ, "PYTHONPATH": str(DEMOS), "CLUSTER_NODE_ID": node}
+        code = f"import pickle; pickle.loads({cloudpickle.dumps(gate)!r}).wait()"
+        environment = {**os.environ, "CLUSTER_NODE_ID": node}
         return subprocess.Popen([sys.executable, "-c", code], env=environment)
 
     async def main():
@@ -318,24 +318,94 @@ class Counting:
     async def view(self, node):
         self.asked[node] += 1
         count = self.asked[node] if node == "node-2" else self.asked[node] // 5
-        return NodeView(node, (), {"forged": 7, **({support.REFUSED: count} if count else {})}, 0)
+        return NodeView(node, (), {"forged": 7, **({gates.REFUSED: count} if count else {})}, 0)
 
 
 def test_refusals_are_waited_for_and_counted_by_node(monkeypatch):
     async def body():
         cluster = Counting()
-        before = await support.refused(cluster)
+        before = await notebook.refused_appends(cluster)
         assert before == {"node-1": 0, "node-2": 1}
-        assert await support.refused(cluster, 1, than=before) == {"node-1": 0, "node-2": 2}
-        assert await support.refused(cluster, 2, than=before) == {"node-1": 1, "node-2": 5}
-        monkeypatch.setattr(support, "PATIENCE_S", 0.05)
+        assert await notebook.refused_appends(cluster, 1, than=before) == {"node-1": 0, "node-2": 2}
+        assert await notebook.refused_appends(cluster, 2, than=before) == {"node-1": 1, "node-2": 5}
+        monkeypatch.setattr(gates, "PATIENCE_S", 0.05)
         with pytest.raises(TimeoutError):
-            await support.refused(cluster, 3, than=before)
+            await notebook.refused_appends(cluster, 3, than=before)
 
     asyncio.run(body())
 
 
 def test_where_a_function_runs_is_said_by_its_process(monkeypatch):
-    assert support.here() == "the notebook"
+    assert notebook.current_node() == "the notebook"
     monkeypatch.setenv("CLUSTER_NODE_ID", "node-7")
-    assert support.here() == "node-7"
+    assert notebook.current_node() == "node-7"
+
+
+def test_a_notebook_that_imports_support_finds_its_names():
+    names = "folder, gaps, gate, here, read_journal, refused, service, slider, worker, Gate, ProcessGone, Service, Worker"
+    code = f"from support import {names}; print(here(), gate(), repr(folder('x.db')), worker.__name__)"
+    said = subprocess.check_output([sys.executable, "-c", code], cwd=DEMOS, text=True)
+    assert said == "the notebook <gate, closed> <folder x.db> start_worker\n"
+
+
+@durable.function(limit=durable.Limit("worker-one-at-a-time", at_once=1))
+async def shout(number: int) -> int:
+    print("in")
+    subprocess.run([sys.executable, "-c", "import sys; print('x' * 99_999); print('y' * 99_999, file=sys.stderr)"], check=True)
+    await asyncio.sleep(0)
+    print("out")
+    return number
+
+
+@durable.workflow("worker-descend")
+async def descend(ctx: Context, depth: int) -> list[int]:
+    return await ctx.start(descend, depth - 1) if depth else list(await asyncio.gather(ctx.call(shout, 1), ctx.call(shout, 2)))
+
+
+def test_a_worker_keeps_limits_and_bears_recursion_and_noisy_programs(tmp_path, capsys):
+    async def main():
+        worker = await notebook.start_worker(tmp_path / "store", descend, name="w")
+        await worker.submit(descend, 1, workflow_id="d")
+        assert await worker.result("d") == [1, 2]
+        await worker.stop()
+
+    run(main())
+    assert capsys.readouterr().out == "w │ in\nw │ out\n" * 2
+
+
+def test_mistakes_in_the_use_of_a_worker_are_named(store):
+    async def main():
+        with pytest.raises(TypeError, match="is not a workflow or a function"):
+            await notebook.start_worker(store, print)
+        worker = await notebook.start_worker(store, nap)
+        for wrong in ({}, {"finishd": "sleep"}, {"started": "a", "finished": "b"}, {"finished": add_one}):
+            with pytest.raises(TypeError, match="one of started, finished, failed, heartbeat, said"):
+                await worker.run_until(**wrong)
+        with pytest.raises(durable.WorkflowNotFound):
+            await worker.result("nobody")
+        with pytest.raises(TimeoutError, match=r"process 1 did not reach finished='slep' within 0\.05 s, and was killed"):
+            await worker.run_until(finished="slep", timeout=0.05)
+        with pytest.raises(notebook.ProcessGone, match="has ended"):
+            await worker.submit(nap, workflow_id="n")
+
+    run(main())
+
+
+def test_in_a_browser_the_kill_is_simulated_and_the_folder_is_in_memory(monkeypatch, capsys):
+    for module in ("durable.playground.workers", "durable.playground.folders", "durable.storage", "durable.runtime.opening"):
+        monkeypatch.setattr(f"{module}.IN_BROWSER", True)
+    monkeypatch.setattr(workers, "_frozen", [])
+
+    async def main():
+        store = notebook.temporary_folder()
+        first = await notebook.start_worker(store, count)
+        await first.submit(count, 3, workflow_id="c")
+        await first.run_until(said="adding one to 1")
+        await first.kill()
+        assert [entry.completed for entry in notebook.read_journal(store, "c") if entry.name == "add_one"] == [True, False]
+        async with durable.open(store) as runtime:
+            assert await runtime.handle("c") == 3
+        assert not Path(store).exists()
+
+    run(main())
+    assert "process 1 │ (killed: simulated, in this browser)" in capsys.readouterr().out
