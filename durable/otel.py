@@ -14,6 +14,8 @@
 No span covers a whole workflow, because it would stay open for days and be lost with its process. ``continue_as_new`` begins a new
 trace that links to the old one, so that no trace grows for ever.
 
+A span that the workflow's own code makes belongs to the same trace. If it begins during a replay, it is not sampled.
+
 Read next: `durable.prometheus`.
 """
 
@@ -22,15 +24,20 @@ from __future__ import annotations
 from asyncio import CancelledError
 
 from durable.journal.entries import Status
+from durable.workflows.machine import VARIABLES, running
 from durable.workflows.observer import ObservedCall, ObservedEnd, Observer
 
 try:
     from opentelemetry.context import Context, attach
     from opentelemetry.trace import (
+        INVALID_SPAN_CONTEXT,
         Link,
+        NonRecordingSpan,
         Span,
+        SpanContext,
         SpanKind,
         StatusCode,
+        TraceFlags,
         TracerProvider,
         get_current_span,
         get_tracer,
@@ -79,6 +86,25 @@ class Tracing(Observer):
         with self._tracer.start_span(f"finish {execution.workflow}", _context_of(execution.trace), attributes=about) as span:
             if execution.status is Status.FAILED and execution.error is not None:
                 _mark_failed(span, execution.error.qualname, execution.error.message)
+
+
+class _SpanOfExecution(NonRecordingSpan):
+    """The current span in the code of every workflow. It stands for the ``submit`` span of the execution that is running."""
+
+    def get_span_context(self) -> SpanContext:
+        submit, machine = span_of_execution().get_span_context(), running()
+        if machine is None or not machine.replaying:
+            return submit
+        return SpanContext(submit.trace_id, submit.span_id, submit.is_remote, TraceFlags(TraceFlags.DEFAULT), submit.trace_state)
+
+
+VARIABLES.run(attach, set_span_in_context(_SpanOfExecution(INVALID_SPAN_CONTEXT), Context()))
+
+
+def span_of_execution() -> Span:
+    """Return the ``submit`` span of the workflow whose code is running. It is invalid if the execution has no trace."""
+    machine = running()
+    return get_current_span(_context_of(machine.start.trace if machine else ""))
 
 
 def _about(workflow: str, workflow_id: str) -> dict[str, str | int]:

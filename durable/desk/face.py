@@ -10,6 +10,7 @@ Read next: `durable.desk.arguments`.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, overload
@@ -44,6 +45,8 @@ if TYPE_CHECKING:
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
 RETRIED_AT_ONCE = 200
+SUBMIT_CHECKS: list[Callable[[], None]] = []
+"""Run in the context of each submit, which they refuse by raising. `durable.pydantic_ai` adds one."""
 
 
 class Face:
@@ -258,6 +261,8 @@ def submission(
     workflow: Workflow[Any, Any] | str, input: Any, workflow_id: str | None, entropy: Entropy, value_bytes_max: int, runs_code: bool
 ) -> tuple[Submit, ValueType[Any]]:
     """Check and encode a submit. Returns the request, and the type of the result."""
+    for check in SUBMIT_CHECKS:
+        check()
     try:
         definition = REGISTRY.workflow(workflow)
     except NotRegistered:

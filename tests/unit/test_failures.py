@@ -393,3 +393,14 @@ def test_a_reader_without_the_class_is_told_its_name_its_text_and_its_line() -> 
     assert str(again) == "only.on.the.nodes.ValueError: invalid literal for int() with base 10: 'x'"
     assert isinstance(again.__cause__, KeyError)
     assert f'File "{__file__}"' in again.__notes__[0]
+
+
+class Unpaid(Exception):
+    pass
+
+
+@pytest.mark.parametrize("bases", [(Unpaid, KeyError), (Unpaid, FileNotFoundError), (ValueError, OSError, Unpaid)])
+def test_a_class_without_a_name_comes_back_with_all_of_its_bases(bases: tuple[type[Exception], ...]) -> None:
+    error = returned(type("Local", bases, {})("no"))
+    assert all(isinstance(again, base) for base in bases for again in (error, returned(error)))
+    assert "__bases__" not in vars(error)

@@ -1,0 +1,91 @@
+"""`durable.journal.changes`: what was changed in one value can be repeated in its twin."""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter, deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+import pydantic
+import pytest
+
+from durable.errors import EncodingError
+from durable.journal.changes import Snapshot, apply
+
+
+@dataclass(slots=True)
+class Slotted:
+    items: list[Any] = field(default_factory=list)
+
+
+class Struct(msgspec.Struct):
+    items: list[Any] = []
+
+
+class Model(pydantic.BaseModel):
+    items: list[Any] = []
+
+
+class Plain:
+    def __init__(self, **more: Any) -> None:
+        vars(self).update(items=[], **more)
+
+    def __eq__(self, other: object) -> bool:
+        return vars(self) == vars(other)
+
+
+def changes_of(value: Any, change: Callable[[Any], object]) -> list[str]:
+    before = Snapshot(value)
+    change(value)
+    return before.changes(Snapshot(value, before), "deps")
+
+
+@pytest.mark.parametrize("kind", [Slotted, Struct, Model, Plain, lambda: SimpleNamespace(items=[])])
+@pytest.mark.parametrize("change", [lambda one: one.items.append(Slotted([1, 2])), lambda one: setattr(one, "items", [7])])
+def test_objects_of_every_kind_are_followed(kind: Callable[[], Any], change: Callable[[Any], object]) -> None:
+    value, twin = ({"cart": (kind(),)} for _ in range(2))
+    apply(twin, changes_of(value, lambda deps: change(deps["cart"][0])))
+    assert twin == value and value["cart"][0].items
+
+
+@pytest.mark.parametrize(
+    ("make", "change"),
+    [
+        (lambda: [1, 2, 3], list.clear),
+        (lambda: [1, [2], 3], lambda items: items.pop(0)),
+        (lambda: [1, 2], lambda items: items.insert(0, True)),
+        (lambda: deque([1, 2], maxlen=2), lambda items: items.append(3)),
+        (lambda: {1, 2}, lambda items: items.symmetric_difference_update({2, 3})),
+        (lambda: {"a": 1, "b": 2, "c": 3}, lambda items: items.update(a=items.pop("a"))),
+        (lambda: {"a": 1, "b": 2, "c": 3}, lambda items: items.update(x=0, b=items.pop("b"))),
+        (lambda: Counter(a=1), lambda items: items.update(["a", (1, 2)])),
+    ],
+)
+def test_containers_end_alike_and_in_the_same_order(make: Callable[[], Any], change: Callable[[Any], object]) -> None:
+    value, twin = make(), make()
+    changes = changes_of(value, change)
+    for _ in range(2):
+        apply(twin, changes)
+        assert repr(twin) == repr(value) != repr(make())
+
+
+def test_only_what_is_new_is_recorded_even_in_a_cycle() -> None:
+    items: list[Any] = list(range(1000))
+    items.append(items)
+    assert changes_of(items, lambda items: items.append("bow")) == ['[[1001],"bow"]']
+
+
+def test_the_inside_of_a_service_is_left_alone() -> None:
+    deps = Plain(pool=Plain(lock=threading.Lock()))
+    assert changes_of(deps, lambda deps: deps.pool.items.append(1)) == []
+    assert changes_of(deps, lambda deps: deps.items.append(1)) == ['[["items",0],1]']
+    assert changes_of(deps, lambda deps: setattr(deps, "_connection", threading.Lock())) == []
+
+
+def test_data_without_a_json_form_is_refused_with_its_place() -> None:
+    with pytest.raises(EncodingError, match=r"deps\._cart\.0 cannot be recorded"):
+        changes_of(Plain(_cart=[]), lambda deps: deps._cart.append(Plain()))
