@@ -54,7 +54,7 @@ class Guard:
     async def _check(self, request: Request) -> Response | None:
         """Return an answer to send instead of the page's, or None to let the request through."""
         if request.method not in ("GET", "HEAD") and not _is_from_here(request):
-            return PlainTextResponse("This request did not come from the page itself. Nothing was done.", 403)
+            return PlainTextResponse(_why_not_from_here(request), 403)
         if self._allow is None:
             return self._check_token(request)
         may_block = not inspect.iscoroutinefunction(self._allow)
@@ -70,7 +70,7 @@ class Guard:
             welcome = RedirectResponse(home, 303)
             welcome.set_cookie(cookie, self._token, path=home, httponly=True, secure=request.scope.get("scheme") == "https")
             return welcome
-        bearer = request.headers.get("authorization", "").removeprefix("Bearer ")
+        bearer = re.sub(r"(?i)^bearer +", "", request.headers.get("authorization", ""))
         if self._is_token(request.cookies.get(cookie, "")) or self._is_token(bearer):
             return None
         advice = "Open the address that ends in ?token=..., which `durable ui` prints when it starts."
@@ -89,4 +89,16 @@ def _is_from_here(request: Request) -> bool:
     """``Sec-Fetch-Site`` is reliable behind a proxy that rewrites ``Host``, but browsers send it only to HTTPS and to loopback."""
     if site := request.headers.get("sec-fetch-site"):
         return site == "same-origin"
-    return request.headers.get("origin", "").partition("://")[2] == request.headers.get("host")
+    forwarded = request.headers.get("x-forwarded-host", "").partition(",")[0].strip()  # another site's form cannot set it
+    origin = request.headers.get("origin", "").partition("://")[2].lower()
+    return bool(origin) and origin in (request.headers.get("host", "").lower(), forwarded.lower())
+
+
+def _why_not_from_here(request: Request) -> str:
+    refusal = "This request did not come from the page itself. Nothing was done."
+    if "sec-fetch-site" in request.headers:
+        return refusal
+    return (
+        f"{refusal}\nIts Origin is {request.headers.get('origin')!r}, and its Host is {request.headers.get('host')!r}. If a proxy "
+        "changes the Host, let it pass on the original with its port, as Host or as X-Forwarded-Host (in nginx: $http_host)."
+    )
