@@ -110,7 +110,7 @@ def apply(value: Any, changes: list[str]) -> None:
         (*way, key), *new = attributes.from_json(change.encode())
         holder = value
         for step in way:
-            holder = holder[step] if isinstance(holder, _CONTAINERS) else _parts(holder)[step]
+            holder = holder[step] if isinstance(holder, dict | list | deque | tuple) else _parts(holder)[step]
         if new:
             _put(holder, key, *new)
         else:
