@@ -7,10 +7,10 @@ Only *data* is followed: lists, dicts, sets, tuples, dataclasses and their like,
 object that holds a socket, a lock or a function is a *service*, and its inner state is none of the journal's business.
 
 >>> cart = {"items": ["violin"]}
->>> before = Snapshot(cart)
+>>> before = Contents(cart)
 >>> cart["items"].append("bow")
 >>> again = {"items": ["violin"]}
->>> apply(again, before.changes(Snapshot(cart, before), "cart"))
+>>> apply(again, before.changes(Contents(cart, before), "cart"))
 >>> again
 {'items': ['violin', 'bow']}
 
@@ -57,10 +57,10 @@ class _Node(msgspec.Struct, eq=False):
     """False if it is a service, or holds one."""
 
 
-class Snapshot:
-    """What ``value`` holds now. The objects that an ``earlier`` snapshot followed are followed again, whatever they hold now."""
+class Contents:
+    """What ``value`` holds now. The objects that an ``earlier`` one followed are followed again, whatever they hold now."""
 
-    def __init__(self, value: Any, earlier: Snapshot | None = None) -> None:
+    def __init__(self, value: Any, earlier: Contents | None = None) -> None:
         self._nodes: dict[int, _Node] = {}
         self._followed = {key for key, node in earlier._nodes.items() if node.parts is not None} if earlier else set()
         if _is_the_authors(type(value)):
@@ -87,7 +87,7 @@ class Snapshot:
         node.parts = parts
         return node
 
-    def changes(self, later: Snapshot, what: str, *, strict: bool = True) -> list[str]:
+    def changes(self, later: Contents, what: str, *, strict: bool = True) -> list[str]:
         """Return the changes that lead to ``later``, for `apply`.
 
         If a new value has no JSON form, this raises `EncodingError`, which calls the whole ``what``; without ``strict``, it leaves
@@ -105,7 +105,7 @@ class Snapshot:
 
 
 def apply(value: Any, changes: list[str]) -> None:
-    """Make the changes that `Snapshot.changes` has found. Making one twice does no harm."""
+    """Make the changes that `Contents.changes` has found. Making one twice does no harm."""
     for change in changes:
         (*way, key), *new = attributes.from_json(change.encode())
         holder = value

@@ -14,7 +14,7 @@ import pydantic
 import pytest
 
 from durable.errors import EncodingError
-from durable.journal.changes import Snapshot, apply
+from durable.journal.changes import Contents, apply
 
 
 @dataclass(slots=True)
@@ -39,9 +39,9 @@ class Plain:
 
 
 def changes_of(value: Any, change: Callable[[Any], object]) -> list[str]:
-    before = Snapshot(value)
+    before = Contents(value)
     change(value)
-    return before.changes(Snapshot(value, before), "deps")
+    return before.changes(Contents(value, before), "deps")
 
 
 @pytest.mark.parametrize("kind", [Slotted, Struct, Model, Plain, lambda: SimpleNamespace(items=[])])
