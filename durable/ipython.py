@@ -165,7 +165,7 @@ class QuietLog(logging.Handler):
         if self._is_configured(logging.getLogger(record.name)):
             return
         message = str(record.msg)
-        if record.levelno != logging.ERROR or not re.match("execution %r (of workflow %r failed|stops: )", message):
+        if not re.match("execution %r (of workflow %r failed|stops: )", message):
             sys.stderr.write(self.format(record) + "\n")
             return
         assert isinstance(record.args, tuple)

@@ -25,6 +25,8 @@ from durable.journal.retry import LONGEST_DELAY_S
 if TYPE_CHECKING:
     from durable.membership.member import NodeAddress
 
+UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
+
 
 def status_of(text: str) -> Status:
     """A status, in upper or lower case."""
@@ -45,11 +47,17 @@ def seeds_of(text: str) -> list[NodeAddress]:
         raise ArgumentTypeError(str(error)) from None
 
 
-def delay_of(text: str) -> float:
+def duration_of(text: str) -> float:
+    """A number of seconds, or a number with a unit.
+
+    >>> duration_of("90"), duration_of("1.5h"), duration_of("3d")
+    (90.0, 5400.0, 259200.0)
+    """
     with contextlib.suppress(ValueError):
-        if 0 <= (delay_s := float(text)) <= LONGEST_DELAY_S:
-            return delay_s
-    raise ArgumentTypeError(f"{text!r} is not a number of seconds between 0 and 100 years")
+        seconds = float(text[:-1]) * UNITS_S[text[-1]] if text[-1:] in UNITS_S else float(text)
+        if 0 <= seconds <= LONGEST_DELAY_S:
+            return seconds
+    raise ArgumentTypeError(f"{text[:40]!r} is not a duration between 0 and 100 years; give seconds, or one like 15m, 2h, 7d or 2w")
 
 
 def moment_of(text: str) -> datetime:
@@ -74,7 +82,7 @@ def since_of(text: str) -> float | datetime:
     7200.0
     """
     with contextlib.suppress(ValueError):
-        if (unit_s := {"s": 1, "m": 60, "h": 3_600, "d": 86_400}.get(text[-1:])) is None:
+        if (unit_s := UNITS_S.get(text[-1:])) is None:
             moment = datetime.fromisoformat(text)
             return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
         if 0 < (ago_s := float(text[:-1]) * unit_s) < NUMBER_MAX:
@@ -83,11 +91,11 @@ def since_of(text: str) -> float | datetime:
 
 
 def patience_of(text: str) -> float:
-    """How long to wait, in seconds."""
-    with contextlib.suppress(ValueError):
-        if 0 < (seconds := float(text)) < float("inf"):
+    """How long to wait: a duration above 0."""
+    with contextlib.suppress(ArgumentTypeError):
+        if seconds := duration_of(text):
             return seconds
-    raise ArgumentTypeError(f"{text[:40]!r} is not a number of seconds above 0")
+    raise ArgumentTypeError(f"{text[:40]!r} is not a number of seconds above 0, or a duration like 90s or 15m")
 
 
 def port_of(text: str) -> int:
@@ -98,8 +106,17 @@ def port_of(text: str) -> int:
 
 
 def json_of(text: str) -> Any:
-    """A value in JSON."""
+    """A value in JSON. Its numbers keep all their digits, because the workflow may read them as decimals.
+
+    >>> msgspec.json.encode(json_of("[0.5, 42.10, 1.123456789012345678]"))
+    b'[0.5,42.10,1.123456789012345678]'
+    """
     try:
-        return msgspec.json.decode(text)
-    except msgspec.DecodeError as error:
-        raise ArgumentTypeError(f"{text!r} is not JSON: {error}") from None
+        msgspec.json.decode(text)  # refuses a number that is out of range
+        return msgspec.json.Decoder(float_hook=_number).decode(text)
+    except (ValueError, RecursionError) as error:
+        raise ArgumentTypeError(f"{text[:200]!r} is not JSON: {error}") from None
+
+
+def _number(text: str) -> float | msgspec.Raw:
+    return float(text) if repr(float(text)) == text else msgspec.Raw(text.encode())

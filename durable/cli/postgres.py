@@ -11,7 +11,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import Any, NoReturn, TypeVar
 
-from durable.cli.output import complain, usage
+from durable.cli.output import complain, put_lines, usage
 from durable.desk.face import Face
 from durable.runtime.opening import connect
 from durable.storage.names import is_database, without_password
@@ -76,7 +76,7 @@ def who(url: str) -> bool:
     schema.check(database, create=False)
     with schema.connected(database) as connection:
         workers = connection.execute(database.sql(_WORKERS)).fetchall()
-    sys.stdout.writelines(f"{name}: {count} partitions, last seen {ago_s:.0f} s ago\n" for name, count, ago_s in workers)
+    put_lines(f"{name}: {count} partitions, last seen {ago_s:.0f} s ago" for name, count, ago_s in workers)
     if not workers:
         complain(f"nobody runs the workflows of {database}")
     return bool(workers)

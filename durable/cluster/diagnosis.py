@@ -27,6 +27,7 @@ import msgspec
 from msgspec.structs import replace
 
 from durable.cluster.ask import NodeView, Report, Survey
+from durable.display import Displayed
 from durable.journal.keys import PARTITIONS
 from durable.membership.member import NodeId
 from durable.replication.lag import Progress
@@ -64,7 +65,7 @@ class Problem(msgspec.Struct, frozen=True):
     advice: str
 
 
-class Health(msgspec.Struct, frozen=True):
+class Health(Displayed, msgspec.Struct, frozen=True):
     """The state of a cluster at one moment."""
 
     status: Literal["healthy", "degraded", "unavailable"]

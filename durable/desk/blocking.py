@@ -17,15 +17,13 @@ from durable.desk.arguments import Since, check_id
 from durable.desk.face import Face
 from durable.desk.feeds import Entries, Heartbeat, Position, Recorded, States
 from durable.desk.handle import WorkflowHandle
-from durable.desk.listing import Executions, Latest, Purged, Retried, Totals
+from durable.desk.listing import Executions, Latest, Purged, Retried, Schedules, Totals
+from durable.display import Displayed
 from durable.journal.codec import ANY, MISSING, ValueType
 from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
 from durable.journal.journal import Journal
 from durable.workflows.definition import Workflow
 from durable.workflows.operation import seconds
-
-if TYPE_CHECKING:
-    from durable.workflows.schedules import Schedule
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
@@ -78,7 +76,7 @@ class BlockingFace(ABC):
         check_id(workflow_id)
         return BlockingHandle(self, workflow_id, ANY)
 
-    def schedules(self) -> list[Schedule]:
+    def schedules(self) -> Schedules:
         """Return the schedules in the store, by name. See `Face.schedules`."""
         return self._wait(lambda face: face.schedules())
 
@@ -87,10 +85,10 @@ class BlockingFace(ABC):
         *,
         status: Status | str | None = None,
         workflow: str | None = None,
-        limit: int = 100,
+        limit: int | None = None,
         after: str | None = None,
     ) -> Executions:
-        """Executions by partition and id, at most ``limit``; ``after`` is the last id of the previous page."""
+        """Return a page of executions: at most ``limit``, by default 100. To get the next, pass its ``more`` as ``after``."""
         return self._wait(lambda face: face.list(status=status, workflow=workflow, limit=limit, after=after))
 
     def latest(
@@ -137,7 +135,7 @@ class BlockingFace(ABC):
         return self._wait(lambda face: face.export(workflow_id))
 
 
-class BlockingHandle(Generic[R]):
+class BlockingHandle(Displayed, Generic[R]):
     """One execution: `WorkflowHandle` without ``await``."""
 
     def __init__(self, face: BlockingFace, workflow_id: str, result_type: ValueType[Any]) -> None:
@@ -228,6 +226,15 @@ class BlockingHandle(Generic[R]):
         """Start a new execution from the journal before operation ``at``; from there it runs afresh. See `WorkflowHandle.fork`."""
         forked = self._ask(lambda handle: handle.fork(at, workflow_id))
         return BlockingHandle(self._face, forked.workflow_id, self._result_type)
+
+    if not TYPE_CHECKING:  # a type checker would take it for an invitation
+
+        def __await__(self):
+            raise TypeError(
+                f"{self!r} cannot be awaited: its runtime blocks, because durable.open(...) was called without `await`. If this "
+                "was a submit, the execution has started. Leave out the `await`, and call handle.result() for the result. To "
+                "await every call instead, write `runtime = await durable.open(...)`."
+            )
 
     def __repr__(self) -> str:
         return f"BlockingHandle({self.workflow_id!r})"

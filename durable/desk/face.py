@@ -10,14 +10,16 @@ Read next: `durable.desk.arguments`.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import Any, TypeVar, overload
 
 from msgspec.structs import replace
 
 from durable.desk.arguments import (
+    NUMBER_MAX,
     Since,
     check_id,
     check_number,
@@ -29,7 +31,7 @@ from durable.desk.arguments import (
 )
 from durable.desk.desk import Desk
 from durable.desk.handle import WorkflowHandle
-from durable.desk.listing import Executions, Latest, Purged, Retried, Totals, mark_of
+from durable.desk.listing import Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
 from durable.desk.requests import Count, Export, Listing, Purge, Search, Submit
 from durable.errors import DurableError, NotRegistered, WorkflowError
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
@@ -39,14 +41,14 @@ from durable.ports import Entropy
 from durable.workflows.definition import REGISTRY, SCHEDULE_ID, Workflow
 from durable.workflows.observer import Observers
 
-if TYPE_CHECKING:
-    from durable.workflows.schedules import Schedule
-
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
 RETRIED_AT_ONCE = 200
 SUBMIT_CHECKS: list[Callable[[], None]] = []
 """Run in the context of each submit, which they refuse by raising. `durable.pydantic_ai` adds one."""
+LISTED = 100
+"""The default size of a page of `Face.list`."""
+log = logging.getLogger("durable")
 
 
 class Face:
@@ -113,34 +115,39 @@ class Face:
         check_id(workflow_id)
         return WorkflowHandle(self, workflow_id, ANY)
 
-    async def schedules(self) -> list[Schedule]:
+    async def schedules(self) -> Schedules:
         """Return the schedules in the store, by name. Raises a `ClusterError` if part of a cluster does not answer."""
         from durable.workflows.schedules import Schedule, keep_time
 
         found = await self.list(workflow=keep_time.name, limit=100_000)
         for error in found.missing.values():
             raise error
-        return sorted(map(Schedule.of, found), key=lambda each: each.name)
+        return Schedules(sorted(map(Schedule.of, found), key=lambda each: each.name))
 
     async def list(
         self,
         *,
         status: Status | str | None = None,
         workflow: str | None = None,
-        limit: int = 100,
+        limit: int | None = None,
         after: str | None = None,
     ) -> Executions:
-        """Executions by partition and id, at most ``limit``; ``after`` is the last id of the previous page.
+        """Return a page of executions, by partition and id: at most ``limit``, by default 100.
+
+        If there are others, the page's ``more`` is its last id: pass that as ``after`` to get the next page. If you gave neither
+        ``limit`` nor ``after``, a warning in the log says so too.
 
         If part of a cluster is down, it returns what it can reach, and names the other partitions in ``missing``. Raises
         `NoQuorum` if no partition answers.
         """
         wanted = Status(status) if status else None
         check_text("workflow", workflow, or_none=True)
-        check_number("limit", limit, least=0)
+        check_number("limit", size := LISTED if limit is None else limit, least=0)
         check_text("after", after, or_none=True)
-        found = await self._desk.ask(Listing(None, wanted, workflow, limit, after))
-        return found if isinstance(found, Executions) else Executions(found)
+        page = first_page(await self._desk.ask(Listing(None, wanted, workflow, min(size + 1, NUMBER_MAX), after)), size)
+        if page.more is not None and limit is None and after is None:
+            log.warning("list() returns only the first %d executions: pass a limit, or its `more` as `after` for the next", size)
+        return page
 
     async def latest(
         self,

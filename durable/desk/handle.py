@@ -34,6 +34,7 @@ from durable.desk.requests import (
     Terminate,
     random_key,
 )
+from durable.display import Displayed
 from durable.errors import (
     DurableError,
     EncodingError,
@@ -57,7 +58,7 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 
-class WorkflowHandle(Generic[R]):
+class WorkflowHandle(Displayed, Generic[R]):
     """One execution. ``await handle`` is ``await handle.result()``."""
 
     def __init__(self, face: Face, workflow_id: str, result_type: ValueType[Any]) -> None:
@@ -236,11 +237,6 @@ class WorkflowHandle(Generic[R]):
 
     def __repr__(self) -> str:
         return f"WorkflowHandle({self.workflow_id!r})"
-
-    def _repr_mimebundle_(self, include: Any = None, exclude: Any = None) -> dict[str, str]:
-        from durable.notebook.tables import bundle
-
-        return bundle(self)
 
 
 def _fork_request(workflow_id: str, at: int, new_id: str) -> str:

@@ -7,38 +7,35 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import msgspec
 
+from durable.display import Displayed, DisplayedList
 from durable.errors import DurableError
 from durable.journal import keys
 from durable.journal.entries import Command, WorkflowMetadata
 
+if TYPE_CHECKING:
+    from durable.workflows.schedules import Schedule
 
-class Executions(list[WorkflowMetadata]):
+
+class Executions(DisplayedList, list[WorkflowMetadata]):
     """The result of ``runtime.list``: a list that a notebook shows as a table.
 
     ``missing`` has an error for each partition that did not answer in time, and whose executions are therefore not in the
     list. It is always empty on a single node.
     """
 
+    more: str | None = None
+    """If the limit has left executions out, pass this as ``after=`` to get the next ones. None if there are no more."""
+
     def __init__(self, found: Iterable[WorkflowMetadata] = (), missing: Mapping[int, DurableError] | None = None) -> None:
         super().__init__(found)
         self.missing = dict(missing or {})
 
     def __str__(self) -> str:
-        from durable.notebook.tables import show
-
-        return str(show(self))
-
-    def _repr_mimebundle_(self, include: Any = None, exclude: Any = None) -> dict[str, str]:
-        from durable.notebook.tables import bundle
-
-        return bundle(self)
-
-    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
-        printer.text(str(self))  # IPython would print every list alike
+        return str(self._figure())
 
 
 Mark: TypeAlias = tuple[int, str]
@@ -76,7 +73,7 @@ def mark_of(more: str) -> Mark:
     return int(parts[1]), parts[2]
 
 
-class Totals(msgspec.Struct, frozen=True):
+class Totals(Displayed, msgspec.Struct, frozen=True):
     """How many executions there are. ``failed`` includes the diverged ones, and ``missing`` is as in `Executions`."""
 
     all: int
@@ -85,7 +82,7 @@ class Totals(msgspec.Struct, frozen=True):
     missing: dict[int, Any] = {}
 
 
-class Retried(list[str]):
+class Retried(DisplayedList, list[str]):
     """The result of ``runtime.retry``: the ids of the executions that run again."""
 
     def __init__(self) -> None:
@@ -96,7 +93,7 @@ class Retried(list[str]):
         """As in `Executions`."""
 
 
-class Purged(list[str]):
+class Purged(DisplayedList, list[str]):
     """The result of ``runtime.purge``: the ids of the deleted executions.
 
     ``missing`` has an error for each partition that did not answer in time; something may have been deleted there too.
@@ -107,6 +104,19 @@ class Purged(list[str]):
         super().__init__(ids)
         self.request_id = request_id
         self.missing = dict(missing or {})
+
+
+class Schedules(DisplayedList, list["Schedule"]):
+    """The result of ``runtime.schedules``: a list that a notebook shows as a table."""
+
+
+def first_page(found: Iterable[WorkflowMetadata], limit: int) -> Executions:
+    """Return at most ``limit`` executions, and note in ``more`` if there were others."""
+    page = found if isinstance(found, Executions) else Executions(found)
+    if len(page) > limit > 0:
+        page.more = page[limit - 1].workflow_id
+    del page[limit:]
+    return page
 
 
 def merge(listings: Iterable[Iterable[WorkflowMetadata]], limit: int) -> list[WorkflowMetadata]:

@@ -16,8 +16,8 @@ Read next: `durable.journal.replay`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any
 
+from durable.display import DisplayedList
 from durable.errors import JournalCorrupted
 from durable.journal.codec import CorruptRow, unpack_row
 from durable.journal.entries import (
@@ -51,23 +51,13 @@ def decode_rows(workflow_id: str, raw: Iterable[bytes]) -> list[Row]:
     return rows
 
 
-class Journal(list[JournalEntry]):
+class Journal(DisplayedList, list[JournalEntry]):
     """The entries of a run: a list, which a notebook shows as a table. ``started_at`` is when the run began (ms since 1970)."""
 
     started_at: int | None = None
 
     def __str__(self) -> str:
-        from durable.notebook.tables import show
-
-        return str(show(self))
-
-    def _repr_mimebundle_(self, include: Any = None, exclude: Any = None) -> dict[str, str]:
-        from durable.notebook.tables import bundle
-
-        return bundle(self)
-
-    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
-        printer.text(str(self))  # IPython would otherwise print it like any other list
+        return str(self._figure())
 
 
 def entries(rows: Sequence[Row], attempts: Sequence[Attempt] = ()) -> Journal:

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
+from durable.display import Displayed
 from durable.errors import FunctionFailed, TryAgain
 
 LONGEST_DELAY_S = 100 * 365 * 86_400.0
@@ -25,7 +26,7 @@ LONGEST_DELAY_S = 100 * 365 * 86_400.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RetryPolicy:
+class RetryPolicy(Displayed):
     """When a function that failed is tried again. Durations are given in seconds or as `timedelta`, and read in seconds.
 
     ``max_attempts`` counts the first attempt too; None means no bound. ``deadline`` bounds the time from the first attempt
@@ -106,11 +107,6 @@ class RetryPolicy:
         if self.deadline is not None and elapsed_s + delay > self.deadline:
             return None
         return delay
-
-    def _repr_mimebundle_(self, include: Any = None, exclude: Any = None) -> dict[str, str]:
-        from durable.notebook.tables import bundle
-
-        return bundle(self)
 
     def _rows(self) -> Iterable[tuple[str, str]]:
         yield "attempts", "no bound" if self.max_attempts is None else str(self.max_attempts)

@@ -26,7 +26,8 @@ def retry_delays(
 ) -> Figure:
     """Plot a policy's first ``n`` delays: the band that it allows, the delays for some seeds, and those in a journal.
 
-    By default, ``n`` is the number of retries that the policy allows, up to 8.
+    By default, ``n`` is the number of retries that the policy allows, up to 8. Its records have `wait` (from 1), `shortest_s`,
+    `longest_s`, and a delay for each seed.
     """
     bound = 8 if policy.max_attempts is None else policy.max_attempts - 1
     kept = [[(a.next_at_ms - (a.failed_at_ms or a.started_at_ms)) / 1000 for a in entry.attempts] for entry in recorded]
@@ -42,12 +43,14 @@ def retry_delays(
     body = tag("div", tag("div", plot, class_="durable-grow") + tag("div", table), class_="durable-side")
     middle = RetryPolicy.delays(_plain(policy), shown)
     head = ["wait", "allowed", *[f"seed {seed}" for seed in chosen], *(["recorded"] * len(kept))]
-    lines = []
+    lines, records = [], []
     for index in range(shown):
         low, high = middle[index] * (1 - policy.jitter), middle[index] * (1 + policy.jitter)
         given = [f"{waits[index]:.2f}" for waits in drawn.values()]
         lines.append([str(index + 1), f"{low:.2f} to {high:.2f} s", *given, *_column(kept, index)])
-    return Figure(body, "\n".join([text_table([], rows), "", note, text_table(head, lines)]))
+        seeded = {f"seed {seed}": waits[index] for seed, waits in drawn.items()}
+        records.append({"wait": index + 1, "shortest_s": low, "longest_s": high, **seeded})
+    return Figure(body, "\n".join([text_table([], rows), "", note, text_table(head, lines)]), records)
 
 
 def _column(kept: Sequence[Sequence[float]], index: int) -> list[str]:

@@ -25,7 +25,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from durable.membership.member import Member, MemberStatus, NodeId
-from durable.notebook.figure import Figure, esc, svg, tag, text
+from durable.notebook.figure import Figure, esc, nothing, svg, tag, text
 from durable.notebook.looks import WORDS, in_order
 
 if TYPE_CHECKING:
@@ -98,6 +98,8 @@ def membership_timeline(
 ) -> Figure:
     """Draw a lane for each member, with a line for each observer.
 
+    Its records are the stretches of those lines: `observer`, `member`, `status`, `begin_s` and `end_s`, as on the axis.
+
     Args:
         history: a `LocalCluster`, or records of its ``history``, or of `Swarm.beliefs`.
         marks: other events and their times, on the records' clock: ``{"node-3 is killed": 2.1}``. For a cluster, the
@@ -112,7 +114,7 @@ def membership_timeline(
     notes = sorted(history, key=seconds)
     lines = stretches(notes, max([until_s or 0.0, *(at for _, at in marked)]), begin)
     if not lines:
-        return Figure('<span class="durable-muted">nothing has changed</span>', "nothing has changed")
+        return nothing("nothing has changed")
     members = in_order(line.member for line in lines)
     first = 0.0 if begin else min([line.begin_s for line in lines] + [at for _, at in marked])
     last = max(line.end_s for line in lines)
@@ -135,7 +137,11 @@ def membership_timeline(
     placed = [(words, _x(at, first, last)) for words, at in marked]
     frame = _axis(first, last, height, top) + "".join(_mark(*mark, height) for mark in mark_rows(placed))
     picture = svg(frame + "".join(parts), f"what was believed of {', '.join(members)}", height + AXIS_PX)
-    return Figure(picture + _legend({line.status for line in lines}), _words(notes, members, marked))
+    records = (
+        line._asdict() | {"status": line.status.name, "begin_s": line.begin_s - first, "end_s": line.end_s - first}
+        for line in lines
+    )
+    return Figure(picture + _legend({line.status for line in lines}), _words(notes, members, marked), records)
 
 
 def _x(at: float, first: float, last: float) -> float:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from durable.notebook.figure import Figure, esc, html_table, tag, text_table
+from durable.notebook.figure import Figure, esc, html_table, nothing, tag, text_table
 from durable.notebook.looks import colours, in_order, short_names, swatch
 from durable.notebook.rings import shares
 from durable.routing.ring import HashRing
@@ -20,7 +20,7 @@ WIDTH, HEIGHT = 130, 16
 
 
 def node_load(where: Iterable[str], ring: HashRing | None = None, what: str = "workflows") -> Figure:
-    """Draw a bar for each node, showing how often it occurs in ``where``.
+    """Draw a bar for each node, showing how often it occurs in ``where``. Its records have `node`, `count` and `expected`.
 
     Args:
         where: the node of each thing that is counted.
@@ -31,7 +31,7 @@ def node_load(where: Iterable[str], ring: HashRing | None = None, what: str = "w
     parts = shares(ring) if ring is not None else {}
     names = in_order([*counts, *parts])
     if not names:
-        return Figure('<span class="durable-muted">no load, and no nodes</span>', "no load, and no nodes")
+        return nothing("no load, and no nodes")
     total = sum(counts.values())
     due = {name: part * total for name, part in parts.items()}
     most = max([*counts.values(), *due.values(), 1.0])
@@ -44,7 +44,8 @@ def node_load(where: Iterable[str], ring: HashRing | None = None, what: str = "w
         bar = _bar(counts[name] / most, due[name] / most if name in due else None, palette[name], f"{name}: {line[1]} {what}")
         node = tag("span", f"{swatch(palette[name], short[name])} {esc(name)}", class_="durable-what")
         rows.append([node, line[1], *line[2:], bar])
-    return Figure(html_table([*(esc(title) for title in head), ""], rows, numbers), text_table(head, words, numbers))
+    records = ({"node": name, "count": counts[name], "expected": due.get(name)} for name in names)
+    return Figure(html_table([*(esc(title) for title in head), ""], rows, numbers), text_table(head, words, numbers), records)
 
 
 def _bar(part: float, due: float | None, colour: str, tip: str) -> str:

@@ -35,7 +35,10 @@ def owners_of(source: OwnerMap) -> dict[int, str | None]:
 
 
 def partition_map(source: OwnerMap | Mapping[str, OwnerMap]) -> Figure:
-    """Draw who owns each partition. Given several sources by title, also mark the changes from each to the next."""
+    """Draw who owns each partition. Given several sources by title, also mark the changes from each to the next.
+
+    Its records have `stage` (the title), `partition` and `owner`.
+    """
     stages: dict[str, OwnerMap] = {"": source}  # type: ignore[dict-item]
     if not isinstance(source, PartitionRing) and all(isinstance(key, str) for key in source):
         stages = {str(title): owners for title, owners in source.items()}  # type: ignore[misc]
@@ -53,7 +56,8 @@ def partition_map(source: OwnerMap | Mapping[str, OwnerMap]) -> Figure:
         lines += [title] * bool(title) + [_words(owners)] + [caption] * bool(caption) + [""]
         before = owners
     blocks.append(tag("div", _table(maps, palette, short)))
-    return Figure(tag("div", "".join(blocks), class_="durable-side"), "\n".join(lines).rstrip())
+    records = ({"stage": title, "partition": key, "owner": owner} for title in maps for key, owner in maps[title].items())
+    return Figure(tag("div", "".join(blocks), class_="durable-side"), "\n".join(lines).rstrip(), records)
 
 
 def _squares(owners: Mapping[int, str | None], changed: list[int], palette: Mapping[str, str], short: Mapping[str, str]) -> str:

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 
 from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
 from durable.membership.messages import Exchange, JoinAck, Packet, PingReq
-from durable.notebook.figure import Figure
+from durable.notebook.figure import Figure, nothing
 from durable.notebook.history import Noted, seconds
 from durable.notebook.looks import in_order
 from durable.notebook.sequence import BAD, DOUBT, GOOD, Arrow, Note, sequence
@@ -80,7 +80,7 @@ def packet_exchange(sent: Iterable[SentPacket], beliefs: Iterable[Noted] = (), n
     rows += [(seconds(note), 0, note) for note in beliefs]
     rows.sort(key=lambda row: row[:2])
     if not rows:
-        return Figure('<span class="durable-muted">no packets</span>', "no packets")
+        return nothing("no packets")
     found = [*(p.source for p in packets), *(p.target.host for p in packets), *(row[2].observer for row in rows if not row[1])]
     order = list(names) or in_order(map(str, found))
     drawn = [(f"{at:.3f}", _arrow(what) if kind else _note(what)) for at, kind, what in rows]

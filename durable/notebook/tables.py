@@ -1,56 +1,36 @@
-"""Tables: a journal, an execution, a node, a retry policy, the replay table.
+"""Tables: one of any rows, the journal's (which ``durable journal`` prints too), and the replay table.
 
-The objects' own reprs call `show`, which picks the table for their class.
-
-Read next: `durable.notebook.timeline`.
+Read next: `durable.notebook.results`.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence, Sized
 from typing import Any
 
-from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
+from durable.journal.entries import JournalEntry
+from durable.journal.failures import one_line
 from durable.journal.replay import DECISIONS, Decision
-from durable.notebook.figure import Figure, chip, code, esc, html_table, tag, text_table
+from durable.notebook.figure import Figure, chip, code, esc, html_table, nothing, tag, text_table
+from durable.notebook.waits import settled
 from durable.notebook.words import (
     KIND,
     arguments,
+    attempt,
     duration,
     failure,
     name,
     offset,
     origin_ms,
     outcome,
+    plain,
     shorten,
     took_ms,
-    value,
 )
 
-STATUS_KIND = {
-    Status.PENDING: "",
-    Status.RUNNING: "durable-run",
-    Status.WAITING: "durable-wait",
-    Status.PAUSED: "durable-talk",
-    Status.COMPLETED: "durable-good",
-    Status.FAILED: "durable-bad",
-    Status.CANCELLED: "durable-bad",
-    Status.DIVERGED: "durable-bad",
-}
 NAME_CHARS = 16
 ROWS_MAX = 200
 """Any further rows are counted, not shown: nobody reads them, and a browser chokes on a million."""
-
-
-def bundle(shown: Any) -> dict[str, str]:
-    """The ``_repr_mimebundle_`` of an object of this library."""
-    return show(shown)._repr_mimebundle_()
-
-
-def show(shown: Any) -> Figure:
-    """The figure of a journal, list of executions, execution, handle, node or policy. Raises KeyError for others."""
-    return _SHOWN[type(shown).__name__](shown)
 
 
 def table(rows: Iterable[Any], *columns: str) -> Figure:
@@ -70,7 +50,8 @@ def table(rows: Iterable[Any], *columns: str) -> Figure:
     )
     words = [[str(item) for item in row] for row in values]
     cells = [[_whole(item) for item in row] for row in words]
-    return Figure(html_table([esc(column) for column in head], cells, numbers), text_table(head, words, numbers))
+    html, text = html_table([esc(column) for column in head], cells, numbers), text_table(list(map(str, head)), words, numbers)
+    return Figure(html, text, (dict(zip(head, row, strict=True)) for row in values))
 
 
 def _whole(words: str) -> str:
@@ -85,138 +66,88 @@ def _cell(row: Any, column: str, index: int) -> Any:
     return row[index] if isinstance(row, tuple | list) else getattr(row, column)
 
 
+def with_notes(html: str, text: str, notes: Iterable[str], records: Iterable[dict[str, Any]]) -> Figure:
+    """Make a figure of a table and the lines below it."""
+    lines = [note for note in notes if note]
+    below = "".join(tag("div", esc(line), class_="durable-muted") for line in lines)
+    return Figure(html + below, "\n".join([text, *map(one_line, lines)]), records)
+
+
+def rest(rows: Sized) -> str:
+    """Say how many rows are not shown."""
+    return f"and {len(rows) - ROWS_MAX:,} more" if len(rows) > ROWS_MAX else ""
+
+
 # --- a journal
 
+JOURNAL_HEAD = ("#", "operation", "with", "gave", "began", "took")
+JOURNAL_NUMBERS = frozenset({0, 4, 5})
 
-def journal_table(entries: Sequence[JournalEntry]) -> Figure:
-    """A row for each operation of a run: its arguments, result, start time and duration."""
+
+def journal_table(entries: Sequence[JournalEntry], times: bool = True) -> Figure:
+    """Show a row for each operation of a run: its arguments, its result, and unless `times` is false, its start and duration.
+
+    Its records have `sequence_number`, `type`, `name`, `input`, `output`, `error`, `completed`, `attempts`, `began_s` (since the
+    start of the run), `took_s` and `where`.
+    """
     if not entries:
-        return Figure('<span class="durable-muted">an empty journal</span>', "an empty journal")
-    origin = origin_ms(entries)
-    head = ["#", "operation", "with", "gave", "began", "took"]
-    numbers = frozenset({0, 4, 5})
-    shown = entries[:ROWS_MAX]
-    html = html_table(head, [_journal_row(entry, origin) for entry in shown], numbers)
-    text = text_table(head, [_journal_words(entry, origin) for entry in shown], numbers)
-    if len(entries) > len(shown):
-        more = f"and {len(entries) - len(shown):,} more"
-        html, text = html + tag("div", more, class_="durable-muted"), f"{text}\n{more}"
-    return Figure(html, text)
+        return nothing("an empty journal")
+    origin, entries, columns = origin_ms(entries), settled(entries), slice(None if times else 4)
+    shown = [(entry, journal_words(entry, origin)) for entry in entries[:ROWS_MAX]]
+    head = list(JOURNAL_HEAD[columns])
+    html = html_table(head, [_journal_cells(entry, words)[columns] for entry, words in shown], JOURNAL_NUMBERS)
+    lines = [[*words[:2], shorten(words[2], 40), shorten(words[3], 66), *words[4:]][columns] for _, words in shown]
+    records = (journal_record(entry, origin) for entry in entries)
+    return with_notes(html, text_table(head, lines, JOURNAL_NUMBERS), [rest(entries)], records)
 
 
-def _journal_words(entry: JournalEntry, origin: int) -> list[str]:
+def journal_words(entry: JournalEntry, origin: int) -> list[str]:
+    """Return the cells under `JOURNAL_HEAD` for an entry that is `settled`, with its values whole."""
     mark, given = outcome(entry)
     took = took_ms(entry)
-    tried = f" ({len(entry.attempts) + 1} attempts)" if entry.attempts else ""
     return [
         str(entry.sequence_number),
         f"{entry.entry_type.value} {name(entry)}".strip(),
-        shorten(arguments(entry), 40),
-        f"{mark} {shorten(given, 50)}{tried}".strip(),
+        arguments(entry),
+        " ".join(filter(None, [mark, f"(attempt {attempt(entry)})" if attempt(entry) > 1 else "", given])),
         offset(entry.timestamp - origin),
         "" if took is None else duration(took),
     ]
 
 
-def _journal_row(entry: JournalEntry, origin: int) -> list[str]:
-    words = _journal_words(entry, origin)
+def journal_record(entry: JournalEntry, origin: int) -> dict[str, Any]:
+    took = took_ms(entry)
+    return {
+        "sequence_number": entry.sequence_number,
+        "type": entry.entry_type.value,
+        "name": name(entry),
+        "input": plain(entry.input_json),
+        "output": plain(entry.output_json),
+        "error": failure(entry.error) if entry.error else None,
+        "completed": entry.completed,
+        "attempts": attempt(entry),
+        "began_s": (entry.timestamp - origin) / 1000,
+        "took_s": None if took is None else took / 1000,
+        "where": entry.where,
+    }
+
+
+def _journal_cells(entry: JournalEntry, words: list[str]) -> list[str]:
     mark, given = outcome(entry)
     colour = {"✗": "#d55e00", "✓": "#009e73"}.get(mark)
     gave = tag("span", mark, class_="durable-mark", style=f"color:{colour}" if colour else None) + " "
-    gave += esc(shorten(given, 90)) if entry.error or not entry.completed else code(shorten(given), given)
+    gave += brief(given, 90) if entry.error or not entry.completed else code(shorten(given), given)
     if entry.attempts:
-        last = failure(entry.attempts[-1].error)
-        note = f"attempt {len(entry.attempts) + 1}; before: {shorten(last, 40)}"
-        gave += tag("div", esc(note), class_="durable-muted")
-    what = f"{chip(entry.entry_type.value, KIND.get(entry.entry_type, ''))} {esc(shorten(name(entry), 40))}"
-    what = tag("span", what, class_="durable-what")
-    given_with = arguments(entry)
-    return [words[0], what, code(shorten(given_with), given_with), gave, words[4], esc(words[5])]
+        note = f"attempt {attempt(entry)}; before: {failure(entry.attempts[-1].error)}"
+        gave += tag("div", brief(note, 60), class_="durable-muted")
+    kind = chip(entry.entry_type.value, KIND.get(entry.entry_type, ""))
+    what = tag("span", f"{kind} {brief(name(entry), 40)}", class_="durable-what")
+    return [words[0], what, code(shorten(words[2]), words[2]), gave, words[4], esc(words[5])]
 
 
-# --- executions
-
-
-def executions_table(listed: Sequence[WorkflowMetadata]) -> Figure:
-    """A row for each execution."""
-    if not listed:
-        return Figure('<span class="durable-muted">no executions</span>', "no executions")
-    head = ["workflow id", "workflow", "status", "input", "result", "took"]
-    shown = listed[:ROWS_MAX]
-    words = [_execution_words(item) for item in shown]
-    cells = [
-        [
-            tag("span", code(line[0]), class_="durable-what"),
-            tag("span", esc(line[1]), class_="durable-what"),
-            chip(line[2], STATUS_KIND[item.status]),
-            code(line[3], item.input_json),
-            esc(line[4]) if item.error else code(line[4], item.output_json),
-            esc(line[5]),
-        ]
-        for item, line in zip(shown, words, strict=True)
-    ]
-    more = f"and {len(listed) - len(shown):,} more" if len(listed) > len(shown) else ""
-    html = html_table(head, cells, frozenset({5})) + (tag("div", more, class_="durable-muted") if more else "")
-    return Figure(html, "\n".join(filter(None, [text_table(head, words, frozenset({5})), more])))
-
-
-def _execution_words(item: WorkflowMetadata) -> list[str]:
-    given = failure(item.error) if item.error else value(item.output_json)
-    took = duration(item.updated_at - item.created_at) if item.status.finished else ""
-    return [
-        item.workflow_id,
-        item.workflow,
-        item.status.value,
-        shorten(value(item.input_json), 40),
-        shorten(given, 60),
-        took,
-    ]
-
-
-def metadata_card(item: WorkflowMetadata) -> Figure:
-    """A summary of one execution: its input, status and result."""
-    words = _execution_words(item)
-    head = (
-        code(words[0]).replace("durable-code", "durable-code durable-title")
-        + tag("span", esc(f"{item.workflow} v{item.version}"), class_="durable-muted")
-        + chip(words[2], STATUS_KIND[item.status])
-    )
-    facts = [("input", words[3], item.input_json), ("result", words[4], item.output_json)]
-    facts += [("run", f"{item.run + 1}, by continue_as_new", None)] if item.run else []
-    facts += [("took", words[5], None)] if words[5] else []
-    rows = [[esc(key), code(given, full) if full else esc(given)] for key, given, full in facts if given]
-    text = f"{words[0]}  {item.workflow} v{item.version}  {words[2]}"
-    text += "".join(f"\n  {key:<7} {given}" for key, given, _ in facts if given)
-    return Figure(tag("div", head, class_="durable-head") + html_table([], rows), text)
-
-
-def handle_card(handle: Any) -> Figure:
-    """A handle: its execution as the store knows it now."""
-    found = handle._face._glance(handle.workflow_id)
-    if isinstance(found, WorkflowMetadata):
-        return metadata_card(found)
-    head = code(handle.workflow_id) + tag("span", esc(found), class_="durable-muted")
-    return Figure(tag("div", head, class_="durable-head"), f"{handle.workflow_id}  ({found})")
-
-
-def runtime_card(runtime: Any) -> Figure:
-    """A summary of a node: whether it is open, its first executions, and their counts by status."""
-    state, listed, more = runtime._overview(ROWS_MAX)
-    by_status = Counter(item.status for item in listed)
-    counted = [(status, by_status[status]) for status in Status if by_status[status]]
-    head = tag("span", esc(f"node {runtime.node_id}"), class_="durable-title")
-    head += chip(state, "durable-good" if state == "open" else "durable-bad")
-    head += "".join(chip(f"{count} {status.value}", STATUS_KIND[status]) for status, count in counted)
-    inner = executions_table(listed)
-    text = f"node {runtime.node_id}: {state}"
-    if not listed:
-        return Figure(tag("div", head, class_="durable-head"), text)
-    body = inner.html[inner.html.index("<table") : -len("</div>")]
-    tail = "more executions: ask runtime.list(after=…)" if more else ""
-    return Figure(
-        tag("div", head, class_="durable-head") + body + (tag("div", tail, class_="durable-muted") if tail else ""),
-        "\n".join(filter(None, [text, str(inner), tail])),
-    )
+def brief(words: str, characters: int) -> str:
+    """Mark up text. If it has to be shortened, its tooltip has the whole."""
+    return esc(words) if len(words) <= characters else tag("span", esc(shorten(words, characters)), title=words)
 
 
 # --- the replay table
@@ -246,21 +177,4 @@ def replay_table() -> Figure:
         ]
         rows.append(line)
         cells.append([*map(esc, line[:3]), chip(decision.name, kinds[decision]), esc(decision.value)])
-    return Figure(html_table(head, cells), text_table(head, rows))
-
-
-def _policy(policy: Any) -> Figure:
-    from durable.notebook.delays import retry_delays
-
-    return retry_delays(policy)
-
-
-_SHOWN: dict[str, Callable[[Any], Figure]] = {
-    "Journal": journal_table,
-    "JournalEntry": lambda entry: journal_table([entry]),
-    "Executions": executions_table,
-    "WorkflowMetadata": metadata_card,
-    "WorkflowHandle": handle_card,
-    "NodeRuntime": runtime_card,
-    "RetryPolicy": _policy,
-}
+    return Figure(html_table(head, cells), text_table(head, rows), (dict(zip(head, row, strict=True)) for row in rows))

@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
 from typing import Any
 
 from durable.journal.entries import EntryType, Failure, JournalEntry
+from durable.notebook.waits import TIMEOUT
 
 KIND = {
     EntryType.CALL: "durable-run",
@@ -81,8 +83,9 @@ def _call(entry: JournalEntry, given: Any) -> str:
 
 
 def _sleep(entry: JournalEntry, given: Any) -> str:
-    ms = given if entry.name == "delay_ms" else given - entry.timestamp
-    return f"{ms / 1000:g} s" if entry.name == "delay_ms" and ms < 60_000 else duration(ms)  # as the author wrote it
+    if entry.name == "until_ms":
+        return duration(given - entry.timestamp)
+    return f"{given / 1000:g} s" if given < 60_000 else duration(given)  # as the author wrote it
 
 
 def _send(entry: JournalEntry, given: Any) -> str:
@@ -114,7 +117,7 @@ def _json(value: Any) -> str:
 
 def name(entry: JournalEntry) -> str:
     """The name of an operation, where it has one."""
-    return "" if entry.entry_type is EntryType.SLEEP else entry.name
+    return "" if entry.entry_type is EntryType.SLEEP and entry.name != TIMEOUT else entry.name
 
 
 def label(entry: JournalEntry) -> str:
@@ -125,7 +128,7 @@ def label(entry: JournalEntry) -> str:
         return f"{entry.name} = {arguments(entry)}"
     if entry.entry_type is EntryType.CANCEL:
         return entry.name
-    word = entry.entry_type.value.lower()
+    word = "" if entry.entry_type is EntryType.SLEEP and entry.name == TIMEOUT else entry.entry_type.value.lower()
     return " ".join(part for part in (word, name(entry), arguments(entry)) if part)
 
 
@@ -140,13 +143,28 @@ def outcome(entry: JournalEntry) -> tuple[str, str]:
     if entry.error is not None:
         return "✗", failure(entry.error)
     if not entry.completed:
-        return "…", "under way"
+        return ("…", "under way") if entry.completed_at is None else ("·", "not needed" if entry.name == TIMEOUT else "given up")
     return "✓", value(entry.output_json)
 
 
 def value(recorded: str | None) -> str:
     """A recorded value with spaces after its commas, so that it can wrap in a narrow column. Empty for null."""
     return "" if recorded in (None, "null") else _json(json.loads(str(recorded)))
+
+
+def plain(recorded: str | None) -> Any:
+    """A recorded value as lists, dicts and scalars; None if there is none."""
+    return json.loads(recorded) if recorded else None
+
+
+def when(ms: int) -> str:
+    """A moment, in UTC."""
+    return f"{datetime.fromtimestamp(ms / 1000, UTC):%Y-%m-%d %H:%M:%S}"
+
+
+def attempt(entry: JournalEntry) -> int:
+    """The number of the operation's last attempt. A call that was only put off has not failed."""
+    return 1 + max((each.attempt for each in entry.attempts), default=0)
 
 
 def took_ms(entry: JournalEntry) -> int | None:

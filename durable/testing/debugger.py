@@ -26,6 +26,7 @@ from typing import Any
 
 import durable.workflows
 from durable.errors import WorkflowError
+from durable.journal.failures import one_line
 from durable.journal.replay import describe
 from durable.testing.replays import read_export
 from durable.workflows.context import Context
@@ -94,7 +95,7 @@ class Stopped:
             lines += [f"    {name} = {shown}" for name, shown in _shown(frame)]
         if self.outcome is not None:
             lines.append(f"  it has ended: {self.outcome}")
-        return "\n".join(lines)
+        return "\n".join(map(one_line, lines))
 
     def _repr_html_(self) -> str:
         parts = [f"<p><strong>{escape(self._title())}</strong></p>"]

@@ -13,6 +13,7 @@ from html import escape
 import msgspec
 
 from durable.journal.entries import EntryType
+from durable.journal.failures import one_line
 from durable.testing.lives import Ending
 from durable.testing.plaintables import html_table, text_table
 
@@ -69,7 +70,7 @@ class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
 
     def __str__(self) -> str:
         table = text_table(_HEADER, self._cells())
-        return "\n".join([self._title(), "", table, "", self._verdict(), *self._shown_problems()])
+        return "\n".join([one_line(self._title()), "", table, "", *map(one_line, [self._verdict(), *self._shown_problems()])])
 
     def _repr_html_(self) -> str:
         problems = "".join(f"<li>{escape(problem)}</li>" for problem in self._shown_problems())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import builtins
 import json
 import subprocess
 import sys
@@ -134,7 +133,7 @@ def test_show_tells_all_of_one(store: str, capsys: pytest.CaptureFixture[str]) -
 
 def test_journal_shows_the_operations_with_attempts_and_errors(store: str, capsys: pytest.CaptureFixture[str]) -> None:
     table = out_of(capsys, "journal", "good-1", "--store", store)
-    for words in ("CALL", "cli-flaky", "[7]", "after 1 failed", "test_cli.py:"):
+    for words in ("CALL", "cli-flaky", "(attempt 2) 7", "test_cli.py:"):
         assert words in table
     assert "ValueError: no" in out_of(capsys, "journal", "bad-1", "--store", store)
     [entry] = json_of(capsys, "journal", "good-1", "--store", store)
@@ -241,21 +240,6 @@ def test_a_limit_that_is_none_is_a_wrong_command_line(store: str, capsys: pytest
             assert caught.value.code == 2
             assert "not a limit; give a number from 0 to 9,223,372,036,854,775,807" in capsys.readouterr().err
     assert len(json_of(capsys, "list", "--store", store, "--limit", str(2**63 - 1))) == 3
-
-
-def test_without_rich_the_error_names_the_extra_and_json_still_works(
-    store: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    real = builtins.__import__
-
-    def no_rich(name: str, *more: Any, **named: Any) -> Any:
-        if name.partition(".")[0] == "rich":
-            raise ImportError(name)
-        return real(name, *more, **named)
-
-    monkeypatch.setattr(builtins, "__import__", no_rich)
-    assert "pip install 'durable-book[cli]'" in complaint_of(capsys, "list", "--store", store, code=2)
-    assert len(json_of(capsys, "list", "--store", store)) == 3
 
 
 def test_a_reader_that_goes_away_is_no_error(store: str) -> None:

@@ -1,0 +1,74 @@
+"""Finds the operations that a workflow no longer waits for.
+
+A journal does not record that: the timeout of a `receive` that got its message has no answer, just like a timer that still runs.
+The order and the source lines of the entries tell them apart.
+
+Read next: `durable.notebook.words`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+
+import msgspec
+
+from durable.journal.entries import EntryType, JournalEntry
+
+TIMEOUT = "timeout"
+"""The name that `settled` gives to the timer of a receive."""
+
+
+def timeouts(journal: Sequence[JournalEntry]) -> dict[int, JournalEntry]:
+    """Return the timer of each ``receive(timeout=...)``, by the sequence number of the receive."""
+    return {
+        receive.sequence_number: timer
+        for receive, timer in pairwise(journal)
+        if (receive.entry_type, timer.entry_type) == (EntryType.RECEIVE, EntryType.SLEEP)
+        and (receive.timestamp, receive.where) == (timer.timestamp, timer.where)
+    }
+
+
+def dropped_at(journal: Sequence[JournalEntry]) -> dict[int, int]:
+    """Return when the workflow stopped waiting, by sequence number, for a receive and its timer, and for the losers of a race."""
+    timers, dropped = timeouts(journal), dict[int, int]()
+    for receive in journal:
+        timer = timers.get(receive.sequence_number) if receive.entry_type is EntryType.RECEIVE else None
+        if timer is not None and (ended_ms := receive.completed_at or timer.completed_at):
+            dropped |= dict.fromkeys((receive.sequence_number, timer.sequence_number), ended_ms)
+    numbers = {timer.sequence_number for timer in timers.values()}
+    for loser, ended_ms in _losers([step for step in journal if step.sequence_number not in numbers]):
+        for step in loser, timers.get(loser.sequence_number, loser):
+            dropped.setdefault(step.sequence_number, ended_ms)
+    return dropped
+
+
+def settled(journal: Sequence[JournalEntry], finished_ms: int | None = None) -> list[JournalEntry]:
+    """Return the entries as a figure shows them: one that was dropped has a ``completed_at`` without being ``completed``.
+
+    ``finished_ms`` is when the execution finished, which drops all that was still open.
+    """
+    dropped, timers = dropped_at(journal), {timer.sequence_number for timer in timeouts(journal).values()}
+    return [
+        msgspec.structs.replace(
+            entry,
+            name=TIMEOUT if entry.entry_type is EntryType.SLEEP and entry.sequence_number in timers else entry.name,
+            completed_at=entry.completed_at if entry.completed else dropped.get(entry.sequence_number, finished_ms),
+        )
+        for entry in journal
+    ]
+
+
+def _losers(steps: list[JournalEntry]) -> Iterator[tuple[JournalEntry, int]]:
+    """Yield the steps that lost a ``ctx.first``, each with the time at which it lost.
+
+    The entry of a race does not say which steps took part. They are recognised if they come right before it, and are written
+    inside the call: on its line, or on one line each below it.
+    """
+    for place, race in enumerate(steps):
+        if race.entry_type is EntryType.FIRST and race.where:
+            count, (file, _, line) = len(msgspec.json.decode(race.input_json)), race.where.rpartition(":")
+            inside = {f"{file}:{int(line) + below}" for below in range(count + 1)}
+            before = steps[max(0, place - count) : place]
+            if any(step.completed for step in before):  # otherwise they belong to another task's race
+                yield from ((step, race.timestamp) for step in before if step.where in inside and not step.completed)
