@@ -68,6 +68,7 @@ from durable.rpc.frames import ANSWER, REPLICATION, REQUEST
 from durable.rpc.peers import Peers
 from durable.rpc.remote import SLICE_S, RemoteDesk
 from durable.runtime.config import NodeConfig
+from durable.runtime.declarer import Declarer
 from durable.runtime.engine import Engine
 from durable.runtime.localdesk import LocalDesk
 from durable.storage.diskstore import on_disk
@@ -173,6 +174,7 @@ class Host:
         self.departures = Departures(self.log, self.pulses)
         self.engine = Engine(storage, node_config, self.log, clock, entropy, courier=self, elsewhere=self._elsewhere)
         self._open_desks(config, ring)
+        self._declarer = Declarer(self.desk.ask, lambda: self.engine) if node_config.declare_schedules else None
         if store := on_disk(storage.store):
             store.on_sync_failed = lambda error: self._distrust(store.folder, entropy, error)
         self.on_roster = lambda: None
@@ -436,6 +438,8 @@ class Host:
 
         Batches in flight have `GRACE_S` to be committed.
         """
+        if self._declarer is not None:
+            await self._declarer.close(GRACE_S)
         await self.server.close()
         with suppress(TimeoutError):
             async with asyncio.timeout(GRACE_S):

@@ -38,12 +38,13 @@ from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.journal.retry import LONGEST_DELAY_S
 from durable.ports import Entropy
-from durable.workflows.definition import REGISTRY, SCHEDULE_ID, Workflow
+from durable.workflows.definition import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW, Workflow
 from durable.workflows.observer import Observers
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
 RETRIED_AT_ONCE = 200
+_ENDED_SCHEDULE = SCHEDULE_WORKFLOW, Status.CANCELLED
 SUBMIT_CHECKS: list[Callable[[], None]] = []
 """Run in the context of each submit, which they refuse by raising. `durable.pydantic_ai` adds one."""
 LISTED = 100
@@ -194,21 +195,25 @@ class Face:
         """Retry every execution that matches, once, oldest first. See `latest` for the filters, and `WorkflowHandle.retry`.
 
         If a child's parent also matches, the child is left to it. Any other child is refused, except the run of a schedule,
-        because its parent may have compensated for the failure. One refusal does not stop the others: see
-        `Retried.refused`.
+        because its parent may have compensated for the failure. So is a schedule that was ended. One refusal does not stop
+        the others: see `Retried.refused`.
         """
         if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
             raise ValueError(f"status is {status!r}; only FAILED and CANCELLED executions can be retried")
-        retried, parents, before = Retried(), dict[str, str | None](), None
+        retried, parents, ended_schedules, before = Retried(), dict[str, str | None](), set[str](), None
         search = partial(self.latest, RETRIED_AT_ONCE, status=status, workflow=workflow, text=text, since=since, until=until)
         while True:
             page = await search(before=before)
             parents |= {one.workflow_id: one.parent for one in page}
+            ended_schedules |= {one.workflow_id for one in page if (one.workflow, one.status) == _ENDED_SCHEDULE}
             retried.missing |= page.missing
             if (before := page.more) is None:
                 break
 
         async def retry_one(workflow_id: str) -> None:
+            if workflow_id in ended_schedules:
+                retried.refused[workflow_id] = WorkflowError("it is a schedule that was ended. Declare it, or retry it by its id.")
+                return
             if (parent := parents[workflow_id]) is not None and not parent.startswith(SCHEDULE_ID):
                 retried.refused[workflow_id] = WorkflowError(
                     f"its parent {parent!r} may have dealt with the failure. Retry the parent, or retry this child by its id."
@@ -219,7 +224,7 @@ class Face:
             except DurableError as error:
                 retried.refused[workflow_id] = error
 
-        ids = [workflow_id for workflow_id, parent in reversed(parents.items()) if parent not in parents]
+        ids = [each for each, parent in reversed(parents.items()) if parent not in parents or parent in ended_schedules]
         for first in range(0, len(ids), RETRIED_AT_ONCE):
             await asyncio.gather(*map(retry_one, ids[first : first + RETRIED_AT_ONCE]))
         retried.extend(workflow_id for workflow_id in ids if workflow_id not in retried.refused)

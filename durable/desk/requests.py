@@ -237,6 +237,17 @@ class PurgeOne(Change[None], frozen=True, tag="purge_one"):
     request_id: str
 
 
+class Declare(Change[None], frozen=True, tag="declare"):
+    """Make a schedule match a `durable.workflows.schedules.Declaration`, or end it if ``plan_json`` is None.
+
+    Without ``overrides``, nothing happens if the owner declares that schedule itself.
+    """
+
+    workflow_id: str
+    plan_json: bytes | None
+    overrides: bool
+
+
 class Post(OfOne[Failure | None], frozen=True, tag="post"):
     """Accept an envelope from another node's outbox. The answer is None once it is durable, or the reason for refusing it.
 

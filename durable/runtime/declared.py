@@ -8,9 +8,10 @@ runs, or is paused it is sent the plan; a pause stays     it is cancelled
 has ended          it is deleted, and started again       nothing happens
 ================== ====================================== ===================
 
-Only the owner of a partition does this, so it works the same in a folder, in a cluster and on PostgreSQL.
+Only the owner of a partition does this, so it works the same in a folder, in a cluster and on PostgreSQL. Other processes send it
+their declarations (`durable.runtime.declarer`).
 
-Read next: `durable.runtime.post`.
+Read next: `durable.runtime.declarer`.
 """
 
 from __future__ import annotations
@@ -18,13 +19,15 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from durable.errors import JournalCorrupted
+from msgspec.structs import replace
+
+from durable.errors import JournalCorrupted, WorkflowError
 from durable.journal import keys
-from durable.journal.codec import encode_value
+from durable.journal.codec import encode_value, value_type
 from durable.journal.entries import CANCEL
 from durable.runtime import births, purging
 from durable.runtime.operations import Answer
-from durable.workflows.definition import REGISTRY
+from durable.workflows.definition import REGISTRY, SCHEDULE_ID
 from durable.workflows.schedules import NEW_PLAN, Bookmark, Declaration, keep_time
 
 if TYPE_CHECKING:
@@ -43,17 +46,34 @@ def install(engine: Engine, workflow_id: str) -> None:
         engine.storage.bring(workflow_id).add_done_callback(lambda _: install(engine, workflow_id))
         return
     try:
-        _install(engine, workflow_id, REGISTRY.schedules[workflow_id])
+        if not bring_in(engine, workflow_id, REGISTRY.schedules[workflow_id]):
+            engine.batches.after(keys.partition_of(workflow_id), engine.loop.call_later, LOOK_S, install, engine, workflow_id)
     except JournalCorrupted as error:
         log.error("%r cannot be updated: %s", workflow_id, error)
 
 
-def _install(engine: Engine, workflow_id: str, plan: Declaration | None) -> None:
+def sent_plan(workflow_id: str, plan_json: bytes | None) -> Declaration | None:
+    """Read the declaration of another process. Raises `WorkflowError` if it is not one of that schedule."""
+    if plan_json is None:
+        return None
+    plan: Declaration = value_type(Declaration).decode(plan_json, workflow_id)
+    if SCHEDULE_ID + plan.name != workflow_id:
+        raise WorkflowError(f"{workflow_id!r} is not the id of the schedule {plan.name!r}")
+    return replace(plan, is_sent=True)
+
+
+def is_schedule(engine: Engine, workflow_id: str) -> bool:
+    start = births.start_of(engine, workflow_id)
+    return start is not None and start.workflow == keep_time.name
+
+
+def bring_in(engine: Engine, workflow_id: str, plan: Declaration | None) -> bool:
+    """Act on one declaration. Returns False if an ended schedule is still in the way, so that the caller has to try again."""
     partition = keys.partition_of(workflow_id)
     start = births.start_of(engine, workflow_id)
     if start is not None and start.workflow != keep_time.name:
         log.error("%r is not scheduled, because an execution of %r has that id", workflow_id, start.workflow)
-        return
+        return True
     execution = engine.find(workflow_id)
     if plan is None:
         if execution is not None:
@@ -67,4 +87,5 @@ def _install(engine: Engine, workflow_id: str, plan: Declaration | None) -> None
     else:
         if engine.at_rest(workflow_id) and (row := engine.storage.status(workflow_id)) is not None:
             list(purging.bury(engine, workflow_id, row, "declared again"))
-        engine.batches.after(partition, engine.loop.call_later, LOOK_S, install, engine, workflow_id)
+        return False
+    return True

@@ -362,6 +362,21 @@ class LocalDesk:
             await self._settled(partition)
             raise
 
+    async def declare(self, workflow_id: str, plan_json: bytes | None, overrides: bool) -> None:
+        from durable.runtime import declared
+
+        engine = self._engine
+        partition = self._check(workflow_id)
+        if overrides or not engine.config.declare_schedules or workflow_id not in REGISTRY.schedules:
+            plan = declared.sent_plan(workflow_id, plan_json)
+            if plan is None and declared.is_schedule(engine, workflow_id):
+                await self.cancel(workflow_id)
+            while plan is not None and not declared.bring_in(engine, workflow_id, plan):
+                await engine.batches.barrier(partition)
+                await asyncio.sleep(declared.LOOK_S)
+                self._check(workflow_id)
+        await self._recorded(partition, workflow_id)
+
     async def post(self, envelope: Envelope) -> Failure | None:
         return await self._engine.post.receive(envelope)
 

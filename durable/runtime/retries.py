@@ -21,6 +21,7 @@ from durable.runtime.execution import child_base
 from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
 from durable.storage.node import attempt_write, journal_prefix
+from durable.workflows.definition import REGISTRY
 
 
 def retry(
@@ -31,6 +32,8 @@ def retry(
         raise WorkflowError(f"{workflow_id!r} has diverged and needs no retry: it continues once its code matches its journal")
     if row.status not in (Status.FAILED, Status.CANCELLED):
         raise WorkflowError(f"{workflow_id!r} is {row.status.value}: only a failed or cancelled execution can be retried")
+    if engine.config.declare_schedules and workflow_id in REGISTRY.schedules and REGISTRY.schedules[workflow_id] is None:
+        raise WorkflowError(f"{workflow_id!r} is declared as ended. To start it again, declare it with its workflow.")
     now_ms = engine.now_ms(keys.partition_of(workflow_id))
     start, writes = _new_run(engine, workflow_id, row, now_ms) if from_start else _same_run(engine, workflow_id, row, now_ms, force)
     writes.append((journal_prefix(workflow_id, row.incarnation, start.run) + keys.number(0), pack(start)))

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import datetime
 from functools import partial
+from typing import Any
+from weakref import WeakSet
 
 import pytest
 from nodes import own_schedules
 
-from durable import Context, Limit, ReplayError, function, schedule, workflow
+from durable import Context, Limit, ReplayError, Status, function, schedule, workflow
 from durable.sim.world import SimWorld
 from durable.trials.workloads import make_runner
+from durable.workflows.definition import REGISTRY
 
 
 @workflow("cluster-tick")
@@ -48,3 +52,22 @@ def test_three_nodes_keep_one_schedule_through_the_death_of_its_owner(monkeypatc
             world.call(other, delayed.result())
         sleep, call = world.call(other, delayed.journal())
         assert call.timestamp - sleep.timestamp >= 39_000
+
+
+def test_a_schedule_that_one_node_declares_reaches_its_owner(monkeypatch: pytest.MonkeyPatch) -> None:
+    own_schedules(monkeypatch)
+    with SimWorld(1, make_node=partial(make_runner, tuning={})) as world:
+        world.start_converged(3)
+        world.run(10.0)
+        first = next(iter(world.machines))
+        node = world.node(first)
+        monkeypatch.setattr(REGISTRY, "_listeners", WeakSet([node._host._declarer, node._host.engine.newcomers]))
+
+        async def declare(target: Any) -> None:
+            for number in range(9):
+                schedule(f"customer-{number}", target, every=3600)
+            await asyncio.sleep(5)
+
+        for target, status in ((tick, Status.WAITING), (None, Status.CANCELLED), (tick, Status.WAITING)):
+            world.call(first, declare(target))
+            assert [each.status for each in world.call(first, node.schedules())] == [status] * 9

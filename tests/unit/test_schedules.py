@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
+from zoneinfo import ZoneInfoNotFoundError
 
+import msgspec
+import pydantic
 import pytest
 from children import output_of
 from nodes import held, in_virtual_time, open_node, own_schedules
@@ -16,6 +19,7 @@ from durable import Context, Status, WorkflowError, function, schedule, testing,
 from durable.cli import main
 from durable.sharing.program import own_card
 from durable.storage import InMemoryStore
+from durable.workflows import schedules
 from durable.workflows.definition import REGISTRY
 from durable.workflows.schedules import Timetable, keep_time
 
@@ -108,7 +112,120 @@ async def test_a_deploy_changes_the_plan_and_keeps_a_pause() -> None:
         ]
         await node.handle("schedule:daily").resume()
         await asyncio.sleep(1)
-    assert [(at.day, at.hour) for at in runs] == [(1, 6), (3, 7), (5, 7)]
+    assert [(at.day, at.hour) for at in runs] == [(1, 6), (2, 6), (3, 7), (5, 7)]
+
+
+@pytest.mark.parametrize(
+    ("missed", "times"),
+    [("all", [(2, 6), (3, 6), (4, 7)]), ("latest", [(3, 6), (4, 7)]), ("none", [])],
+)
+@in_virtual_time
+async def test_new_timetables_keep_what_the_old_ones_have_missed(missed: Any, times: list[tuple[int, int]]) -> None:
+    schedule("daily", report, cron="0 6 * * *", missed=missed)
+    await live(store := InMemoryStore.open(), DAY)
+    await asyncio.sleep(2 * DAY)
+    schedule("daily", report, cron="0 7 * * *", missed=missed)
+    await live(store, 1)
+    await asyncio.sleep(DAY)
+    schedule("daily", report, cron="0 8 * * *", missed=missed)
+    await live(store, DAY)
+    assert [(at.day, at.hour) for at in runs] == [(1, 6), *times, (5, 8)]
+
+
+@pytest.mark.parametrize(("up_h", "down_h", "hours"), [(1.1, 4.2, [1, 5]), (2.1, 3.2, [1, 5]), (2.1, 0.2, [1, 4])])
+@in_virtual_time
+async def test_an_outage_during_a_run_is_made_up_for(up_h: float, down_h: float, hours: list[int]) -> None:
+    schedule("hourly", slow, 2.5, every=HOUR)
+    await live(store := InMemoryStore.open(), up_h * HOUR)
+    await asyncio.sleep(down_h * HOUR)
+    await live(store, (5.9 - up_h - down_h) * HOUR)
+    assert [at.hour for at in runs] == hours
+
+
+@in_virtual_time
+async def test_a_pause_during_a_run_is_made_up_for() -> None:
+    schedule("hourly", slow, 0.2, every=HOUR)
+    async with await open_node() as node:
+        await asyncio.sleep(1.1 * HOUR)
+        await node.handle("schedule:hourly").pause()
+        await asyncio.sleep(3.2 * HOUR)
+        await node.handle("schedule:hourly").resume()
+        await asyncio.sleep(60)
+    assert [at.hour for at in runs] == [1, 4]
+
+
+@in_virtual_time
+async def test_a_run_that_never_ends_does_not_fill_the_journal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(schedules, "WATCHED_MAX", 5)
+    schedule("hourly", slow, 99.5, every=HOUR)
+    async with await open_node() as node:
+        await asyncio.sleep(100 * HOUR)
+        assert len(await node.handle("schedule:hourly").journal()) < 20
+        await asyncio.sleep(0.9 * HOUR)
+    assert len(runs) == 1
+
+
+@pytest.mark.parametrize("hint", [datetime, pydantic.AwareDatetime, Annotated[datetime, msgspec.Meta(tz=True)], date])
+@in_virtual_time
+async def test_a_run_gets_its_time_with_the_zone_or_its_local_date(hint: Any) -> None:
+    async def takes(ctx: Context, at: Any) -> None:
+        runs.append(at)
+
+    takes.__annotations__["at"] = hint
+    schedule("daily", workflow("schedules-takes")(takes), cron="0 0 * * *", zone="Europe/Berlin")
+    await live(InMemoryStore.open(), DAY)
+    assert runs[0] == date(2025, 1, 2) if hint is date else (runs[0].day, runs[0].tzinfo.key) == (2, "Europe/Berlin")
+
+
+@pytest.mark.parametrize(("days", "weekdays"), [("sat-sun", [6, 7]), ("MON-SUN", range(1, 8)), ("wed,6-0", [3, 6, 7])])
+@in_virtual_time
+async def test_a_range_may_end_on_sunday(days: str, weekdays: Any) -> None:
+    schedule("daily", report, cron=f"0 6 * * {days}")
+    await live(InMemoryStore.open(), 7 * DAY)
+    assert sorted(at.isoweekday() for at in runs) == [*weekdays]
+
+
+@pytest.mark.parametrize(
+    ("zone", "cron", "time"),
+    [
+        ("Australia/Lord_Howe", "0 */3 * * *", "2026-10-04T03:00+11:00"),
+        ("Pacific/Chatham", "*/50 3 * * *", "2026-09-27T03:50+13:45"),
+    ],
+)
+def test_no_time_is_passed_over_where_clocks_do_not_jump_by_the_hour(zone: str, cron: str, time: str) -> None:
+    at = int(datetime.fromisoformat(time).timestamp())
+    assert next(Timetable(cron, zone=zone).after(at - 2 * HOUR)) == at
+
+
+@in_virtual_time
+async def test_a_retry_does_not_revive_an_ended_schedule() -> None:
+    schedule("daily", slow, 48, cron="0 6 * * *")
+    async with await open_node() as node:
+        await asyncio.sleep(7 * HOUR)
+        schedule("daily", None)
+        await node.handle(run := "daily/2025-01-01T06:00+00:00").cancel()
+        await asyncio.sleep(1)
+        with pytest.raises(WorkflowError, match="declared as ended"):
+            await node.handle("schedule:daily").retry()
+        REGISTRY.schedules.clear()
+        retried = await node.retry(status="CANCELLED")
+        assert (retried, [*retried.refused]) == ([run], ["schedule:daily"])
+
+
+@in_virtual_time
+async def test_a_process_without_the_zone_lists_the_schedule_and_leaves_it_alive(caplog: pytest.LogCaptureFixture) -> None:
+    def unknown(zone: str) -> None:
+        raise ZoneInfoNotFoundError(zone)
+
+    schedule("daily", report, cron="0 6 * * *", zone="Europe/Berlin")
+    await live(store := InMemoryStore.open(), DAY)
+    with pytest.MonkeyPatch.context() as bare:
+        bare.setattr(schedules, "ZoneInfo", unknown)
+        async with await open_node(store) as node:
+            await asyncio.sleep(7 * HOUR)
+            assert [(each.status, each.next_at) for each in await node.schedules()] == [(Status.WAITING, None)]
+    await live(store, HOUR)
+    assert [at.day for at in runs] == [1, 2] and "Install tzdata" in caplog.text
 
 
 @in_virtual_time
@@ -162,7 +279,7 @@ UNDECLARED = """
 import asyncio, sys, durable, durable.testing
 
 @durable.workflow("schedules-report")
-async def report(ctx, at: str) -> None:
+async def report(ctx, at) -> None:
     await ctx.side_effect("print", lambda: print(at))
 
 async def main():
@@ -200,6 +317,8 @@ def test_a_stored_schedule_is_listed_and_runs_without_its_declaration(tmp_path: 
         ({"cron": "0 0 6 * * *"}, "five fields"),
         ({"cron": "0 25 * * *"}, "bad hour"),
         ({"cron": "0 0 30 2 *"}, "bad day"),
+        ({"cron": "0 6 * * fri-mon"}, "with a comma"),
+        ({"cron": "9" * 5_000 + " 6 * * *"}, "a number is too long"),
         ({"cron": "0 6 * * *", "zone": "Berlin"}, "zone is 'Berlin'"),
         ({"every": 0.5}, "whole number"),
         ({"every": "5m"}, "not a duration"),

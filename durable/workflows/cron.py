@@ -1,0 +1,47 @@
+"""Crontab lines. cronsim computes their times; this module checks them, and mends two of its corners.
+
+Read next: `durable.workflows.observer`.
+"""
+
+from __future__ import annotations
+
+import re
+import reprlib
+from datetime import UTC, datetime
+
+from cronsim import CronSim, CronSimError
+
+QUARTER_S = 900
+"""Every time zone changes its clocks by a multiple of this."""
+
+
+class Crontab(CronSim):
+    """Looks for the next hour in quarters. Whole hours would pass over one where the clocks jump by 30 minutes, as on Lord Howe."""
+
+    def advance_hour(self) -> bool:
+        if self.dt.tzinfo in (None, UTC) or self.dt.hour in self.hours:
+            return super().advance_hour()
+        self.tick(QUARTER_S - (60 * self.dt.minute + self.dt.second) % QUARTER_S)
+        return True
+
+
+def checked(line: str) -> str:
+    """Return a crontab line in the form that a store keeps. Raises `ValueError` if it is not one, or if no date matches it.
+
+    >>> checked("0  6 * * sat-sun")
+    '0 6 * * sat-7'
+    """
+    fields, shown = line.split(), repr(line) if len(line) < 100 else reprlib.repr(line)
+    if len(fields) != 5:
+        raise ValueError(f"cron is {shown}; it must have five fields: minute, hour, day of the month, month, day of the week")
+    fields[4] = re.sub(r"(?i)\b(mon|tue|wed|thu|fri|sat|[1-6])-(sun|0)\b", r"\1-7", fields[4])  # Sunday is both 0 and 7
+    try:
+        next(Crontab(" ".join(fields), datetime.fromtimestamp(1_700_000_000, UTC)))
+    except StopIteration:
+        raise ValueError(f"cron is {shown}: no date matches it") from None
+    except CronSimError as error:
+        hint = ". A range must go upwards: split one that wraps around with a comma, as in 22-23,0-2" if "-" in line else ""
+        raise ValueError(f"cron is {shown}: {str(error).lower()}{hint}") from None
+    except ValueError:
+        raise ValueError(f"cron is {shown}: a number is too long") from None
+    return " ".join(fields)
