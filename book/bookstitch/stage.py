@@ -74,6 +74,7 @@ class Figure:
         return ""
 
     def buttons(self) -> list[Button]:
+        """Return what the reader can press now."""
         return []
 
     def goals(self) -> list[Goal]:

@@ -85,6 +85,7 @@ class Health(Displayed, msgspec.Struct, frozen=True):
 
     @property
     def ok(self) -> bool:
+        """Whether ``status`` is "healthy"."""
         return self.status == "healthy"
 
     def prometheus(self) -> str:

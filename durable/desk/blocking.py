@@ -66,7 +66,7 @@ class BlockingFace(ABC):
         delay: float | timedelta | None = None,
         at: datetime | None = None,
     ) -> BlockingHandle[Any]:
-        """Start an execution; returns when it is durable. See `Face.submit`."""
+        """Start an execution; returns when it is durable. See `NodeRuntime.submit`."""
         handle: WorkflowHandle[Any] = self._wait(lambda face: face.submit(workflow, input, workflow_id, delay=delay, at=at))
         return BlockingHandle(self, handle.workflow_id, handle._result_type)
 
@@ -77,7 +77,7 @@ class BlockingFace(ABC):
         return BlockingHandle(self, workflow_id, ANY)
 
     def schedules(self) -> Schedules:
-        """Return the schedules in the store, by name. See `Face.schedules`."""
+        """Return the schedules in the store, by name. See `NodeRuntime.schedules`."""
         return self._wait(lambda face: face.schedules())
 
     def list(
@@ -102,7 +102,7 @@ class BlockingFace(ABC):
         until: datetime | None = None,
         before: str | None = None,
     ) -> Latest:
-        """Return the newest executions that match. See `Face.latest`."""
+        """Return the newest executions that match. See `NodeRuntime.latest`."""
         return self._wait(
             lambda face: face.latest(limit, status=status, workflow=workflow, text=text, since=since, until=until, before=before)
         )
@@ -121,13 +121,16 @@ class BlockingFace(ABC):
         until: datetime | None = None,
         from_start: bool = False,
     ) -> Retried:
-        """Retry every execution that matches. See `Face.retry`."""
+        """Retry every execution that matches. See `NodeRuntime.retry`."""
         return self._wait(
             lambda face: face.retry(status=status, workflow=workflow, text=text, since=since, until=until, from_start=from_start)
         )
 
     def purge(self, older_than: float | timedelta = 0.0, *, request_id: str | None = None) -> Purged:
-        """Delete finished executions that ended more than ``older_than`` seconds ago, and return their ids. See `Face.purge`."""
+        """Delete finished executions that ended more than ``older_than`` seconds ago, and return their ids.
+
+        See `NodeRuntime.purge`.
+        """
         return self._wait(lambda face: face.purge(older_than, request_id=request_id))
 
     def export(self, workflow_id: str) -> str:
@@ -155,6 +158,7 @@ class BlockingHandle(Displayed, Generic[R]):
         return self._ask(lambda handle: handle.result(timeout), None if timeout is None else seconds(timeout))
 
     def status(self) -> Status:
+        """Return the status now, without waiting for the end. Raises `WorkflowNotFound`."""
         return self._ask(lambda handle: handle.status())
 
     def metadata(self) -> WorkflowMetadata:

@@ -43,6 +43,7 @@ class Recorded(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def status(self) -> Status:
+        """The execution's status at `position`."""
         return self.position.status
 
     @property

@@ -84,6 +84,7 @@ class WorkflowHandle(Displayed, Generic[R]):
         return value
 
     async def status(self) -> Status:
+        """Return the status now, without waiting for the end. Raises `WorkflowNotFound`."""
         return (await self.metadata()).status
 
     async def metadata(self) -> WorkflowMetadata:

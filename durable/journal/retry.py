@@ -29,21 +29,27 @@ LONGEST_DELAY_S = 100 * 365 * 86_400.0
 class RetryPolicy(Displayed):
     """When a function that failed is tried again. Durations are given in seconds or as `timedelta`, and read in seconds.
 
-    ``max_attempts`` counts the first attempt too; None means no bound. ``deadline`` bounds the time from the first attempt
-    to the start of the last. ``no_retry`` lists exception types that reach the workflow at once. An exception from another process
-    that comes back only as a `FunctionFailed` is recognised by the names of its classes.
+    ``no_retry`` also recognises an exception from another process that comes back only as a `FunctionFailed`, by the names of
+    its classes.
 
     >>> RetryPolicy(jitter=0).delays(4)
     [0.1, 0.2, 0.4, 0.8]
     """
 
     initial_delay: float = 0.1
+    """The wait after the first failure."""
     factor: float = 2.0
+    """Each wait is this many times as long as the one before."""
     max_delay: float = 60.0
+    """The longest wait, before jitter."""
     max_attempts: int | None = None
+    """Counts the first attempt too; None means no bound."""
     jitter: float = 0.2
+    """Each wait is made longer or shorter at random, by at most this share."""
     deadline: float | None = None
+    """Bounds the time from the first attempt to the start of the last."""
     no_retry: tuple[type[BaseException], ...] = ()
+    """Exception types that reach the workflow at once."""
 
     def __post_init__(self) -> None:
         for name in ("initial_delay", "max_delay", "deadline"):
