@@ -169,6 +169,12 @@ def test_every_program_of_the_book_runs(program: Path, tmp_path: Path) -> None:
     subprocess.run([sys.executable, program], cwd=tmp_path, check=True, timeout=60)
 
 
+def test_the_pytest_file_of_the_page_on_testing_passes_in_an_empty_folder(tmp_path: Path) -> None:
+    shutil.copytree(ROOT / "book/examples/testing", tmp_path, dirs_exist_ok=True)
+    done = subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    assert " 4 passed" in done.stdout, done.stdout
+
+
 @each_chapter
 def test_a_program_in_the_text_compiles(chapter: Path) -> None:
     for source in re.findall(r"^```python\n(.*?)^```", chapter.read_text("utf8"), re.MULTILINE | re.DOTALL):

@@ -1,0 +1,158 @@
+"""The API reference: two directives that put docstrings into a page.
+
+    ```{api} durable.RetryPolicy
+    :hide: delay_s next_delay_s
+    print(durable.RetryPolicy(jitter=0).delays(4))
+    ```
+
+shows the entry of each name that it is given. The content is an example: the build runs it after `import durable`, in an empty
+folder, and shows what it printed. `:hide:` names members that are not public, and `:only:` those that are. `:inherited:` adds the
+members of the bases. `:received:` leaves out the constructor, for a class whose objects only the library makes.
+
+    ```{public-names}
+    durable
+    durable.testing
+    ```
+
+lists every name that these modules offer. The build stops if one of them has no entry, or if an entry has no docstring.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+import tempfile
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, ClassVar
+
+from bookstitch.extension import stopping
+from bookstitch.files import files
+from bookstitch.problems import BookError
+from bookstitch.state import build_of, page_of
+from bookstitch.terminal import TerminalError, parse, session
+from docutils import nodes
+from docutils.parsers.rst import directives
+from sphinx.application import Sphinx
+from sphinx.environment import BuildEnvironment
+from sphinx.ext.napoleon.docstring import GoogleDocstring
+from sphinx.util.docutils import SphinxDirective
+
+from press.docstrings import Entry, entry_of, module_text, origin, public_names, resolve
+
+INDENTED_BLOCK = re.compile(r"(?m)^(\S.*)(?<!::)\n\n(?=    \S)")
+"""Docstrings set code off by indenting it. reStructuredText wants `::` before such a block."""
+
+
+class FromSource(SphinxDirective):
+    """A directive whose page is read again when the library changes."""
+
+    def depend_on_sources(self) -> None:
+        for place in build_of(self.env).settings.sources:
+            for path in files(place):
+                self.env.note_dependency(str(path))
+
+    def complain(self, problem: str) -> None:
+        page_of(self.env).problems.append(f"{self.env.docname}.md:{self.lineno}: {problem}")
+
+
+class Api(FromSource):
+    """The `api` directive."""
+
+    required_arguments, final_argument_whitespace, has_content = 1, True, True
+    option_spec: ClassVar[dict[str, Any] | None] = {
+        "hide": str.split, "only": lambda given: (given or "").split(), "inherited": directives.flag, "received": directives.flag,
+    }  # fmt: skip
+
+    def run(self) -> list[nodes.Node]:
+        self.depend_on_sources()
+        try:
+            *names, last = self.arguments[0].split()
+            text = "".join(self.described(name, "") for name in names) + self.described(last, self.example())
+        except (TerminalError, ImportError) as error:
+            self.complain(str(error))
+            return []
+        return self.parse_text_to_nodes(f"~~~~~~~~{{eval-rst}}\n{text}\n~~~~~~~~")
+
+    def described(self, name: str, example: str) -> str:
+        """Return the entry of a name as reStructuredText."""
+        if inspect.ismodule(resolve(name)):
+            return f".. py:module:: {name}\n\n{restructured(module_text(name))}\n\n"
+        entry = entry_of(name, inherited="inherited" in self.options)
+        there = {member.name for member in entry.members}
+        for unknown in sorted({*self.options.get("hide", ()), *self.options.get("only", ())} - there):
+            self.complain(f"{name} has no member {unknown}")
+        shown = set(self.options.get("only", there)) - set(self.options.get("hide", ()))
+        entry.members = [member for member in entry.members if member.name in shown]
+        if "received" in self.options:
+            entry.signature = ""
+        for each in (entry, *entry.members):
+            if not each.text and each.kind != "attribute":
+                self.complain(f"{name}{f'.{each.name}' * (each is not entry)} has no docstring")
+        return f".. py:currentmodule:: {name.rpartition('.')[0]}\n\n{directive(entry, example)}"
+
+    def example(self) -> str:
+        """Run the content, and return it with its output as reStructuredText. Raises `TerminalError`."""
+        build = build_of(self.env)
+        if not self.content or build.dry:
+            return ""
+        program = "\n".join(self.content)
+        with tempfile.TemporaryDirectory() as folder:
+            Path(folder, "example.py").write_text(f"import durable\n{program}\n", "utf8")
+            printed = session(parse(["python example.py"]), Path(folder), build.settings).partition("\n")[2]
+        if not printed:
+            raise TerminalError("the example prints nothing")
+        return f".. code-block:: python\n\n{indented(program)}\n\n.. code-block:: text\n   :class: terminal\n\n{indented(printed)}"
+
+
+def directive(entry: Entry, example: str = "") -> str:
+    options = "".join(f"   :{name}: {value}\n" for name, value in entry.options.items())
+    body = "\n\n".join([restructured(entry.text), example, *map(directive, entry.members)])
+    return f".. py:{entry.kind}:: {entry.name}{entry.signature}\n{options}\n{indented(body)}\n\n"
+
+
+def restructured(docstring: str) -> str:
+    return str(GoogleDocstring(INDENTED_BLOCK.sub(r"\1\n\n::\n\n", docstring)))
+
+
+def indented(text: str) -> str:
+    return textwrap.indent(text, "   ")
+
+
+class PublicNames(FromSource):
+    """The `public-names` directive. `api_links` turns the names into links."""
+
+    has_content = True
+
+    def run(self) -> list[nodes.Node]:
+        self.depend_on_sources()
+        listing = nodes.definition_list(classes=["api-index"])
+        for module in self.content:
+            names = nodes.paragraph()
+            for name in public_names(module):
+                names += [nodes.literal(text=name.rpartition(".")[2], api=name), nodes.Text(" ")]
+            listing += nodes.definition_list_item("", nodes.term("", "", nodes.literal(text=module)), nodes.definition("", names))
+        self.env.metadata[self.env.docname]["public"] = [name for module in self.content for name in public_names(module)]
+        return [listing]
+
+
+@stopping()
+def on_check_consistency(_app: Sphinx, env: BuildEnvironment) -> None:
+    if problems := list(unlisted(env)):
+        raise BookError(problems)
+
+
+def unlisted(env: BuildEnvironment) -> Iterator[str]:
+    """Yield a problem for each public name that has no entry."""
+    described = {origin(name) for name in top_level(env)}
+    for page, notes in env.metadata.items():
+        for name in notes.get("public", ()):
+            if origin(name) not in described:
+                yield f"{page}.md: {name} is public, but has no entry; add ```{{api}} {name}``` to a page of the reference"
+
+
+def top_level(env: BuildEnvironment) -> list[str]:
+    """Return the full names of the entries that are not members of a class."""
+    objects = env.domaindata["py"]["objects"]
+    return [name for name, each in objects.items() if each.objtype in ("class", "exception", "function", "data")]

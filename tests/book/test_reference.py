@@ -1,0 +1,64 @@
+"""The API reference: what is read from a source, what stops the build, and which names become links."""
+
+from __future__ import annotations
+
+import re
+import shutil
+
+import pytest
+from bookmaker import REPOSITORY, Book
+
+pytest.importorskip("jupyter_book", reason="the extra `book` is not installed")
+
+from press.docstrings import entry_of, origin, public_names
+
+PAGES = "".join(path.read_text("utf8") for path in (REPOSITORY / "book/chapters/api").glob("*.md"))
+[MODULES] = re.findall(r"```\{public-names\}\n(.*?)```", (REPOSITORY / "book/chapters/api.md").read_text("utf8"), re.DOTALL)
+
+
+def test_an_entry_has_the_signature_as_it_is_written_and_no_overload() -> None:
+    members = entry_of("durable.NodeRuntime", inherited=True).members
+    [submit] = [member for member in members if member.name == "submit"]
+    assert submit.signature.startswith("(workflow: Workflow[Any, Any] | str, input: Any=MISSING, ")
+    assert (submit.kind, submit.options) == ("method", {"async": ""})
+    assert not [member.name for member in members if member.name.startswith("_")]
+    assert "submit" not in [member.name for member in entry_of("durable.NodeRuntime").members]
+
+
+def test_a_field_has_its_type_its_default_and_its_words() -> None:
+    [drain] = [member for member in entry_of("durable.NodeConfig").members if member.name == "drain"]
+    assert drain.options["value"] == "5.0" and "float" in drain.options["type"] and drain.text
+
+
+@pytest.mark.parametrize("module", MODULES.split())
+def test_every_public_name_has_an_entry(module: str) -> None:
+    named = [name for line in re.findall(r"^```\{api\} (.*)", PAGES, re.MULTILINE) for name in line.split()]
+    described = set(map(origin, named))
+    assert public_names(module)
+    assert [name for name in public_names(module) if origin(name) not in described] == []
+
+
+@pytest.mark.slow
+def test_the_build_runs_examples_links_names_and_stops_for_what_is_missing(book: Book) -> None:
+    shutil.copytree(REPOSITORY / "book/press", book.root / "press")
+    config = book.root / "_config.yml"
+    config.write_text(config.read_text().replace("sphinx:\n", "sphinx:\n  local_extensions: {press: .}\n"))
+    index = "# Start\n\n`RetryPolicy(max_attempts=3)`, `ctx.sleep`, `sleep`\n\n```{public-names}\ndurable.ui\n```\n"
+    book.page("index", index)
+    book.toc("api")
+
+    book.page("api", "# API\n\n```{api} durable.RetryPolicy\n1 / 0\n```\n```{api} durable.Limit\n:hide: gone\n```\n")
+    built = book.build()
+    assert built.status and "ZeroDivisionError" in built.text and "durable.Limit has no member gone" in built.text
+
+    entries = "# API\n\n```{api} durable.Context durable.RetryPolicy\nprint(f'<b>{6 * 7}</b>')\n```\n"
+    book.page("api", entries)
+    built = book.build()
+    assert built.status and "durable.ui.app is public, but has no entry" in built.text
+
+    book.page("api", entries + "```{api} durable.ui.app\n```\n")
+    built = book.build()
+    assert built.status == 0, built.text
+    assert "&lt;b&gt;42&lt;/b&gt;" in book.html("api")
+    links = re.findall(r'api-link[^"]*" href="api.html#([\w.]+)"', book.html())
+    assert links == ["durable.RetryPolicy", "durable.Context.sleep", "durable.ui.app"]
