@@ -30,7 +30,7 @@ async def start_service(name: str, respond: Callable[[str, Any], tuple[int, Any]
     """
     service = Service(name)
     service.url = f"http://{LOOPBACK}:{await service._start(__name__, respond)}"
-    if LOOPBACK not in (direct := os.environ.get("no_proxy") or os.environ.get("NO_PROXY", "")).split(","):
+    if LOOPBACK not in (direct := urllib.request.getproxies().get("no", "")).split(","):
         os.environ["no_proxy"] = ",".join(filter(None, [direct, LOOPBACK]))
     return service
 
