@@ -47,6 +47,8 @@ try:
 except ImportError as missing:
     raise ImportError("tracing needs the package opentelemetry-api: pip install 'durable-book[otel]'") from missing
 
+__all__ = ["Tracing"]
+
 _W3C = TraceContextTextMapPropagator()
 
 
