@@ -7,11 +7,13 @@ Read next: `pages`.
 
 from __future__ import annotations
 
+import base64
 import json
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 from bookstitch.files import files
@@ -20,6 +22,7 @@ from bookstitch.problems import BookError
 from bookstitch.settings import Settings
 
 FILE_NAME = re.compile(r"([0-9]+)(?:[-_ .].*)?\.\w+", re.DOTALL)
+BINARY = re.compile(r"image/(png|jpeg|gif|webp|bmp)|application/pdf")  # the mime types that are stored in Base64
 SWITCHES = ("alone", "unused", "saved")
 
 # A Jupytext header or a cell mark tells a notebook from a chapter or a script with the same suffix.
@@ -82,8 +85,8 @@ def is_numbered_notebook(path: Path) -> bool:
 
 def read_demo(settings: Settings, path: Path) -> Demo:
     """Read a notebook and its options. Raises `ValueError`."""
-    if not (number := number_of(path)):
-        raise ValueError("demo numbers begin at 1, not at 0; give this notebook another number")
+    number = number_of(path)
+    assert number is not None
     try:
         content = load(path)
     except (OSError, ValueError) as error:
@@ -131,6 +134,9 @@ def load(path: Path) -> dict[str, Any]:
     """Return a version 4 notebook as plain data, with each source as one string. Raises `ValueError` for anything else."""
     text = path.read_text("utf-8-sig")
     content = json.loads(text) if path.suffix == ".ipynb" else from_text(text, path.suffix)
+    if isinstance(content, dict) and (old := content.get("nbformat")) in (1, 2, 3):
+        command = f"jupyter nbconvert --to notebook --inplace {quote(path.name)}"
+        raise ValueError(f"it has the old format {old}; convert it to format 4 with `{command}`")
     if not isinstance(content, dict) or content.get("nbformat") != 4 or not isinstance(content.get("cells"), list):
         raise ValueError("expected a JSON object of nbformat 4 with a list of cells")
     parts = ("bookstitch", "kernelspec", "language_info", "jupytext")
@@ -140,6 +146,8 @@ def load(path: Path) -> dict[str, Any]:
         if not is_cell(cell):
             raise ValueError(f"cell {number} needs a cell_type, a source of text, and an object as metadata")
         cell["source"] = joined(cell["source"])
+        if "outputs" in cell and not isinstance(cell["outputs"], list):
+            cell["outputs"] = [cell["outputs"]] if cell["outputs"] else []
         if path.suffix != ".ipynb" and "load" in cell["metadata"]:  # a MyST-NB option of {code-cell}
             cell["source"] = (path.parent / str(cell["metadata"]["load"])).read_text("utf8")
     return content
@@ -149,9 +157,39 @@ def is_cell(cell: Any) -> bool:
     """Whether a cell has everything that the other modules rely on."""
     if not isinstance(cell, dict) or cell.get("cell_type") not in ("code", "markdown", "raw") or not is_metadata(cell):
         return False
-    source, tags = cell.get("source"), cell.get("metadata", {}).get("tags", [])
-    lines = source if isinstance(source, list) else [source]
-    return all(isinstance(line, str) for line in lines) and isinstance(tags, list) and all(isinstance(tag, str) for tag in tags)
+    tags = cell.get("metadata", {}).get("tags", [])
+    return is_text(cell.get("source")) and isinstance(tags, list) and is_text(tags)
+
+
+def is_output(output: Any) -> bool:
+    """Whether a saved output has everything that a page needs."""
+    if not isinstance(output, dict) or not is_metadata(output):
+        return False
+    match output.get("output_type"), output.get("data"):
+        case "stream", None:
+            return isinstance(output.get("name"), str) and is_text(output.get("text"))
+        case "error", None:
+            return isinstance(output.get("traceback"), list) and is_text(output["traceback"]) and is_text(output.get("evalue", ""))
+        case "display_data" | "execute_result", dict(data):
+            return all(is_form(form, value) for form, value in data.items())
+    return False
+
+
+def is_form(form: str, value: Any) -> bool:
+    """Whether a value fits its mime type."""
+    if BINARY.fullmatch(form):
+        try:
+            return is_text(value) and bool(base64.b64decode(joined(value)))
+        except ValueError:
+            return False
+    if form.endswith(("widget-view+json", "plotly.v1+json")):
+        return isinstance(value, dict)
+    return is_text(value) or not form.startswith(("text/", "image/", "application/javascript"))
+
+
+def is_text(value: Any) -> bool:
+    """Jupyter stores a text as one string or as a list of lines."""
+    return all(isinstance(line, str) for line in (value if isinstance(value, list) else [value]))
 
 
 def is_metadata(owner: dict[str, Any]) -> bool:
@@ -174,5 +212,4 @@ def unknown_demo(settings: Settings, number: int, known: Iterable[int]) -> str:
 
 
 def joined(text: str | list[str]) -> str:
-    """Jupyter stores a text as one string or as a list of lines."""
     return text if isinstance(text, str) else "".join(text)

@@ -15,14 +15,14 @@ from docutils import nodes
 from sphinx import addnodes
 
 from bookstitch.demos import Demo, number_of
-from bookstitch.excerpt import cut
 from bookstitch.links import Links
+from bookstitch.outputs import has_tag
 from bookstitch.render import fill, render_cell
 from bookstitch.running import NUMBER
+from bookstitch.selection import cut
 from bookstitch.state import build_of
 
 TAG = "card"  # marks the cell whose picture the card shows
-REMOVED = {"remove-cell", "remove_cell", "remove-output", "remove_output"}
 
 
 def own_pages(env: Any) -> dict[int, str]:
@@ -38,7 +38,7 @@ def own_pages(env: Any) -> dict[int, str]:
 def render_card(document: nodes.document, place: nodes.Element, demo: Demo, notebook: Any, page: str) -> nodes.Element:
     """Return the card that leads to ``page``."""
     env = document.settings.env
-    cells = [cell for cell in notebook.cells if not REMOVED.intersection(cell.metadata.tags)]
+    cells = [cell for cell in notebook.cells if not has_tag(cell, "remove-cell", "remove-output")]
 
     def only(chosen: list[Any]) -> Any:
         return nbformat.from_dict({**notebook, "cells": chosen})

@@ -28,7 +28,8 @@ from bookstitch.settings import Settings
 WRITTEN = "written"  # in place of a fingerprint: the notebook made this file, which only has to exist
 OVERTAKEN = "overtaken"  # matches no fingerprint: the file changed after the notebook had read it
 LEFT_BY_EDITORS = re.compile(r"\.(?!env$).*|.*~|#.*#")
-OF_THE_BOOK = re.compile(r"_config\.yml|_toc\.yml|conf\.py|[^/]*\b(log|bib)|_(static|templates)/.*")  # from the book's folder
+# These names count from the book's folder.
+OF_THE_BOOK = re.compile(r"(_config|_toc|myst|bookstitch)\.yml|bookstitch\.mjs|conf\.py|[^/]*\b(log|bib)|_(static|templates)/.*")
 UPWARDS = re.compile(r"""(?<=["'])\.\./[^"'\n]+|\.\./[^\s"']+""")
 SYSTEM = ("/proc/", "/sys/", "/dev/", "/etc/", "/usr/", "/run/", f"{sys.prefix}/", f"{sys.base_prefix}/", f"{Path.home()}/.")
 

@@ -7,7 +7,7 @@ Python or the book; `pids`; and any `/regular expression/`, for example the shap
 A hash of 16 hexadecimal digits or a checksum of 8 is not an address: on 64-bit machines, addresses have 9 to 12.
 Limits: a process id is recognised only by the words before it (`pid 47`, `process id 471`, `process (471)`), never as a
 bare number. Cells whose output no page shows are not checked.
-Read next: `state`.
+Read next: `ansi`.
 """
 
 from __future__ import annotations

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import html
 import mimetypes
 import os
 import re
@@ -26,21 +25,18 @@ from sphinx.util import docname_join, logging
 from sphinx.util.nodes import make_refnode
 
 from bookstitch.demos import Demo, joined
-from bookstitch.excerpt import BadRequest
 from bookstitch.files import modified
+from bookstitch.rawhtml import NOT_RELATIVE, readdressed
 from bookstitch.running import cell_name
+from bookstitch.selection import BadRequest
 from bookstitch.state import build_of
 
 log = logging.getLogger(__name__)
 
 # A placeholder for the address of a copied file, a page or a demo, which only the builder knows.
 PENDING = re.compile(r"bookstitch-(file|page|demo):([\w%/.~-]+)")
-NOT_RELATIVE = re.compile(r"$|/|[a-z][a-z0-9+.-]*:", re.IGNORECASE)
 IN_THE_SITE = re.compile(r"_static/|_images/")
-TAG = re.compile(r"""(?P<tag><[a-z](?:"[^"]*"|'[^']*'|[^<>"'])*+>)|<!--.*?-->""", re.IGNORECASE | re.DOTALL)
 ANCHOR = re.compile(r"""<(?:a|div|span|h\d)\b[^<>]*?\s(?:id|name)=["']?([^\s"'>]+)""")
-SRCSET = re.compile(r"""(?<=\ssrcset=["'])(?!data:)[^"']*""", re.IGNORECASE)
-ADDRESS = re.compile(r"""(\s(?:src|href|poster|data)\s*=\s*["']?)((?<=")[^"#?]*|(?<=')[^'#?]*|[^\s>#?]*)""", re.IGNORECASE)
 
 
 class Links:
@@ -128,21 +124,10 @@ class Links:
 
     def adopt_html(self, node: nodes.raw) -> None:
         """Copy the files that raw HTML refers to into the site, and point the HTML at the copies."""
-
-        def address(found: re.Match[str]) -> str:
-            return found[1] + (self.pending(html.unescape(found[2]), node) or found[2])
-
-        def tag(found: re.Match[str]) -> str:
-            if not found["tag"]:
-                return found[0]
-            return SRCSET.sub(lambda names: re.sub(r"(^\s*|,\s*)([^\s,]+)", address, names[0]), ADDRESS.sub(address, found[0]))
-
-        node[:] = [nodes.Text(TAG.sub(tag, node.astext()))]
+        node[:] = [nodes.Text(readdressed(node.astext(), lambda name: self.pending(name, node)))]
 
     def pending(self, name: str, node: nodes.raw) -> str | None:
         """Return a placeholder for an address in raw HTML, used until the page is written, or None to leave the address alone."""
-        if NOT_RELATIVE.match(name):
-            return None
         path = self.locate(name)
         inner = self.build.settings.name(path)
         if self.is_page(path):

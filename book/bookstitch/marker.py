@@ -17,7 +17,7 @@ import re
 import unicodedata
 
 FORM = '<!-- @demo:num="N" -->'
-MARKER = re.compile(r' {0,3}<!-- @demo:num="([1-9][0-9]*)" -->[ \t]*\n?')
+MARKER = re.compile(r' {0,3}<!-- @demo:num="(0|[1-9][0-9]*)" -->[ \t]*\n?')
 
 COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
 NOT_MARKUP = re.compile(r"<(script|style|textarea)\b.*?</\1>", re.DOTALL | re.IGNORECASE)
@@ -70,8 +70,8 @@ def cause(text: str) -> str:
         return f"it shares its line with something else; write {FORM} alone on its line"
     if not (number := re.search(r'@demo:num="([^"]*)"', text)):
         return f"{'the number needs double quotes' if '@demo:num=' in text else 'it is misspelt'}; write {FORM}"
-    if not re.fullmatch("[1-9][0-9]*", number[1]):
-        return f"{number[1]!r} is not a positive integer without leading zeros"
+    if not re.fullmatch("0|[1-9][0-9]*", number[1]):
+        return f"{number[1]!r} is not a whole number without leading zeros"
     if re.match(r"\s*\w+=", text[number.end() :]):
         return "a marker takes only a number; the {demo} directive shows a single cell"
     return f"it needs two hyphens and one space on each side; write {FORM}"

@@ -3,7 +3,7 @@
 Each build is a new process, so it sees a changed configuration or library, and a crash does not end the preview. It is forked from
 a server that has imported Sphinx already, which is most of the time that a small build takes. The script that reloads a page is
 added as the page is served: the site on disk stays fit to publish.
-Read next: `__main__`.
+Read next: `mystmd`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from bookstitch import inputs
 from bookstitch.files import PAGE_SUFFIXES, files, modified
 from bookstitch.leaks import COLOUR
 from bookstitch.problems import BookError
-from bookstitch.project import configuration_file, opened
+from bookstitch.project import opened
 from bookstitch.state import BUILDS
 
 POLL_S = 0.2
@@ -42,7 +42,6 @@ PRELOADED += ["jupyter_book.config", "sphinx_book_theme", "sphinx_design.extensi
 
 def serve(root: Path, port: int) -> None:
     """Preview the book until the process is interrupted."""
-    configuration_file(root)
     status = {"build": "", "problems": "Building the book…"}
     try:
         server = ThreadingHTTPServer(("127.0.0.1", port), functools.partial(Handler, status, directory=root / "_build" / "html"))

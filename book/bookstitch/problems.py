@@ -17,6 +17,11 @@ class BookError(Exception):
         self.problems = tuple(problems)
         super().__init__("\n".join(self.problems))
 
+    @property
+    def report(self) -> str:
+        """The problems under a heading that counts them, as a build prints them."""
+        return "\n  ".join([f"bookstitch: {len(self.problems)} problem(s)", *self.problems])
+
 
 class BuildStopped(SystemExit):
     """Ends Sphinx with status 1 and each problem printed once.
@@ -26,4 +31,4 @@ class BuildStopped(SystemExit):
 
     def __init__(self, error: BookError) -> None:
         self.error = error
-        super().__init__("\n  ".join([f"\nbookstitch: {len(error.problems)} problem(s)", *error.problems]))
+        super().__init__(f"\n{error.report}")

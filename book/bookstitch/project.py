@@ -8,32 +8,21 @@ Read next: `preview`.
 from __future__ import annotations
 
 import io
-import shutil
 import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-import yaml
 from sphinx.application import Sphinx
 from sphinx.errors import SphinxError
 from sphinx.util.docutils import docutils_namespace, patch_docutils
 
-from bookstitch.execute import execute
+from bookstitch.books import configuration_file, read_yaml
+from bookstitch.execute import execute_some
 from bookstitch.problems import BookError, BuildStopped
 from bookstitch.state import DRY, build_of
-
-TEMPLATE = Path(__file__).parent / "template"
-
-
-def create(folder: Path) -> None:
-    """Copy the template into a new or empty folder."""
-    if folder.exists() and (not folder.is_dir() or any(not each.name.startswith(".") for each in folder.iterdir())):
-        raise BookError([f"{folder}: already exists and is not an empty folder"])
-    shutil.copytree(TEMPLATE, folder, ignore=shutil.ignore_patterns("__pycache__"), dirs_exist_ok=True)
 
 
 def check(root: Path) -> None:
@@ -45,11 +34,8 @@ def check(root: Path) -> None:
 def execute_only(root: Path, numbers: list[int], *, force: bool) -> tuple[int, int]:
     """Execute the demos with these numbers, or all. Returns how many ran, and how many were asked for."""
     with opened_dry(root, needs_pages=False) as app:
-        settings, found = build_of(app.env).settings, build_of(app.env).results
-    if unknown := [number for number in numbers if number not in found]:
-        raise BookError(f"there is no demo {number} in {settings.name(settings.notebooks)}" for number in unknown)
-    wanted = [result for number, result in found.items() if number in numbers or not numbers]
-    return execute(settings, wanted, force=force), len(wanted)
+        book = build_of(app.env)
+    return execute_some(book.settings, book.results, numbers, force=force)
 
 
 def build(root: Path, *, strict: bool) -> int:
@@ -86,23 +72,14 @@ def opened(root: Path, output: Path, *, needs_pages: bool = True, **options: Any
         raise BookError([str(error).strip()]) from error
 
 
-def configuration_file(root: Path) -> str:
-    """Return the name of the file that configures the book. Raises `BookError` if there is none that can be used."""
-    if (root / "_config.yml").exists() and find_spec("jupyter_book") and find_spec("jupyter_book.config"):
-        return "_config.yml"
-    if (root / "conf.py").exists():
-        return "conf.py"
-    if (root / "_config.yml").exists():
-        raise BookError(["_config.yml: this book needs Jupyter Book 1: pip install 'jupyter-book<2'"])
-    raise BookError([f"{root}: has neither _config.yml nor conf.py; run this in the book's folder, or pass --root"])
-
-
 def jupyter_book_options(root: Path, needs_pages: bool) -> dict[str, Any]:
     """Return the options that Jupyter Book would give to Sphinx."""
-    from jupyter_book.config import get_final_config
+    from jupyter_book.config import PATH_YAML_DEFAULT, get_final_config
     from sphinx_external_toc.parsing import MalformedError, parse_toc_data
 
-    section = read_yaml(root / "_config.yml")
+    section = config = read_yaml(root / "_config.yml")
+    if not config:
+        raise BookError(["_config.yml: is empty; it needs at least `sphinx: {extra_extensions: [bookstitch]}`"])
     for key in ("sphinx", "config"):
         section = section.get(key) or {}
         if not isinstance(section, dict):
@@ -117,18 +94,19 @@ def jupyter_book_options(root: Path, needs_pages: bool) -> dict[str, Any]:
     try:
         options, _ = get_final_config(user_yaml=root / "_config.yml", cli_config=given, sourcedir=root, use_external_toc=has_toc)
     except (AttributeError, TypeError, ValueError) as error:  # a section is empty, or has the wrong type
-        raise BookError([f"_config.yml: Jupyter Book cannot use it: {error}"]) from error
+        causes = list(misshapen(config, read_yaml(PATH_YAML_DEFAULT))) or [f"Jupyter Book cannot use it: {error}"]
+        raise BookError(f"_config.yml: {cause}" for cause in causes) from error
     if not needs_pages:  # notebooks can be executed before there is a book around them
         options["extensions"].append("bookstitch")
     return dict(options)
 
 
-def read_yaml(path: Path) -> dict[str, Any]:
-    """Read a mapping from a file; an empty file gives an empty mapping. Raises `BookError` with the file's name."""
-    try:
-        content = yaml.safe_load(path.read_text("utf8"))
-    except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:
-        raise BookError([f"{path.name}: cannot be read: {' '.join(str(error).split())}"]) from error
-    if not isinstance(content or {}, dict):
-        raise BookError([f"{path.name}: is not a mapping"])
-    return content or {}
+def misshapen(config: dict[str, Any], defaults: dict[str, Any]) -> Iterator[str]:
+    """Yield a complaint for each option that should be a mapping or a list, as its default is, and is something else."""
+    for key, value in config.items():
+        default = defaults.get(key)
+        if isinstance(default, dict) and isinstance(value, dict):
+            yield from (f"{key}.{inner}" for inner in misshapen(value, default))
+        elif isinstance(default, dict | list) and not isinstance(value, type(default)):
+            kind = "a mapping" if isinstance(default, dict) else "a list"
+            yield f"{key}: is empty; fill it in, or remove it" if value is None else f"{key}: is not {kind}"

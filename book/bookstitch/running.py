@@ -23,7 +23,7 @@ from typing import Any
 import nbformat
 
 from bookstitch import inputs, kernel
-from bookstitch.demos import Demo
+from bookstitch.demos import Demo, is_output, joined
 from bookstitch.digest import digest
 from bookstitch.files import modified, replace
 from bookstitch.leaks import notebook_leaks
@@ -33,7 +33,7 @@ START_TIMEOUT_S = 60  # a kernel on two busy cores, first import of everything
 STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
 OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output arrives
 NUMBER = "bookstitch_number"  # in a cell's metadata: its position in the source, from 1; the cell of parameters has none
-FIELDS = {"stream": {"name", "text"}, "error": {"traceback"}}  # the output fields that a page needs; other kinds need `data`
+IF_INTENDED = "if that is intended, tag the cell raises-exception"
 GONE = "DeadKernelError"
 CANCELLED = threading.Event()  # set while a build kills its kernels, which must not be started again
 
@@ -82,11 +82,12 @@ class Deadline:
 def prepared(settings: Settings, demo: Demo) -> Any:
     """Return a copy of the notebook that is ready to run: numbered cells, the book's parameters, and no old outputs."""
     cells = [{"metadata": {}, "id": f"cell-{at}", **cell} for at, cell in enumerate(demo.content["cells"], 1)]
+    for cell in cells:
+        if cell["cell_type"] == "code":
+            cell["outputs"] = cell.get("outputs", []) if demo.saved else []
     notebook = nbformat.v4.to_notebook({**demo.content, "cells": cells, "nbformat_minor": 5})
     for number, cell in enumerate(notebook.cells, 1):
         cell.metadata.update({"tags": cell.metadata.get("tags", []), NUMBER: number})
-        if cell.cell_type == "code":
-            cell.outputs = cell.get("outputs", []) if demo.saved else []
     name, language = kernel.asked_for(demo)
     notebook.metadata.setdefault("language_info", {}).setdefault("name", language or "python")
     if notebook.metadata.language_info["name"] == "python":  # Colab names no lexer, and Python's own rejects `!pip`
@@ -123,10 +124,12 @@ def run(settings: Settings, result: Result) -> list[str]:
     (settings.cache / "running").mkdir(parents=True, exist_ok=True)
     notebook = prepared(settings, demo)
     with tempfile.TemporaryDirectory(dir=settings.cache / "running") as folder:
-        problems = run_cells(settings, result, notebook, Path(folder)) or problems_of(settings, notebook)
+        kept = f" (partial run saved in {settings.name(failed)})"
+        problems = [problem + kept for problem in run_cells(settings, result, notebook, Path(folder))]
+        problems = problems or exceptions(notebook, kept) or damage(notebook.cells, "correct what the cell displays")
+        problems = problems or leaks(settings, notebook, kept)
         if problems:
             failed.parent.mkdir(exist_ok=True)
-            problems[-1] += f" (partial run saved in {settings.name(failed)})"
         replace(result.record, json.dumps(inputs.observed(settings, demo, Path(folder) / "witness")))
     replace(failed if problems else result.path, json.dumps(notebook, indent=1, default=str))
     return [f"{settings.name(demo.path)}: {problem}" for problem in problems]
@@ -164,40 +167,51 @@ def run_cells(settings: Settings, result: Result, notebook: Any, work: Path) -> 
     return [f"the kernel did not start in {STARTS_MAX} attempts: {said or why}"]
 
 
-def problems_of(settings: Settings, notebook: Any) -> list[str]:
-    """Return what is wrong with a notebook's outputs: the first unexpected exception, or else every leak."""
-    for cell in notebook.cells:
-        errors = [output for output in cell.get("outputs", []) if output.get("output_type") == "error"]
-        if "raises-exception" in cell.metadata.tags:
-            continue
-        if errors:
-            kind, value = errors[0].get("ename"), errors[0].get("evalue", "")
-            said = "the cell ended the notebook; those after it did not run" if kind == "SystemExit" else " ".join(value.split())
-            return [f"{cell_name(cell)}: {kind}: {said}".removesuffix(": ")]
-        if cell.metadata.get("papermill", {}).get("exception"):
+def exceptions(notebook: Any, note: str = "") -> list[str]:
+    """Return a problem for each cell that failed without the tag `raises-exception`. ``note`` follows the cause."""
+    problems = []
+    for cell in (cell for cell in notebook.cells if "raises-exception" not in cell.metadata.tags):
+        error = next((output for output in cell.get("outputs", []) if output.get("output_type") == "error"), None)
+        if error and error.get("ename") == "SystemExit":
+            problems.append(f"{cell_name(cell)}: SystemExit: the cell ended the notebook; those after it did not run{note}")
+        elif error:
+            said = f"{error.get('ename')}: {' '.join(joined(error.get('evalue', '')).split())}".removesuffix(": ")
+            problems.append(f"{cell_name(cell)}: {said}{note}; {IF_INTENDED}")
+        elif cell.metadata.get("papermill", {}).get("exception"):
             said = "".join(output.text for output in cell.outputs if output.get("name") == "stderr")  # as for a wrong magic
-            return [f"{cell_name(cell)}: {last_line(said) or 'failed without a traceback'}"]
-    return [
+            problems.append(f"{cell_name(cell)}: {last_line(said) or 'failed without a traceback'}{note}")
+    return problems
+
+
+def leaks(settings: Settings, notebook: Any, note: str = "") -> list[str]:
+    """Return a problem for each output that the book forbids. ``note`` follows the last of them."""
+    found = [
         f"{'a widget' if index is None else cell_name(notebook.cells[index])}: output shows {leak}"
         for index, leak in notebook_leaks(notebook, settings.root, settings.leaks)
     ]
+    return found[:-1] + [last + note for last in found[-1:]]
+
+
+def damage(cells: list[Any], remedy: str) -> list[str]:
+    """Return a problem for each cell with an output that no page can read."""
+    damaged = [(at, cell) for at, cell in enumerate(cells, 1) if not all(map(is_output, cell.get("outputs", [])))]
+    numbers = [cell.get("metadata", {}).get(NUMBER, at) for at, cell in damaged]
+    return [f"cell {number}: has a damaged output, whose data is missing or of the wrong type; {remedy}" for number in numbers]
 
 
 def problems_of_saved(settings: Settings, demo: Demo) -> list[str]:
-    """Return the reasons why the outputs in a notebook's file cannot stand in for a run."""
+    """Return all the reasons why the outputs in a notebook's file cannot stand in for a run."""
+    if damaged := damage(demo.content["cells"], "run it, and save the notebook again"):
+        return damaged
     notebook = prepared(settings, demo)
     code = [c for c in notebook.cells if c.cell_type == "code" and c.source.strip() and "skip-execution" not in c.metadata.tags]
-    for cell in code:
-        if not all(FIELDS.get(output.get("output_type"), {"data"}) | {"output_type"} <= set(output) for output in cell.outputs):
-            return [f"{cell_name(cell)}: has a damaged output; run it, and save the notebook again"]
     skipped = [cell for cell in code if not cell.outputs and not cell.get("execution_count")]
     if code and len(skipped) == len(code):
         return ["has no saved outputs; run all its cells, and save it as .ipynb"]
-    if problems := problems_of(settings, notebook):
-        return problems
+    problems = exceptions(notebook) + leaks(settings, notebook)
     if skipped and any(cell.get("execution_count") for cell in code):  # Colab may save no counts at all
-        return [f"{cell_name(skipped[0])}: was not run before the notebook was saved; run all cells, and save it again"]
-    return []
+        problems += [f"{cell_name(cell)}: was not run before the notebook was saved; run it, and save again" for cell in skipped]
+    return problems
 
 
 def last_line(text: str) -> str:
@@ -206,7 +220,12 @@ def last_line(text: str) -> str:
 
 def secrets_in_file(settings: Settings, demo: Demo) -> list[str]:
     """Look for the book's regular expressions in all the outputs of a notebook's file, including those that no page shows."""
-    untagged = {**demo.content, "cells": [{**cell, "metadata": {}} for cell in demo.content["cells"]]}
+
+    def readable(cell: dict[str, Any]) -> dict[str, Any]:
+        outputs = [each if is_output(each) else {"data": {"application/json": each}} for each in cell.get("outputs", [])]
+        return {**cell, "metadata": {}, "outputs": outputs}
+
+    untagged = {**demo.content, "cells": list(map(readable, demo.content["cells"]))}
     return [
         f"{'a widget' if index is None else f'cell {index + 1}'}: a saved output shows {leak}, and readers can download this file"
         for index, leak in notebook_leaks(untagged, kinds=[kind for kind in settings.leaks if kind.startswith("/")])

@@ -17,17 +17,18 @@ from docutils import nodes
 from myst_nb.sphinx_ import NbMetadataCollector
 from sphinx.transforms import SphinxTransform
 
-from bookstitch.demos import unknown_demo
-from bookstitch.excerpt import BadRequest, Request, cut
+from bookstitch.excerpt import Request
 from bookstitch.gallery import own_pages, render_card
-from bookstitch.leaks import WIDGET_STATE, notebook_leaks, widget_models
+from bookstitch.leaks import WIDGET_STATE, widget_models
 from bookstitch.links import ancestors, is_output
-from bookstitch.marker import FORM, MARKER, MalformedMarker, check_text, numbers_in, parse_comment
+from bookstitch.marker import MARKER, MalformedMarker, check_text, numbers_in, parse_comment
+from bookstitch.outputs import WIDGET_VIEW
+from bookstitch.problems import BookError
 from bookstitch.render import LINES_PER_CELL, render_cell, render_notebook
 from bookstitch.running import Result, prepared, with_outputs
+from bookstitch.selection import NESTED, BadRequest, keep_one_cell, look_up, misplaced
 from bookstitch.state import build_of, page_of
 
-WIDGET_VIEW = "application/vnd.jupyter.widget-view+json"
 VERBATIM = (nodes.literal, nodes.FixedTextElement, nodes.math, nodes.system_message)
 
 
@@ -45,7 +46,7 @@ class StitchDemos(SphinxTransform):
                 if isinstance(node, Request):
                     self.stitch(node, node["number"], node["options"])
                 elif isinstance(node, nodes.raw):
-                    if number := parse_comment(node.astext(), "none" if is_output(node) else rules):
+                    if (number := parse_comment(node.astext(), "none" if is_output(node) else rules)) is not None:
                         self.stitch(node, str(number), {})
                 elif isinstance(node, nodes.TextElement) and not isinstance(node.parent, nodes.TextElement):
                     check_text(prose(node), rules, rst=str(node.source).endswith(".rst"))
@@ -58,6 +59,8 @@ class StitchDemos(SphinxTransform):
         """Turn a fault within the block into a problem of the page, at the node's line."""
         try:
             yield
+        except BookError as error:  # its problems name their own places
+            self.page.problems += error.problems
         except (MalformedMarker, BadRequest) as error:
             self.page.problems.append(f"{self.where(node)}: {error}")
             self.page.meant |= numbers_in(f"demo {node['number']}" if isinstance(node, Request) else node.astext())
@@ -67,20 +70,14 @@ class StitchDemos(SphinxTransform):
         settings, results = self.build.settings, self.build.results
         if isinstance(node.parent, nodes.TextElement):
             place = {"title": "heading", "entry": "table"}
-            inside = next((place[each.tagname] for each in ancestors(node) if each.tagname in place), "paragraph")
-            raise BadRequest(f"the demo marker is inside a {inside}; write {FORM} alone on its line")
+            raise misplaced(next((place[each.tagname] for each in ancestors(node) if each.tagname in place), "paragraph"))
         if "problem" in node:
             raise BadRequest(node["problem"])
-        if not number.isdecimal():
-            raise BadRequest(f"the demo directive takes a notebook's number, not {number!r}")
-        if (result := results.get(int(number))) is None:
-            raise BadRequest(unknown_demo(settings, int(number), results))
+        result = look_up(settings, results, number, options)
         self.page.stamps[int(number)] = result.stamp
         notebook = prepared(settings, result.demo) if self.build.dry else with_outputs(settings, result)
         if "cell" in options:
             made = self.one_cell(node, result, notebook, options)
-        elif options:
-            raise BadRequest("a caption and options apply to one cell; say which with :cell:")
         else:
             own = self.page.own_pages[int(number)] = own_pages(self.env).get(int(number))
             if own and own != self.env.docname:
@@ -91,17 +88,14 @@ class StitchDemos(SphinxTransform):
         for inner in made.findall(nodes.Element):
             with self.noting(inner):
                 if isinstance(inner, Request) or (is_marker(inner) and not is_output(inner)):
-                    raise BadRequest("a demo cannot show another demo; move this marker to a page")
+                    raise BadRequest(NESTED)
         if any(WIDGET_VIEW in output.get("data", ()) for cell in notebook.cells for output in cell.get("outputs", ())):
             self.widgets |= widget_models(notebook)
         node.replace_self(made)
 
     def one_cell(self, node: nodes.Element, result: Result, notebook: Any, options: dict[str, Any]) -> nodes.Element:
-        """Render an excerpt. It may reveal a cell that the notebook hides, which nothing has checked for leaks yet."""
-        settings = self.build.settings
-        notebook.cells = [cut(notebook.cells, options, executed=result.demo.saved or not self.build.dry)]
-        for _, leak in notebook_leaks(notebook, settings.root, settings.leaks):
-            raise BadRequest(f"cell {options['cell']}: output shows {leak}")
+        """Render an excerpt."""
+        keep_one_cell(self.build.settings, notebook, options, executed=result.demo.saved or not self.build.dry)
         made = render_cell(self.document, node, result.demo, notebook)
         for image in made.findall(nodes.image):
             image.attributes |= {key: options[key] for key in ("alt", "width") if key in options}

@@ -23,10 +23,10 @@ from typing import Any
 
 import nbformat
 from bookstitch.files import files
+from bookstitch.outputs import WIDGET_VIEW
 from bookstitch.problems import BookError
 from bookstitch.settings import Settings
 from bookstitch.state import build_of
-from bookstitch.stitch import WIDGET_VIEW
 from bookstitch.web import fetch, read_json
 from docutils import nodes
 from sphinx import addnodes

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import shutil
-import subprocess
-import sys
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import forking
+
 REPOSITORY = Path(__file__).resolve().parents[2]
-BUILD_TIMEOUT_S = 240
+MANUAL = (REPOSITORY / "book/chapters/your-own-book.md").read_text("utf8")
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 
 CONFIG = """\
@@ -34,6 +33,22 @@ def markdown(source: str) -> dict[str, Any]:
 def code(source: str, *tags: str) -> dict[str, Any]:
     metadata = {"tags": list(tags)} if tags else {}
     return {"cell_type": "code", "metadata": metadata, "source": source, "outputs": [], "execution_count": None}
+
+
+def marker(*numbers: object) -> str:
+    return "".join(f'<!-- @demo:num="{number}" -->\n\n' for number in numbers)
+
+
+def ran(source: str, *outputs: dict[str, Any], tags: tuple[str, ...] = ()) -> dict[str, Any]:
+    return {**code(source, *tags), "outputs": list(outputs), "execution_count": 1}
+
+
+def printed(text: str) -> dict[str, Any]:
+    return {"output_type": "stream", "name": "stdout", "text": text.splitlines(keepends=True)}
+
+
+def displayed(data: dict[str, Any], kind: str = "display_data") -> dict[str, Any]:
+    return {"output_type": kind, "data": data, "metadata": {}}
 
 
 @dataclass
@@ -72,6 +87,14 @@ class Book:
         path.write_text(json.dumps(content, indent=1), "utf8")
         return path
 
+    def saved(self, name: str, *cells: dict[str, Any], **metadata: Any) -> Path:
+        """A notebook that needs no kernel."""
+        return self.notebook(name, *cells, bookstitch={"saved": True}, **metadata)
+
+    def write(self, name: str, text: str) -> None:
+        (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / name).write_text(text, "utf8")
+
     def toc(self, *pages: str) -> None:
         chapters = "".join(f"  - file: {page}\n" for page in pages)
         text = "format: jb-book\nroot: index\n" + ("chapters:\n" + chapters if pages else "")
@@ -86,15 +109,22 @@ class Book:
         return self.run("jupyter_book.cli.main", "build", ".", *arguments)
 
     def run(self, module: str, *arguments: str) -> Built:
-        command = [sys.executable, "-c", f"from {module} import main; import sys; sys.exit(main())", *arguments]
-        environment = {**os.environ, "PYTHONUNBUFFERED": "1"}
-        done = subprocess.run(
-            command, cwd=self.root, capture_output=True, text=True, timeout=BUILD_TIMEOUT_S, env=environment
-        )
-        return Built(done.returncode, COLOUR.sub("", done.stdout + done.stderr))
+        """Call a module's `main` in a process of its own, in the book's folder."""
+        status, text = forking.run(module, arguments, self.root)
+        return Built(status, COLOUR.sub("", text))
 
     def html(self, name: str = "index") -> str:
         return (self.root / "_build" / "html" / f"{name}.html").read_text("utf8")
+
+
+def write_thirteen_demos(book: Book) -> None:
+    """Write the pages and notebooks of the book that every engine must build."""
+    for n in range(1, 14):
+        cells = [markdown(f"# Question {n}\n\nA story.\n\n## A part"), code(f"print('answer', {n} * 1000)")]
+        book.notebook(f"{n:02}-question", *cells)
+    sections = "".join(f"## Section {n}\n\n{marker(n)}" for n in range(1, 14))
+    book.page("index", f"# All demos\n\nFirst [the third](#demo-3), then [a section](#section-5).\n\n{sections}")
+    book.write("conf.py", "extensions = ['bookstitch']\nmyst_heading_anchors = 3\n")
 
 
 def contents() -> dict[str, list[str]]:

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 VALID = '<!-- @demo:num="{}" -->'
 
 
-@given(st.integers(min_value=1))
-def test_every_positive_number_is_read(number: int) -> None:
+@given(st.integers(min_value=0))
+def test_every_whole_number_is_read(number: int) -> None:
     assert parse_comment(VALID.format(number)) == number
     assert parse_comment(VALID.format(number) + "  \n") == number
     assert parse_comment("   " + VALID.format(number)) == number  # Markdown allows as many in front of any block
@@ -26,7 +26,7 @@ def test_every_positive_number_is_read(number: int) -> None:
         "<!-- @demo:num='3' -->",
         "<!-- @demo:num=3 -->",
         '<!-- @demo:num="03" -->',
-        '<!-- @demo:num="0" -->',
+        '<!-- @demo:num="00" -->',
         '<!-- @demo:num="-3" -->',
         '<!-- @demo:num="three" -->',
         '<!-- @demo:num="" -->',

@@ -1,0 +1,104 @@
+"""The Python process behind `plugin.mjs`. Each question and each answer is one line of JSON.
+
+A question with a `file` and its `tree` is answered with the changed tree. One without asks about the whole book. An answer with a
+`report` stops a build, and is shown in a preview.
+Read next: `commands`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import signal
+import sys
+from pathlib import Path
+from typing import Any
+
+from bookstitch.books import MYST
+from bookstitch.execute import execute
+from bookstitch.mystmd import REPORT, notebook
+from bookstitch.mystmd.page import Stitcher
+from bookstitch.mystmd.project import open_book
+from bookstitch.mystmd.tree import Node
+from bookstitch.problems import BookError
+from bookstitch.running import prepared, with_outputs
+from bookstitch.state import Build, Page, book_problems
+
+
+class Session:
+    """One build, check or preview of a book."""
+
+    def __init__(self, root: Path, report: str | None) -> None:
+        self.root = root
+        self.report = report  # the file for the problems, if this is a check
+        self.pages: dict[Path, Page] = {}  # every file that MyST has read, including the notebooks
+        self.build: Build | None = None  # None while `failures` keep the book from being opened
+        self.failures: list[str] = []
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Find the notebooks, and execute those that are out of date."""
+        try:
+            build = open_book(self.root, dry=bool(self.report))
+            if not build.dry:
+                ran = execute(build.settings, build.results.values(), forget_others=True)
+                if ran or not self.pages:
+                    sys.stderr.write(f"bookstitch: {ran} of {len(build.results)} notebooks executed\n")
+            self.build, self.failures = build, []
+        except BookError as error:
+            self.build, self.failures = None, list(error.problems)
+
+    def answer(self, question: dict[str, Any]) -> dict[str, Any]:
+        if "file" in question:
+            path = Path(question["file"]).absolute()
+            if question["preview"] and path in self.pages:  # a file has changed
+                self.refresh()
+            self.pages[path] = read(self.build, path, question["tree"]) if self.build else Page()
+            return {"tree": question["tree"]}
+        problems = self.problems()
+        if self.report:
+            Path(self.report).write_text(json.dumps(problems), "utf8")
+            return {"finished": True}
+        return {"report": BookError(problems).report if problems else None}
+
+    def problems(self) -> list[str]:
+        """Return every problem of the book."""
+        if not self.build:
+            return self.failures
+        name, results = self.build.settings.name, self.build.results
+        pages = {name(path): page for path, page in self.pages.items() if path.exists()}
+        shown = [name(result.demo.path) for number, result in results.items() if any(number in p.stamps for p in pages.values())]
+        remedy = f"add it to `toc` in {MYST}, with `hidden: true`"
+        unread = [f"{each}: is not a page of the book; {remedy}" for each in shown if each not in pages]
+        return book_problems(pages, self.build) + unread
+
+
+def read(build: Build, path: Path, tree: Node) -> Page:
+    """Change the tree of a notebook or of another page, and return the notes about it."""
+    for result in build.results.values():
+        if result.demo.path == path:
+            content = prepared(build.settings, result.demo) if build.dry else with_outputs(build.settings, result)
+            try:
+                notebook.fill(build.settings, result.demo, content, tree)
+            except BookError as error:
+                return Page(problems=list(error.problems))
+            return Page()
+    stitcher = Stitcher(build, path)
+    stitcher.visit(tree)
+    return stitcher.page
+
+
+def main() -> None:
+    answers = os.fdopen(os.dup(1), "w")
+    os.dup2(2, 1)  # whatever a library prints must not pass for an answer
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # an exception, so that the kernels are ended
+    session = Session(Path(sys.argv[1]), os.environ.get(REPORT))
+    for line in sys.stdin.buffer:
+        answers.write(json.dumps(session.answer(json.loads(line))) + "\n")
+        answers.flush()
+
+
+if __name__ == "__main__":
+    with contextlib.suppress(BrokenPipeError, KeyboardInterrupt):  # Jupyter Book was stopped
+        main()

@@ -1,0 +1,74 @@
+"""Opens a book for Jupyter Book 2: its options, its pages and its notebooks.
+
+Read next: `tree`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from bookstitch.books import MYST, read_yaml
+from bookstitch.demos import Demo, discover, is_numbered_notebook
+from bookstitch.execute import results
+from bookstitch.problems import BookError
+from bookstitch.settings import Settings
+from bookstitch.state import Build
+
+OPTIONS = "bookstitch.yml"  # myst.yml has no place for a plugin's options
+SPHINX_ONLY = ("gallery", "web", "live", "wrap")
+
+
+def open_book(root: Path, *, dry: bool) -> Build:
+    """Find the notebooks and the places of their results, and execute nothing. Raises `BookError`."""
+    written = read_yaml(root / OPTIONS) if (root / OPTIONS).exists() else {}
+    options = {str(name).removeprefix("bookstitch_"): value for name, value in written.items()}
+    if refused := [name for name in SPHINX_ONLY if options.get(name)]:
+        raise BookError(f"{OPTIONS}: bookstitch_{name}: works only in Sphinx and Jupyter Book 1; remove it" for name in refused)
+    settings = Settings.make(root, root / "_build", options, OPTIONS)
+    settings = replace(settings, pages=frozenset(page for page in chapters(root) if page.is_relative_to(settings.notebooks)))
+    demos = discover(settings)
+    if foreign := [settings.name(demo.path) for demo in demos.values() if not is_readable(demo)]:
+        remedy = "convert it with `jupytext --to ipynb`, and keep both files or only the new one"
+        raise BookError(f"{name}: Jupyter Book 2 reads only .ipynb and MyST Markdown; {remedy}" for name in foreign)
+    return Build(settings, dry, results=results(settings, demos))
+
+
+def is_readable(demo: Demo) -> bool:
+    """Whether MyST finds the code cells in a notebook's file. Jupytext's own Markdown has plain fences for them."""
+    if demo.path.suffix == ".md":
+        return not demo.code or "{code-cell}" in demo.path.read_text("utf-8-sig")
+    return demo.path.suffix == ".ipynb"
+
+
+def chapters(root: Path) -> Iterator[Path]:
+    """Yield the pages of the book that are not demos. As in Sphinx, a notebook that is listed by name is a chapter."""
+    project = read_yaml(root / MYST).get("project")
+    toc = project.get("toc") if isinstance(project, dict) else None
+    for entry in visible(toc or [{"pattern": "[!_.]*/*.md"}, {"pattern": "*.md"}]):  # without a list, MyST takes every file
+        if name := str(entry.get("file", "")):
+            yield from [path for suffix in ("", ".md", ".ipynb") if (path := root / f"{name}{suffix}").is_file()][:1]
+        for pattern in alternatives(str(entry.get("pattern", "")).lstrip("/")):
+            yield from (path for path in sorted(root.glob(pattern)) if not is_numbered_notebook(path))
+
+
+def visible(entries: Any) -> Iterator[dict[str, Any]]:
+    """Yield the entries of a table of contents that are not hidden, at any depth. MyST reports those that are malformed."""
+    for entry in entries if isinstance(entries, list) else []:
+        if isinstance(entry, dict) and not entry.get("hidden"):
+            yield entry
+            yield from visible(entry.get("children"))
+
+
+def alternatives(pattern: str) -> list[str]:
+    """Return the patterns of `pathlib` for one of MyST's, which may have choices in braces, and `**` within a name.
+
+    >>> alternatives("parts/**.{md,ipynb}")
+    ['parts/*.md', 'parts/*.ipynb']
+    """
+    if choice := re.fullmatch(r"(.*?)\{([^{}]*)\}(.*)", pattern):
+        return [each for word in choice[2].split(",") for each in alternatives(choice[1] + word + choice[3])]
+    return ["/".join(part if part == "**" else re.sub(r"\*+", "*", part) for part in pattern.split("/"))] if pattern else []

@@ -1,0 +1,54 @@
+"""MyST's tree of a page: nested dictionaries, each with a `type`. It differs a little between releases of Jupyter Book 2.
+
+Read next: `cells`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+Node = dict[str, Any]
+
+
+def walk(node: Node) -> Iterator[Node]:
+    """Yield a node and everything below it, in the order of the page."""
+    yield node
+    for child in node.get("children", []):
+        yield from walk(child)
+
+
+def text(value: str) -> Node:
+    return {"type": "text", "value": value}
+
+
+def wrapped(kind: str, *children: Node, **fields: Any) -> Node:
+    return {"type": kind, "children": list(children), **fields}
+
+
+def embed(label: str) -> Node:
+    """Return the node that MyST replaces by a copy of the node with this label, from whichever page has it."""
+    return {"type": "embed", "source": {"label": label}}
+
+
+def raw_html(node: Node) -> str:
+    """Return the HTML that a node stands for, or an empty string.
+
+    An HTML comment is `html` from Jupyter Book 2.2 on. Before that it is a `comment`, and unlike a `%` comment it has no position.
+    """
+    if node["type"] == "comment" and "position" not in node:
+        return f"<!--{node.get('value', '')}-->"
+    return str(node["value"]) if node["type"] == "html" else ""
+
+
+def is_code_cell(node: Node) -> bool:
+    return node.get("kind") == "notebook-code"
+
+
+def outputs_of(empty: Node, outputs: list[Any]) -> Node:
+    """Return a cell's node of outputs, filled. It is one `output` before Jupyter Book 2.1, and a group of them from then on."""
+    if empty["type"] == "output":
+        return {**empty, "data": outputs}
+    label = empty.get("identifier")
+    children = [wrapped("output", jupyter_data=output) for output in outputs]
+    return {**empty, "children": [child | ({"identifier": f"{label}-{at}"} if label else {}) for at, child in enumerate(children)]}

@@ -1,0 +1,78 @@
+"""Runs a program's `main` in a new process, forked from a server that has imported Sphinx and Jupyter already.
+
+Those imports are most of the time that a small build takes. Each process still starts with nothing of any book in it, and with
+the test's current environment.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import gc
+import importlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+TIMEOUT_S = 240
+PRELOADED = """
+    jupyter_book.cli.main jupyter_book.config jupyter_book.sphinx sphinx_external_toc.events sphinx_book_theme
+    sphinx_design.extension sphinxcontrib.bibtex myst_nb.sphinx_ext bookstitch.extension bookstitch.project
+    papermill jupytext IPython.lib.lexers
+"""
+
+
+@cache
+def server() -> subprocess.Popen[str]:
+    variables = {**os.environ, "PYTHONUNBUFFERED": "1", "PYTHONPATH": ""}
+    command = [sys.executable, "-P", __file__]
+    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=variables)
+    atexit.register(process.communicate)  # it ends when its input does
+    return process
+
+
+def run(module: str, arguments: Sequence[str], folder: Path) -> tuple[int, str]:
+    """Return the program's status, and everything that it printed."""
+    process = server()
+    assert process.stdin and process.stdout
+    with tempfile.NamedTemporaryFile("r", encoding="utf8", errors="replace") as log:
+        print(json.dumps([module, arguments, str(folder), dict(os.environ), log.name]), file=process.stdin, flush=True)
+        return int(process.stdout.readline()), log.read()
+
+
+def serve() -> list[Any]:
+    """Answer each request with the status of a child. Only the children return, each with its request."""
+    for name in (*PRELOADED.split(), *importlib.import_module("sphinx.application").builtin_extensions):
+        with contextlib.suppress(ImportError):  # not every environment has Jupyter Book 1
+            importlib.import_module(name)
+    gc.freeze()  # or each child would copy all of this memory in its first collection
+    for line in sys.stdin:
+        if not (child := os.fork()):
+            return json.loads(line)
+        print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), flush=True)
+    sys.exit()
+
+
+def become(module: str, arguments: list[str], folder: str, variables: dict[str, str], log: str) -> int:
+    """Do what `python -c` would."""
+    signal.alarm(TIMEOUT_S)
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    os.dup2(os.open(log, os.O_WRONLY | os.O_APPEND), 1)
+    os.dup2(1, 2)
+    os.chdir(folder)
+    os.environ.clear()
+    os.environ.update(variables)
+    sys.argv[:] = ["-c", *arguments]
+    sys.path[:0] = ["", *filter(None, variables.get("PYTHONPATH", "").split(os.pathsep))]
+    return importlib.import_module(module).main()
+
+
+if __name__ == "__main__":
+    sys.exit(become(*serve()))
