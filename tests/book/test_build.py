@@ -14,9 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from bookmaker import Book, code, markdown
-
-pytestmark = pytest.mark.slow
+from bookmaker import Book, code, markdown, printed, ran, write_thirteen_demos
 
 
 def marker(number: object) -> str:
@@ -33,11 +31,7 @@ def must_fail(book: Book, *expected: str) -> None:
 
 
 def test_a_page_with_thirteen_demos(book: Book) -> None:
-    for n in range(1, 14):
-        cells = [markdown(f"# Question {n}\n\nA story.\n\n## A part"), code(f"print('answer', {n} * 1000)")]
-        book.notebook(f"{n:02}-question", *cells)
-    sections = "".join(f"## Section {n}\n\n{marker(n)}\n" for n in range(1, 14))
-    book.page("index", f"# All demos\n\nFirst [the third](#demo-3), then [a section](#section-5).\n\n{sections}")
+    write_thirteen_demos(book)
     built = book.build("-W", "-n", "--keep-going", "--all")
     assert built.status == 0, built.text
     assert built.executed == 13
@@ -55,6 +49,10 @@ def test_a_page_with_thirteen_demos(book: Book) -> None:
     again = book.build("-W", "-n", "--keep-going")
     assert (again.status, again.executed) == (0, 0)
     assert "0 added, 0 changed, 0 removed" in again.text
+
+    plain = book.run("sphinx.cmd.build", "-W", "-n", ".", "_build/plain")
+    assert (plain.status, plain.executed) == (0, 0), plain.text
+    assert len(re.findall(r"answer \d+000", (book.root / "_build/plain/index.html").read_text("utf8"))) == 13
 
 
 def test_only_what_changed_is_executed_again(book: Book) -> None:
@@ -202,7 +200,7 @@ FAULTS: dict[str, tuple[Callable[[Book], object], list[str]]] = {
         ["index.md:5: this text looks like a demo marker"],
     ),
     "notebook that no page shows": (
-        lambda b: b.notebook("02-extra", code("2")),
+        lambda b: b.saved("02-extra", ran("2")),
         ["demos/02-extra.ipynb: no page shows demo 2"],
     ),
     "misspelt option": (
@@ -259,7 +257,7 @@ FAULTS: dict[str, tuple[Callable[[Book], object], list[str]]] = {
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_fault_stops_the_build_each_time(book: Book, fault: str) -> None:
     spoil, expected = FAULTS[fault]
-    book.notebook("01-a", code("print('fine')"))
+    book.saved("01-a", ran("print('fine')", printed("fine")))  # a fault that needs a kernel replaces this notebook
     book.page("index", f"# Page\n\n{marker(1)}")
     spoil(book)
     must_fail(book, *expected)
@@ -278,7 +276,7 @@ def test_a_failed_notebook_is_kept_with_its_traceback_until_it_runs(book: Book) 
 
 
 def test_a_fault_that_comes_later_is_found_and_goes_when_it_is_repaired(book: Book) -> None:
-    path = book.notebook("01-a", code("print('fine')"))
+    path = book.saved("01-a", ran("print('fine')", printed("fine")))
     book.page("index", f"# Page\n\n{marker(1)}")
     assert book.build().status == 0
     kept = path.read_text("utf8")

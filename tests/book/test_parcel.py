@@ -14,6 +14,7 @@ from bookmaker import REPOSITORY, Book
 from bookstitch import parcel, web
 from bookstitch.bytecode import reach
 from bookstitch.problems import BookError
+from bookstitch.settings import Settings
 
 LAMP = """\
 from bookstitch.markup import tag
@@ -64,18 +65,26 @@ def figure(name: str, figure: str = "Lamp", alt: str = ":alt: A lamp that is on.
     return PAGE.format(figure=figure, name=name, alt=alt)
 
 
-@pytest.fixture
-def lamps(book: Book) -> Book:
-    """A book with a package of its own, and a figure of it."""
-    (book.root / "lamps").mkdir()
-    (book.root / "lamps" / "__init__.py").write_text('"""Lamps."""\nLABELS = ["<off>", "<on>"]\n', "utf8")
-    (book.root / "live").mkdir()
+@pytest.fixture(scope="module")
+def compiled(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A package and a figure of it. Pyodide is fetched, and the figure compiled, once for all the tests."""
+    root = tmp_path_factory.mktemp("lamps")
+    (root / "lamps").mkdir()
+    (root / "lamps" / "__init__.py").write_text('"""Lamps."""\nLABELS = ["<off>", "<on>"]\n', "utf8")
+    (root / "live").mkdir()
     for name in ("package.json", "package-lock.json"):
-        shutil.copy(REPOSITORY / "book" / "live" / name, book.root / "live")
-    (book.root / "live" / "lamp.py").write_text(LAMP, "utf8")
-    (book.root / "live" / "label").mkdir()
+        shutil.copy(REPOSITORY / "book" / "live" / name, root / "live")
+    (root / "live" / "lamp.py").write_text(LAMP, "utf8")
+    (root / "live" / "label").mkdir()
     for name, text in EXERCISE.items():
-        (book.root / "live" / "label" / f"{name}.py").write_text(text, "utf8")
+        (root / "live" / "label" / f"{name}.py").write_text(text, "utf8")
+    parcel.parcel(Settings.make(root, root / "_build", {"sources": ["lamps"]}), root / "live")
+    return root
+
+
+@pytest.fixture
+def lamps(book: Book, compiled: Path) -> Book:
+    shutil.copytree(compiled, book.root, dirs_exist_ok=True)
     book.configure(live="live", sources=["lamps"])
     return book
 
