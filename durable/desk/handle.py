@@ -144,7 +144,7 @@ class WorkflowHandle(Displayed, Generic[R]):
 
         Raises `TimeoutError` after ``timeout`` seconds. The question then stays in the mailbox, and asking again with the same
         ``key`` waits for the same reply. Also raises `MailRefused`, `EncodingError` if the workflow expects another type, and
-        `WorkflowError` if the execution stops without replying.
+        `WorkflowError` if the execution stops or begins a new run without replying.
         """
         check_text("channel", channel)
         check_text("key", key, or_none=True)
@@ -157,13 +157,14 @@ class WorkflowHandle(Displayed, Generic[R]):
             raise TimeoutError(f"{self.workflow_id!r} has not replied within {timeout_s:g} s. To wait on, ask with key={key!r}")
         reply = Reply.of(reply_json)
         if reply.refusal:
-            raise EncodingError(reply.refusal)
+            raise (WorkflowError if reply.is_lost else EncodingError)(reply.refusal)
         return reply_type.decode(bytes(reply.value), f"the reply of {self.workflow_id}")
 
     async def send(self, channel: str, value: Any = None, key: str | None = None) -> None:
         """Send a message from outside; returns when it is durable in the mailbox. Raises `MailRefused`.
 
-        Sending again with the same ``key`` does nothing.
+        Sending again with the same ``key`` does nothing, unless the first message is set aside because it does not fit, or the
+        run that received it has been retried from the start.
         """
         check_text("channel", channel)
         check_text("key", key, or_none=True)
@@ -171,7 +172,10 @@ class WorkflowHandle(Displayed, Generic[R]):
         await self._face._desk.ask(SendMessage(self.workflow_id, channel, value_json, key))
 
     async def cancel(self) -> None:
-        """Ask the execution to stop; returns when the request is recorded. Does nothing if it has finished."""
+        """Ask the execution to stop; returns when the request is recorded. Does nothing if it has finished.
+
+        A cancel does not wait for a free slot. Only the functions that clean up after it do.
+        """
         await self._face._desk.ask(Cancel(self.workflow_id))
 
     async def pause(self) -> None:

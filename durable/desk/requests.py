@@ -183,6 +183,8 @@ class SendMessage(Change[None], frozen=True, tag="send"):
     channel: str
     value_json: bytes
     key: str | None
+    at_ms: int = 0
+    """When it was accepted, if it has waited in a table since; 0 for now."""
 
     @property
     def repeat_id(self) -> str | None:
@@ -196,6 +198,8 @@ class Cancel(Change[None], frozen=True, tag="cancel"):
     """Ask the execution to stop. Does nothing if it has finished."""
 
     workflow_id: str
+    at_ms: int = 0
+    """As for `SendMessage`."""
 
 
 class Pause(Change[None], frozen=True, tag="pause"):

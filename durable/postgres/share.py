@@ -18,6 +18,7 @@ from durable.postgres.database import Line, StatementRefused
 from durable.postgres.log import PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.session import Session
+from durable.postgres.slips import Serving
 from durable.runtime.engine import Engine
 from durable.world import monotonic_s
 
@@ -37,7 +38,8 @@ _RELEASE = """
 class Share:
     """Gives an engine its partitions, and the timers of the executions that are not at hand."""
 
-    def __init__(self, line: Line, session: Session, durable_log: PostgresLog, near: NearRows, engine: Engine) -> None:
+    def __init__(self, line: Line, session: Session, durable_log: PostgresLog, near: NearRows, engine: Engine, serving: Serving) -> None:
+        self._serving = serving
         self._line = line
         self._session = session
         self._log = durable_log
@@ -80,9 +82,14 @@ class Share:
             if self._log.session != session:
                 self._near.drop(won)
                 return
-            for partition in won:
-                self._timers_until_ms[partition] = 0
-                self._engine.adopt(partition, owned[partition])
+            self._engine.scheduler.hold()  # until the executions have what was sent to them while they had no owner
+            try:
+                for partition in won:
+                    self._timers_until_ms[partition] = 0
+                    self._engine.adopt(partition, owned[partition])
+                await self._serving.catch_up()
+            finally:
+                self._engine.scheduler.begin()
 
     async def _release(self, session: int, count: int) -> None:
         """Choose ``count`` partitions, idle ones first, and begin no more functions in them. Release each as soon as its running

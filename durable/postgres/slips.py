@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import msgpack
 
-from durable.desk.requests import Request, Submit
+from durable.desk.requests import Cancel, Request, SendMessage, Submit
 from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.postgres.chores import AT_ONCE_MAX, Chores, Gathering, Watch, nap
 from durable.postgres.columns import text
@@ -49,7 +49,8 @@ _HEAR = f"""
     select token, answer, {_LIGHTLY} from unnest(%(tokens)s::bytea[]) as token left join durable.requests using (token)
     where answer is not null or id is null"""
 _LOOK = f"""
-    select id, partition, workflow_id, body, asker from durable.requests r
+    select id, partition, workflow_id, body, asker, (extract(epoch from clock_timestamp() - at) * 1000)::bigint
+    from durable.requests r
     where answer is null and partition in (select partition from durable.partitions where session = %s)
       and id <> all(%s::bigint[]) and (%s or not exists (
         select from durable.requests where workflow_id = r.workflow_id and workflow is not null and answer is null and id <= r.id))
@@ -148,34 +149,51 @@ class Serving:
         self._near = near
         self._do = do
         self._under_way: set[int] = set()
+        self._looking = asyncio.Lock()
         self._answers = Gathering(chores, self._answer)
 
     async def keep(self) -> None:
         engine = self._engine
         while not engine.closed:
             has_room = len(engine.live) < engine.config.max_pending  # without room, submits wait in the table
+            if not await self._look(with_submits=has_room):
+                await nap(self.bell, LOOK_S)
+
+    async def catch_up(self) -> None:
+        """Start the requests that wait for existing executions. A message or a cancel among them may be older than a timer."""
+        while await self._look(with_submits=False):
+            pass
+
+    async def _look(self, *, with_submits: bool) -> bool:
+        """Start to serve a page of requests. Returns whether more are ready."""
+        engine = self._engine
+        async with self._looking:
             tenures = dict(engine.here)
-            found = await self._line.run(_LOOK, [self._log.session, list(self._under_way), has_room])
+            found = await self._line.run(_LOOK, [self._log.session, list(self._under_way), with_submits])
+            now_ms = engine.clock.now_ms()  # the database tells only ages, because its clock may differ
             ids = {row[2] for row in found if row[2]}
             with self._near.holding(ids):
                 await self._near.bring_all(ids)
                 # If a partition has come or gone meanwhile, the query may have skipped earlier requests for it.
                 found = [row for row in found if row[1] in tenures and engine.here.get(row[1]) is tenures[row[1]]]
                 put_off: set[str] = set()
-                for number, _, workflow_id, body, asker in found:
+                for number, partition, workflow_id, body, asker, age_ms in found:
+                    at_ms = now_ms + tenures[partition].ahead_ms - age_ms
                     self._under_way.add(number)
-                    self._chores.start(partial(self._serve, number, workflow_id, body, asker, put_off))
+                    self._chores.start(partial(self._serve, number, workflow_id, body, asker, at_ms, put_off))
                 await asyncio.sleep(0)
-            if len(found) < AT_ONCE_MAX or put_off:
-                await nap(self.bell, LOOK_S)
+        return len(found) == AT_ONCE_MAX and not put_off
 
-    async def _serve(self, number: int, workflow_id: str, body: bytes, asker: int | None, put_off: set[str]) -> None:
+    async def _serve(self, number: int, workflow_id: str, body: bytes, asker: int | None, at_ms: int, put_off: set[str]) -> None:
         value = fault = None
         try:
             try:
                 if workflow_id in put_off:
                     return
-                value = await self._do(msgpack.decode(body, type=AnyRequest), workflow_id)
+                request = msgpack.decode(body, type=AnyRequest)
+                if isinstance(request, SendMessage | Cancel):
+                    request = msgspec.structs.replace(request, at_ms=at_ms)
+                value = await self._do(request, workflow_id)
             except (ClusterError, OutcomeUnknown, Overloaded, StoreClosed):
                 put_off.add(workflow_id)  # the row stays for later or for the next owner, and so do those behind it
                 return

@@ -141,10 +141,8 @@ class Gate:
                 )
                 self._engine.scheduler.wake(execution)
                 return False
-            number, recorded = operation.sequence_number, operation.machine.cursor.recorded
-            is_old = number < len(recorded)  # it keeps its place in the queue across a restart
-            resume = partial(self._engine.loop.call_soon, self._resume, execution.workflow_id, number)
-            permit.ticket = self.limits.ask(operation, recorded[number].timestamp if is_old else execution.now_ms(), resume)
+            resume = partial(self._engine.loop.call_soon, self._resume, execution.workflow_id, operation.sequence_number)
+            permit.ticket = self.limits.ask(operation, execution.now_ms(), resume)
         return permit.ticket is None or permit.ticket.is_admitted
 
     def _is_bystander(self, execution: Execution, number: int, permit: Permit) -> bool:

@@ -43,13 +43,14 @@ from durable.journal.entries import (
     Attempt,
     Envelope,
     Failure,
+    Mail,
     Row,
     Start,
     Status,
     StatusRow,
     WorkflowMetadata,
 )
-from durable.runtime import admin, births, by_time, followers, purging, retries
+from durable.runtime import admin, births, by_time, followers, messages, purging, retries
 from durable.runtime.engine import Engine
 from durable.runtime.execution import Execution
 from durable.runtime.operations import Answer
@@ -244,21 +245,17 @@ class LocalDesk:
 
     # --- telling one
 
-    async def send(self, workflow_id: str, channel: str, value_json: bytes, key: str | None) -> None:
+    async def send(self, workflow_id: str, channel: str, value_json: bytes, key: str | None, at_ms: int = 0) -> None:
         engine = self._engine
         partition = self._check(workflow_id)
-        request = keys.request(workflow_id, (key or "").encode())
-        if key is None or not engine.has_accepted(workflow_id, request):
-            receiver = engine.find(workflow_id)
-            refused = engine.post.accept(receiver, workflow_id, channel, value_json, "")
+        if not messages.is_repeat(engine, workflow_id, Mail(channel, value_json, "", at_ms or engine.now_ms(partition), key)):
+            refused = engine.post.accept(engine.find(workflow_id), workflow_id, channel, value_json, "", key, at_ms)
             if refused is not None:
                 await self._settled(partition)
                 raise refused
-            if receiver is not None and key is not None:
-                engine.accept(receiver, request)
         await self._recorded(partition, key)
 
-    async def cancel(self, workflow_id: str) -> None:
+    async def cancel(self, workflow_id: str, at_ms: int = 0) -> None:
         engine = self._engine
         partition = self._check(workflow_id)
         execution = await self._found(workflow_id)
@@ -266,7 +263,7 @@ class LocalDesk:
             await self._recorded(partition, workflow_id)
             return
         recorded = engine.batches.promise(partition)
-        engine.answer(execution, Answer(CANCEL, recorded=lambda: engine.batches.keep(recorded)))
+        engine.answer(execution, Answer(CANCEL, recorded=lambda: engine.batches.keep(recorded), at_ms=execution.time_of(at_ms)))
         await self._kept(recorded, workflow_id)
 
     async def pause(self, workflow_id: str) -> None:

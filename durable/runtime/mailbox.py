@@ -4,18 +4,28 @@ A message is stored as a row from when it is accepted until a RECEIVE takes it. 
 journal also deletes that row, so it is received exactly once. The mailbox remembers the number of each sender's last
 envelope. An envelope whose number is not higher is a duplicate, and one with an unknown ``previous`` reveals a gap.
 
-Read next: `durable.runtime.carrier`.
+Read next: `durable.runtime.messages`.
 """
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import Envelope, Mail
 from durable.ports import Write
 from durable.storage.node import NodeStorage
+
+if TYPE_CHECKING:
+    from durable.runtime.execution import Execution
+
+KEPT_FROM = 32
+"""A parked execution's mailbox stays in memory if it has this many unread messages. A smaller one is quickly read again."""
+KEPT_MAX = 1_000_000
+"""The most unread messages in all those mailboxes together. Each takes about 40 bytes, because only its number is kept."""
 
 
 class Mailbox:
@@ -26,27 +36,53 @@ class Mailbox:
         self.incarnation = incarnation
         self._partition = keys.partition_of(workflow_id)
         self._storage = storage
-        self._channels: dict[str, deque[tuple[int, Mail]]] = {}
+        self._channels: dict[str, deque[int]] = {}
+        """The arrival numbers of each channel that has unread messages."""
+        self._mail: dict[int, Mail | None] = {}
+        """Messages by arrival number, including all whose rows may not be durable yet. The others are read from the store."""
         self._last_from: dict[bytes, int] = {}
         self._next = 0
         self.unread = 0
         for arrival, mail in storage.mail(workflow_id, incarnation):
             self._keep(arrival, mail)
 
-    def accept(self, mail: Mail) -> Write:
-        """Add a message, and return the write that stores it."""
+    def accept(self, mail: Mail) -> tuple[int, Write]:
+        """Add a message. Returns its arrival number, and the write that stores it."""
         arrival = self._next
         self._keep(arrival, mail)
+        return arrival, (self._key(arrival), pack(mail))
+
+    def get(self, arrival: int) -> Mail | None:
+        if arrival not in self._mail:
+            self._mail[arrival] = self._storage.one_mail(self._key(arrival))
+        return self._mail[arrival]
+
+    def first(self, channel: str) -> int:
+        """The arrival number of a channel's oldest message."""
+        return self._channels[channel][0]
+
+    def oldest(self, channels: Iterable[str]) -> Mail | None:
+        """The message that arrived first in any of these channels."""
+        arrivals = [self._channels[channel][0] for channel in channels if channel in self._channels]
+        return self.get(min(arrivals)) if arrivals else None
+
+    def rewrite(self, arrival: int, mail: Mail) -> Write:
+        """Replace an unread message with another one in its channel, and return the write that stores it."""
+        self._mail[arrival] = mail
         return self._key(arrival), pack(mail)
 
-    def has(self, channel: str) -> bool:
-        return bool(self._channels.get(channel))
-
-    def take(self, channel: str) -> tuple[Mail, Write]:
-        """The oldest message of a channel, and the write that removes it."""
-        arrival, mail = self._channels[channel].popleft()
+    def remove(self, channel: str) -> Write:
+        """Remove the oldest message of a channel, and return the write that deletes it."""
+        arrival = self._channels[channel].popleft()
+        if not self._channels[channel]:
+            del self._channels[channel]
+        self._mail.pop(arrival, None)
         self.unread -= 1
-        return mail, (self._key(arrival), None)
+        return self._key(arrival), None
+
+    def shrink(self) -> None:
+        """Forget all but the arrival numbers. Every write must be durable."""
+        self._mail, self._last_from = {}, {}
 
     # --- repetitions and gaps
 
@@ -64,12 +100,47 @@ class Mailbox:
     # ---
 
     def _keep(self, arrival: int, mail: Mail) -> None:
-        self._channels.setdefault(mail.channel, deque()).append((arrival, mail))
+        self._channels.setdefault(mail.channel, deque()).append(arrival)
+        self._mail[arrival] = mail
         self._next = max(self._next, arrival + 1)
         self.unread += 1
 
     def _key(self, arrival: int) -> bytes:
         return keys.of(self._partition, keys.MAIL, self.workflow_id) + self.incarnation + keys.number(arrival, 8)
+
+
+class Mailboxes:
+    """Opens the mailboxes of one node. It keeps the long ones of parked executions, so that waking one does not read every message.
+    """
+
+    def __init__(self, storage: NodeStorage) -> None:
+        self._storage = storage
+        self._kept: OrderedDict[str, tuple[object, Mailbox]] = OrderedDict()
+        """By workflow id, least recently used first. Each has the tenure in which it was kept, and is stale in any other."""
+        self._unread = 0
+
+    def open(self, execution: Execution) -> Mailbox:
+        if execution.mailbox is None:
+            tenure, mailbox = self._take(execution.workflow_id)
+            if mailbox is None or tenure is not execution.tenure or mailbox.incarnation != execution.incarnation:
+                mailbox = Mailbox(execution.workflow_id, execution.incarnation, self._storage)
+            execution.mailbox = mailbox
+        return execution.mailbox
+
+    def keep(self, execution: Execution) -> None:
+        """The execution leaves memory, and all of its rows are durable."""
+        mailbox = execution.mailbox
+        if mailbox is not None and mailbox.unread >= KEPT_FROM:
+            mailbox.shrink()
+            self._kept[execution.workflow_id] = execution.tenure, mailbox
+            self._unread += mailbox.unread
+            while self._unread > KEPT_MAX:
+                self._take(next(iter(self._kept)))
+
+    def _take(self, workflow_id: str) -> tuple[object, Mailbox | None]:
+        tenure, mailbox = self._kept.pop(workflow_id, (None, None))
+        self._unread -= mailbox.unread if mailbox else 0
+        return tenure, mailbox
 
 
 def sender_row_key(envelope: Envelope) -> bytes:

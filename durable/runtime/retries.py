@@ -8,9 +8,11 @@ Read next: `durable.runtime.purging`.
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from msgspec.structs import replace
 
-from durable.errors import ValueTooLarge, WorkflowError
+from durable.errors import JournalCorrupted, ValueTooLarge, WorkflowError
 from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import Attempt, Start, Status, StatusRow
@@ -21,6 +23,7 @@ from durable.runtime.execution import child_base
 from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
 from durable.storage.node import attempt_write, journal_prefix
+from durable.workflows import questions
 from durable.workflows.definition import REGISTRY
 
 
@@ -77,7 +80,10 @@ def _same_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int, 
 
 
 def _new_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int) -> tuple[Start, list[Write]]:
-    """A new run has new idempotency keys and new ids for its children. The old run's rows stay until the execution is purged."""
+    """A new run has new idempotency keys and new ids for its children. The old run's rows stay until the execution is purged.
+
+    The messages that the old run received may be sent again, and the questions that it left open are refused.
+    """
     run = row.run + 1
     start = replace(
         engine.storage.start(workflow_id, row),
@@ -92,4 +98,8 @@ def _new_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int) -
         retries=0,
         reopened={},
     )
-    return start, []
+    writes: list[Write] = [(keys.restarted(workflow_id, keys.number(row.run)), b"")]
+    with suppress(JournalCorrupted):  # a retry from the start must not depend on the old journal
+        for key in questions.unanswered(engine.storage.rows(workflow_id, row.incarnation, row.run)):
+            writes.append((keys.reply(workflow_id, row.incarnation, key), questions.lost(key)))
+    return start, writes

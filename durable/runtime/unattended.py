@@ -77,10 +77,10 @@ class _Desk(LocalDesk):
                 "module with --app, or start the program that has it."
             ) from None
 
-    async def cancel(self, workflow_id: str) -> None:
+    async def cancel(self, workflow_id: str, at_ms: int = 0) -> None:
         partition = self._check(workflow_id)
         if (execution := await self._found(workflow_id)) is not None:
-            envelope = Envelope(EnvelopeKind.CANCEL, execution.address(FROM_OUTSIDE), workflow_id, 0)
+            envelope = Envelope(EnvelopeKind.CANCEL, execution.address(FROM_OUTSIDE), workflow_id, 0, at_ms=execution.now_ms())
             operations.post(execution, envelope, self._engine.batch(execution))
         await self._recorded(partition, workflow_id)
 

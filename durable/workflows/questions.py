@@ -8,13 +8,14 @@ Read next: `durable.workflows.lint`.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
 
-from durable.errors import WorkflowError
+from durable.errors import EncodingError, WorkflowError
 from durable.journal.codec import ValueType
-from durable.journal.entries import EntryType
+from durable.journal.entries import Command, Completion, EntryType, Row
 
 if TYPE_CHECKING:
     from durable.workflows.machine import WorkflowMachine
@@ -35,21 +36,67 @@ class Reply(msgspec.Struct, frozen=True, omit_defaults=True):
     key: str
     value: msgspec.Raw
     refusal: str = ""
+    is_lost: bool = False
+    """Whether the code did get the question, and its run ended without a reply. ``refusal`` then says that."""
 
     @classmethod
     def of(cls, input_json: bytes) -> Reply:
         return msgspec.json.decode(input_json, type=cls)
 
 
-class _AnyMessage(ValueType[Asked]):
+class AnyMessage(ValueType[Asked]):
+    """Reads any message as a question. ``wanted`` is the type that the workflow expects for its value."""
+
+    __slots__ = ("wanted",)
+
+    def __init__(self, wanted: ValueType[Any]) -> None:
+        super().__init__()
+        self.wanted = wanted
+
     def decode(self, data: bytes, what: str = "") -> Asked:
-        try:
-            return msgspec.json.decode(data, type=Asked)
-        except msgspec.ValidationError:
-            return Asked("", msgspec.Raw(data))
+        return _asked(data)
 
 
-ASKED = _AnyMessage(Any)
+def _asked(data: bytes) -> Asked:
+    try:
+        return msgspec.json.decode(data, type=Asked)
+    except msgspec.ValidationError:
+        return Asked("", msgspec.Raw(data))
+
+
+def key_of(value_json: bytes) -> str:
+    """Return the key of a question, or "" for an ordinary message."""
+    return _asked(value_json).key if value_json.startswith(b'{"$question":') else ""
+
+
+def check(value_json: bytes, result_type: ValueType[Any]) -> None:
+    """Raise an error if a RECEIVE of this type cannot take a message."""
+    if isinstance(result_type, AnyMessage):
+        result_type.wanted.decode(bytes(_asked(value_json).value), "the question")
+    elif key_of(value_json):
+        raise EncodingError("the workflow waits for a message in this channel, and cannot reply to a question: use send")
+    else:
+        result_type.decode(value_json, "the message")
+
+
+def refusal(key: str, why: str) -> bytes:
+    """The reply to a question that was set aside."""
+    return msgspec.json.encode(Reply(key, msgspec.Raw(b"null"), why))
+
+
+def lost(key: str) -> bytes:
+    """The reply to a question whose run has been replaced by a new one."""
+    why = "the run that had received the question ended without replying, and a new run has begun"
+    return msgspec.json.encode(Reply(key, msgspec.Raw(b"null"), why, is_lost=True))
+
+
+def unanswered(rows: Sequence[Row]) -> list[str]:
+    """Return the keys of the questions that a journal has received, and has no reply to."""
+    commands = [row for row in rows if type(row) is Command]
+    replied = {Reply.of(command.input_json).key for command in commands if command.entry_type is EntryType.REPLY}
+    receives = {number for number, command in enumerate(commands) if command.entry_type is EntryType.RECEIVE}
+    asked = (key_of(row.output_json or b"") for row in rows if type(row) is Completion and row.sequence_number in receives)
+    return [key for key in asked if key and key not in replied]
 
 
 class Question(Generic[T]):
@@ -61,6 +108,8 @@ class Question(Generic[T]):
         self._channel = channel
         self._key = key
         self._replied = False
+        if key:
+            machine.questions[key] = None
 
     def reply(self, value: Any = None) -> None:
         """Give the asker its answer, now or after further steps of this run. Raises `WorkflowError` the second time."""
@@ -68,6 +117,7 @@ class Question(Generic[T]):
             raise WorkflowError(f"this question in channel {self._channel!r} already has a reply")
         record(self._machine, self._channel, Reply(self._key, msgspec.Raw(self._machine.encode(value, "reply"))))
         self._replied = True
+        self._machine.questions.pop(self._key, None)
 
     def __repr__(self) -> str:
         return f"Question({self._channel!r}, {self.value!r})"

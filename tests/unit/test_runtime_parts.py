@@ -123,7 +123,7 @@ async def test_a_failed_log_fails_every_barrier_and_every_promise() -> None:
 
 def fake(name: str) -> Any:
     return SimpleNamespace(
-        workflow_id=name, ready=False, queued=False, parking=None, has_slot=False, idle_since_s=0.0
+        workflow_id=name, ready=False, queued=False, parking=None, has_slot=False, idle_since_s=0.0, cancelled=False
     )
 
 
@@ -210,16 +210,16 @@ def test_a_mailbox_keeps_order_over_channels_and_restarts() -> None:
     storage = NodeStorage.make(store)
     box = Mailbox("w", b"incarnat", storage)
     for n, channel in enumerate("abab"):
-        store.write([box.accept(Mail(channel, b"%d" % n, "", 0))])
+        store.write([box.accept(Mail(channel, b"%d" % n, "", 0))[1]])
     again = Mailbox("w", b"incarnat", storage)
     assert again.unread == 4
     taken = []
     for channel in "bbaa":
-        mail, write = again.take(channel)
-        store.write([write])
-        taken.append(mail.value_json)
+        taken.append(again.oldest([channel]).value_json)
+        store.write([again.remove(channel)])
+        again.shrink()
     assert taken == [b"1", b"3", b"0", b"2"]
-    assert not again.has("a")
+    assert again.oldest("ab") is None
     assert Mailbox("w", b"incarnat", storage).unread == 0
     assert Mailbox("w", b"another1", storage).unread == 0
 
