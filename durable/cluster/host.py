@@ -184,7 +184,6 @@ class Host:
         self.router = Router(ring, self._me)
         self.calls = RpcClient(self.peers)
         local = LocalDesk(self.engine)
-        self.engine.retention.start(local.ask)
         self.desk = RemoteDesk(
             self.router,
             self.calls,
@@ -196,6 +195,7 @@ class Host:
             replicas=config.replicas,
             owners=self.owners,
         )
+        self.engine.retention.start(local.ask, self.desk.ask)
         self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final, relay=self._relay)
 
     # Events from the transport

@@ -12,11 +12,12 @@ Read next: `durable.desk.listing`.
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import TypeAlias
+from typing import NoReturn, TypeAlias
 
 from durable.errors import WorkflowError
-from durable.journal import keys
+from durable.journal import bounds, keys
 from durable.journal.entries import FAILURES, OPEN, Status
 from durable.workflows.operation import plain, seconds
 
@@ -30,6 +31,20 @@ def check_text(name: str, value: object, *, or_none: bool = False) -> None:
     """Raises `TypeError` if it is not a `str`, and `EncodingError` if it cannot be encoded as UTF-8."""
     if value is not None or not or_none:
         plain(name, value, "a str, or None" if or_none else "a str")
+
+
+def check_name(name: str, value: str | None, *, or_none: bool = False) -> None:
+    """Like `check_text`, for a channel, a key or a request id. Also raises `ValueTooLarge`."""
+    check_text(name, value, or_none=or_none)
+    bounds.check_name(name, value or "")
+
+
+def refuse_keywords(unknown: Mapping[str, object]) -> NoReturn:
+    """Raises `TypeError` for the keywords that ``submit`` does not have. They are usually meant for the workflow."""
+    raise TypeError(
+        f"submit has no argument {', '.join(map(repr, unknown))}. A workflow takes one input: submit(workflow, value). Put several "
+        "values into one dataclass or dict, and give the id as workflow_id."
+    )
 
 
 def check_id(value: object) -> None:

@@ -11,9 +11,9 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterator
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, overload
 
-from durable.desk.arguments import Since, check_id
+from durable.desk.arguments import Since, check_id, refuse_keywords
 from durable.desk.face import Face
 from durable.desk.feeds import Entries, Heartbeat, Position, Recorded, States
 from durable.desk.handle import WorkflowHandle
@@ -65,8 +65,11 @@ class BlockingFace(ABC):
         *,
         delay: float | timedelta | None = None,
         at: datetime | None = None,
+        **unknown: Never,
     ) -> BlockingHandle[Any]:
         """Start an execution; returns when it is durable. See `NodeRuntime.submit`."""
+        if unknown:
+            refuse_keywords(unknown)
         handle: WorkflowHandle[Any] = self._wait(lambda face: face.submit(workflow, input, workflow_id, delay=delay, at=at))
         return BlockingHandle(self, handle.workflow_id, handle._result_type)
 

@@ -14,7 +14,7 @@ import logging
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, TypeVar, overload
+from typing import Any, Never, TypeVar, overload
 
 from msgspec.structs import replace
 
@@ -22,12 +22,14 @@ from durable.desk.arguments import (
     NUMBER_MAX,
     Since,
     check_id,
+    check_name,
     check_number,
     check_text,
     checked_moment,
     checked_seconds,
     checked_since,
     checked_statuses,
+    refuse_keywords,
 )
 from durable.desk.desk import Desk
 from durable.desk.handle import WorkflowHandle
@@ -93,15 +95,18 @@ class Face:
         *,
         delay: float | timedelta | None = None,
         at: datetime | None = None,
+        **unknown: Never,
     ) -> WorkflowHandle[Any]:
         """Start an execution; returns when it is durable.
 
         A submit is safe to repeat: the same id, workflow and input return the existing execution. The same id with another
         workflow or input raises `WorkflowAlreadyExists`. Also raises `Overloaded` past ``max_pending``, `NotRegistered`, or
-        `EncodingError` if the input cannot be recorded. In these cases, nothing is started.
+        `EncodingError` if the input cannot be recorded or does not fit. In these cases, nothing is started.
 
         With ``delay`` (seconds) or ``at``, the execution sleeps before its code begins. A repeated submit does not move that time.
         """
+        if unknown:
+            refuse_keywords(unknown)
         request, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._needs_code())
         if delay is not None or at is not None:
             request = delayed(request, delay, at)
@@ -237,7 +242,7 @@ class Face:
         this deletes what it can reach, and names the other partitions in ``missing``. A repetition with the same
         ``request_id`` also returns the ids that were deleted the first time.
         """
-        check_text("request_id", request_id, or_none=True)
+        check_name("request_id", request_id, or_none=True)
         request_id = self._entropy.random_bytes(8).hex() if request_id is None else request_id
         purged = await self._desk.ask(Purge(None, checked_seconds(older_than), request_id))
         return purged if isinstance(purged, Purged) else Purged(purged, request_id)
@@ -280,7 +285,7 @@ def submission(
     except NotRegistered:
         if runs_code or not isinstance(workflow, str):
             raise
-        check_text("workflow", workflow)
+        check_name("workflow", workflow)
         name, module, version, result_type = workflow, "", None, ANY
         input_json = encode_value(None if input is MISSING else input, f"{name}: input", value_bytes_max)
     else:
@@ -289,4 +294,4 @@ def submission(
     if workflow_id is None:
         workflow_id = f"{name}-{entropy.random_bytes(8).hex()}"
     check_id(workflow_id)
-    return Submit(name, version, input_json, workflow_id, module), result_type
+    return Submit(name, version, input_json, workflow_id, module, is_default=version is None and input is MISSING), result_type

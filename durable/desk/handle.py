@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
 
-from durable.desk.arguments import check_id, check_number, check_text, checked_seconds
+from durable.desk.arguments import check_id, check_name, check_number, check_text, checked_seconds
 from durable.desk.feeds import Entries, Heartbeat, Position, Recorded, States
 from durable.desk.requests import (
     Cancel,
@@ -146,8 +146,8 @@ class WorkflowHandle(Displayed, Generic[R]):
         ``key`` waits for the same reply. Also raises `MailRefused`, `EncodingError` if the workflow expects another type, and
         `WorkflowError` if the execution stops or begins a new run without replying.
         """
-        check_text("channel", channel)
-        check_text("key", key, or_none=True)
+        check_name("channel", channel)
+        check_name("key", key, or_none=True)
         face, reply_type, timeout_s = self._face, undeclared_type(type), None if timeout is None else checked_seconds(timeout)
         key = key or random_key(face._entropy)
         asked = Asked(key, msgspec.Raw(encode_value(value, f"question to {self.workflow_id}/{channel}", face._value_bytes_max)))
@@ -166,8 +166,8 @@ class WorkflowHandle(Displayed, Generic[R]):
         Sending again with the same ``key`` does nothing, unless the first message is set aside because it does not fit, or the
         run that received it has been retried from the start.
         """
-        check_text("channel", channel)
-        check_text("key", key, or_none=True)
+        check_name("channel", channel)
+        check_name("key", key, or_none=True)
         value_json = encode_value(value, f"message to {self.workflow_id}/{channel}", self._face._value_bytes_max)
         await self._face._desk.ask(SendMessage(self.workflow_id, channel, value_json, key))
 
@@ -192,6 +192,7 @@ class WorkflowHandle(Displayed, Generic[R]):
         None of its code runs, so nothing is cleaned up or rolled back. Its functions and attached children are cancelled.
         """
         check_text("reason", reason)
+        encode_value(reason, "reason", self._face._value_bytes_max)
         await self._face._desk.ask(Terminate(self.workflow_id, reason))
 
     async def retry(self, *, from_start: bool = False, force: bool = False, request_id: str | None = None) -> None:
@@ -204,7 +205,7 @@ class WorkflowHandle(Displayed, Generic[R]):
         ``from_start`` begins a new run instead, which does everything again with new keys. A second retry with the same
         ``request_id`` does nothing.
         """
-        check_text("request_id", request_id, or_none=True)
+        check_name("request_id", request_id, or_none=True)
         request_id = request_id or random_key(self._face._entropy)
         await self._face._desk.ask(Retry(self.workflow_id, bool(from_start), request_id, bool(force)))
 

@@ -97,7 +97,8 @@ class Submit(Change[None], frozen=True, tag="submit"):
     """Start an execution. An existing one with the same workflow and input is left as it is.
 
     ``module`` defines the caller's workflow; another module may have one of the same name. Without a ``version``, the owner uses
-    the one that it has registered. Raises `WorkflowAlreadyExists`, `Overloaded` or `NotRegistered`.
+    the one that it has registered, and checks the input. Raises `WorkflowAlreadyExists`, `Overloaded`, `NotRegistered` or
+    `EncodingError`.
     """
 
     workflow: str
@@ -110,6 +111,8 @@ class Submit(Change[None], frozen=True, tag="submit"):
     """The code begins this long after the owner has accepted the request."""
     at_ms: int = 0
     """Without a delay: when the code begins, in milliseconds since 1970; 0 for at once."""
+    is_default: bool = False
+    """Whether a caller without the workflow's code gave no input. The owner then uses the workflow's default, if it has one."""
 
 
 class RowsBefore(OfOne[list[Row]], frozen=True, tag="rows_before"):

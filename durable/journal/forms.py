@@ -85,32 +85,35 @@ UNREADABLE = (msgspec.MsgspecError, TypeError, ValueError)
 # --- which values need a form ----------------------------------------------------------------------------------------
 
 
-def is_plain(value: Any) -> bool:
-    """Whether msgspec writes a value as it is. Every value comes through here, so generators would be too slow."""
+def room_after(value: Any, room: int) -> int:
+    """Return ``room`` less the number of items in a value. It is negative if they are too many, or if msgspec does not write the
+    value as it is. Every value comes through here, so generators would be too slow."""
     kind = type(value)
     if kind in PLAIN:
-        return True
+        return room
     if kind is dict:
+        room -= len(value)
         for key, item in value.items():
             if type(key) is not str:
-                return _has_plain_keys(value) and is_plain([*value.values()])
-            if type(item) not in PLAIN and not is_plain(item):
-                return False
-        return True
+                return room_after([*value.values()], room) if _has_plain_keys(value) else -1
+            if type(item) not in PLAIN and (room := room_after(item, room)) < 0:
+                return -1
+        return room
     if kind is list or kind is tuple:
+        room -= len(value)
         for item in value:
-            if type(item) not in PLAIN and not is_plain(item):
-                return False
-        return True
+            if type(item) not in PLAIN and (room := room_after(item, room)) < 0:
+                return -1
+        return room
     if kind is datetime or kind is time:
         zone = value.tzinfo
-        return zone is None or zone is UTC or moments.is_plain(value)
+        return room if zone is None or zone is UTC or moments.is_plain(value) else -1
     doubtful = _doubtful_fields(kind)
     if doubtful:
         for name in doubtful:
-            if not is_plain(getattr(value, name, None)):
-                return False
-    return doubtful is not None
+            if (room := room_after(getattr(value, name, None), room - 1)) < 0:
+                return -1
+    return -1 if doubtful is None else room
 
 
 def _has_plain_keys(value: dict[Any, Any]) -> bool:

@@ -105,11 +105,12 @@ def journal_words(entry: JournalEntry, origin: int) -> list[str]:
     """Return the cells under `JOURNAL_HEAD` for an entry that is `settled`, with its values whole."""
     mark, given = outcome(entry)
     took = took_ms(entry)
+    aside = f"({entry.set_aside[-1].attempt:,} set aside)" if entry.set_aside else ""
     return [
         str(entry.sequence_number),
         f"{entry.entry_type.value} {name(entry)}".strip(),
         arguments(entry),
-        " ".join(filter(None, [mark, f"(attempt {attempt(entry)})" if attempt(entry) > 1 else "", given])),
+        " ".join(filter(None, [mark, f"(attempt {attempt(entry)})" if attempt(entry) > 1 else "", given, aside])),
         offset(entry.timestamp - origin),
         "" if took is None else duration(took),
     ]
@@ -139,6 +140,7 @@ def _journal_cells(entry: JournalEntry, words: list[str]) -> list[str]:
     gave += brief(given, 90) if entry.error or not entry.completed else code(shorten(given), given)
     if entry.attempts:
         note = f"attempt {attempt(entry)}; before: {failure(entry.attempts[-1].error)}"
+        note = f"set aside: {', '.join(each.message_json for each in entry.set_aside)}" if entry.set_aside else note
         gave += tag("div", brief(note, 60), class_="durable-muted")
     kind = chip(entry.entry_type.value, KIND.get(entry.entry_type, ""))
     what = tag("span", f"{kind} {brief(name(entry), 40)}", class_="durable-what")

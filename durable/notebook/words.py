@@ -163,8 +163,8 @@ def when(ms: int) -> str:
 
 
 def attempt(entry: JournalEntry) -> int:
-    """The number of the operation's last attempt. A call that was only put off has not failed."""
-    return 1 + max((each.attempt for each in entry.attempts), default=0)
+    """The number of the operation's last attempt. A call that was only put off has not failed, nor has a RECEIVE."""
+    return 1 if entry.set_aside else 1 + max((each.attempt for each in entry.attempts), default=0)
 
 
 def took_ms(entry: JournalEntry) -> int | None:

@@ -23,7 +23,7 @@ from typing import Any, Protocol
 import psycopg
 from psycopg.rows import tuple_row
 
-from durable.desk.arguments import check_id, check_text, checked_seconds
+from durable.desk.arguments import check_id, check_name, checked_seconds
 from durable.desk.face import delayed, submission
 from durable.desk.handle import result_of
 from durable.desk.requests import Cancel, OfOne, SendMessage
@@ -75,8 +75,8 @@ def send(
     """Send a message when the transaction commits. Raises `MailRefused` if the execution does not exist, or if it has finished
     and there is no ``key`` to mark the message as a possible repeat.
     """
-    check_text("channel", channel)
-    check_text("key", key, or_none=True)
+    check_name("channel", channel)
+    check_name("key", key, or_none=True)
     value_json, tables = encode_value(value, f"message to {workflow_id}/{channel}"), _Tables(connection, schema)
     row = tables.read(workflow_id).status(workflow_id)
     if row is None or (row.status.finished and key is None):

@@ -58,11 +58,16 @@ class Reading(NodeStorage):
         row = self.existing(workflow_id)
         return row if row.status.finished or row.status is Status.DIVERGED else None
 
+    def is_queued(self, workflow_id: str) -> bool:
+        """Whether no worker has taken its submit yet. Raises like `existing`."""
+        return self.existing(workflow_id).incarnation == _NOT_BORN
+
     def knows(self, submit: Submit) -> bool:
         """Whether this submit was accepted before. Raises `WorkflowAlreadyExists` if its id is taken by something else."""
         workflow_id = submit.workflow_id
         if (row := self.status(workflow_id)) is not None:
-            if problem := difference(workflow_id, self.start(workflow_id, row), submit.workflow, submit.input_json, submit.module):
+            input_json = None if submit.is_default else submit.input_json
+            if problem := difference(workflow_id, self.start(workflow_id, row), submit.workflow, input_json, submit.module):
                 raise WorkflowAlreadyExists(problem)
             return True
         purged_ms = self.number_at(keys.of(keys.partition_of(workflow_id), keys.TOMBSTONE, workflow_id))

@@ -38,7 +38,9 @@ _RELEASE = """
 class Share:
     """Gives an engine its partitions, and the timers of the executions that are not at hand."""
 
-    def __init__(self, line: Line, session: Session, durable_log: PostgresLog, near: NearRows, engine: Engine, serving: Serving) -> None:
+    def __init__(
+        self, line: Line, session: Session, durable_log: PostgresLog, near: NearRows, engine: Engine, serving: Serving
+    ) -> None:
         self._serving = serving
         self._line = line
         self._session = session

@@ -326,7 +326,19 @@ class PostgresDesk:
             if not (await self._heads.add(workflow_id)).knows(request):
                 await self.asking.leave(Slip.of(request, self._entropy.random_bytes(16), partition, workflow_id))
                 (await self._heads.add(workflow_id)).knows(request)  # another caller may have taken the id meanwhile
+                if request.version is None:
+                    await self._hear_refusal(workflow_id)
             return None
+
+    async def _hear_refusal(self, workflow_id: str) -> None:
+        """Give a worker a moment to check an input that this process cannot check. A later refusal is raised by ``result``."""
+        partition = keys.partition_of(workflow_id)
+
+        async def look() -> bool | None:
+            is_queued = (await self._heads.add(workflow_id)).is_queued(workflow_id)
+            return None if is_queued and partition in await self._owners.add(partition) else True
+
+        await self._poll(look, min(FIRST_LOOK_S, self._patience_s / 2))
 
     async def _ask(self, request: Request[Any], partition: int, workflow_id: str = "", token: bytes = b"") -> Any:
         slip = Slip.of(request, token or self._entropy.random_bytes(16), partition, workflow_id, self._asker())

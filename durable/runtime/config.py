@@ -48,8 +48,8 @@ class NodeConfig:
     keep: float | timedelta | None = None
     """How long a finished execution is kept before it is purged. With None, it stays until you purge it."""
     keep_failed: float | timedelta | None = None
-    """The same for a FAILED execution. None means as long as ``keep``, and ``math.inf`` means until you purge it. A cancelled
-    child is kept at least this long, so that its parent can be retried."""
+    """The same for a FAILED execution. None means as long as ``keep``, and ``math.inf`` means until you purge it. A child is
+    kept beyond either time for as long as a retry of its parent would need it."""
 
     drain: float = 5.0
     """How many seconds `NodeRuntime.close` waits for running functions. Those that take longer are cancelled, and run again when

@@ -50,7 +50,7 @@ from durable.journal.entries import (
     StatusRow,
     WorkflowMetadata,
 )
-from durable.runtime import admin, births, by_time, followers, messages, purging, retries
+from durable.runtime import admin, births, by_time, followers, purging, receiving, retries
 from durable.runtime.engine import Engine
 from durable.runtime.execution import Execution
 from durable.runtime.operations import Answer
@@ -91,18 +91,20 @@ class LocalDesk:
         trace: str = "",
         delay_ms: int = 0,
         at_ms: int = 0,
+        is_default: bool = False,
     ) -> None:
         engine = self._engine
         partition = self._check(workflow_id)
         existing = births.start_of(engine, workflow_id)
         if existing is not None:
-            problem = difference(workflow_id, existing, workflow, input_json, module)
+            problem = difference(workflow_id, existing, workflow, None if is_default else input_json, module)
         elif (was_purged := purging.has_tombstone(engine, workflow_id)) and purging.is_purged(engine, workflow_id):
             problem = purged_lately(workflow_id)
         else:
             if version is None:
                 definition = REGISTRY.workflow(workflow)
                 version, module = definition.version, definition.module
+                input_json = definition.checked_input(None if is_default else input_json, engine.config.value_bytes_max)
             if len(engine.live) >= engine.config.max_pending:
                 raise Overloaded(
                     f"{len(engine.live):,} executions are accepted and not finished, and max_pending is "
@@ -248,7 +250,7 @@ class LocalDesk:
     async def send(self, workflow_id: str, channel: str, value_json: bytes, key: str | None, at_ms: int = 0) -> None:
         engine = self._engine
         partition = self._check(workflow_id)
-        if not messages.is_repeat(engine, workflow_id, Mail(channel, value_json, "", at_ms or engine.now_ms(partition), key)):
+        if not receiving.is_repeat(engine, workflow_id, Mail(channel, value_json, "", at_ms or engine.now_ms(partition), key)):
             refused = engine.post.accept(engine.find(workflow_id), workflow_id, channel, value_json, "", key, at_ms)
             if refused is not None:
                 await self._settled(partition)
@@ -441,7 +443,7 @@ class LocalDesk:
         partitions = request.partitions
         async with self._purging:  # two purges at once would both report that they deleted an execution
             tenures = await self._settle_all(partitions)
-            unproven = await self._each(tenures, lambda each: purging.purge(engine, each, request, purged))
+            unproven = await self._each(tenures, lambda each: purging.purge(engine, each, request, purged, engine.retention))
             await engine.batches.barriers(tenures)
         lost = self._ended(tenures) | await self._overtaken(unproven)
         if partitions is not None:
@@ -546,7 +548,7 @@ def purged_lately(workflow_id: str) -> str:
     )
 
 
-def _is_same_input(existing: Start, input_json: bytes) -> bool:
+def _is_same(existing: Start, input_json: bytes) -> bool:
     """Whether an execution that began with an older encoding was given the same input, encoded in that way."""
     definition = REGISTRY.workflows.get(existing.workflow)
     if existing.encoding == ENCODING or definition is None:
@@ -557,8 +559,9 @@ def _is_same_input(existing: Start, input_json: bytes) -> bool:
         return False
 
 
-def difference(workflow_id: str, existing: Start, workflow: str, input_json: bytes, module: str) -> str:
-    """Explain why a submit does not repeat the one that began an execution. Empty if it does."""
+def difference(workflow_id: str, existing: Start, workflow: str, input_json: bytes | None, module: str) -> str:
+    """Explain why a submit does not repeat the one that began an execution. Empty if it does. Without an input, it stands for the
+    workflow's default, which the caller may not know."""
     if existing.workflow != workflow:
         return (
             f"{workflow_id!r} is an execution of workflow {existing.workflow!r}, not of {workflow!r}. Nothing was started; use "
@@ -569,7 +572,9 @@ def difference(workflow_id: str, existing: Start, workflow: str, input_json: byt
             f"{workflow_id!r} is an execution of the workflow {workflow!r} from the module {existing.module!r}, not from "
             f"{module!r}. Nothing was started; use another id."
         )
-    if existing.run == 0 and existing.input_json != input_json and not _is_same_input(existing, input_json):
+    if input_json is None and (definition := REGISTRY.workflows.get(workflow)) is not None:
+        input_json = definition.encode_input() if definition.has_default else b"null"
+    if existing.run == 0 and input_json is not None and existing.input_json != input_json and not _is_same(existing, input_json):
         return (
             f"{workflow_id!r} was started with another input ({existing.input_json[:80].decode(errors='replace')}). Nothing "
             "was started; use another id."

@@ -4,23 +4,19 @@ A message is stored as a row from when it is accepted until a RECEIVE takes it. 
 journal also deletes that row, so it is received exactly once. The mailbox remembers the number of each sender's last
 envelope. An envelope whose number is not higher is a duplicate, and one with an unknown ``previous`` reveals a gap.
 
-Read next: `durable.runtime.messages`.
+Read next: `durable.runtime.receiving`.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import Envelope, Mail
 from durable.ports import Write
 from durable.storage.node import NodeStorage
-
-if TYPE_CHECKING:
-    from durable.runtime.execution import Execution
 
 KEPT_FROM = 32
 """A parked execution's mailbox stays in memory if it has this many unread messages. A smaller one is quickly read again."""
@@ -119,20 +115,17 @@ class Mailboxes:
         """By workflow id, least recently used first. Each has the tenure in which it was kept, and is stale in any other."""
         self._unread = 0
 
-    def open(self, execution: Execution) -> Mailbox:
-        if execution.mailbox is None:
-            tenure, mailbox = self._take(execution.workflow_id)
-            if mailbox is None or tenure is not execution.tenure or mailbox.incarnation != execution.incarnation:
-                mailbox = Mailbox(execution.workflow_id, execution.incarnation, self._storage)
-            execution.mailbox = mailbox
-        return execution.mailbox
+    def open(self, workflow_id: str, incarnation: bytes, tenure: object) -> Mailbox:
+        kept_in, mailbox = self._take(workflow_id)
+        if mailbox is None or kept_in is not tenure or mailbox.incarnation != incarnation:
+            return Mailbox(workflow_id, incarnation, self._storage)
+        return mailbox
 
-    def keep(self, execution: Execution) -> None:
-        """The execution leaves memory, and all of its rows are durable."""
-        mailbox = execution.mailbox
-        if mailbox is not None and mailbox.unread >= KEPT_FROM:
+    def keep(self, mailbox: Mailbox, tenure: object) -> None:
+        """Its execution leaves memory, and all of its rows are durable."""
+        if mailbox.unread >= KEPT_FROM:
             mailbox.shrink()
-            self._kept[execution.workflow_id] = execution.tenure, mailbox
+            self._kept[mailbox.workflow_id] = tenure, mailbox
             self._unread += mailbox.unread
             while self._unread > KEPT_MAX:
                 self._take(next(iter(self._kept)))

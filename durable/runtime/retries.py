@@ -8,14 +8,16 @@ Read next: `durable.runtime.purging`.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 
 from msgspec.structs import replace
 
-from durable.errors import JournalCorrupted, ValueTooLarge, WorkflowError
+from durable.errors import JournalCorrupted, NotRegistered, ReplayError, ValueTooLarge, WorkflowError
 from durable.journal import keys
 from durable.journal.codec import pack
-from durable.journal.entries import Attempt, Start, Status, StatusRow
+from durable.journal.entries import Attempt, Row, Start, Status, StatusRow
 from durable.journal.reopening import reopen
 from durable.ports import Write
 from durable.runtime.batches import size_of
@@ -25,6 +27,7 @@ from durable.runtime.transitions import Trigger
 from durable.storage.node import attempt_write, journal_prefix
 from durable.workflows import questions
 from durable.workflows.definition import REGISTRY
+from durable.workflows.replaying import replay
 
 
 def retry(
@@ -60,7 +63,8 @@ def retry(
 def _same_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int, force: bool) -> tuple[Start, list[Write]]:
     address = workflow_id, row.incarnation, row.run
     rows, prefix = engine.storage.rows(*address), journal_prefix(*address)
-    plan = reopen(workflow_id, rows, row.error if row.status is Status.FAILED else None, force=force)
+    replays = partial(_replays, workflow_id, engine.config.value_bytes_max)
+    plan = reopen(workflow_id, rows, row.error if row.status is Status.FAILED else None, force=force, replays=replays)
     writes: list[Write] = [(prefix + keys.number(index), pack(kept)) for index, kept in enumerate(plan.kept, plan.cut)]
     writes += [(prefix + keys.number(index), None) for index in range(plan.cut + len(plan.kept), len(rows))]
     attempts = {attempt.sequence_number: attempt for attempt in engine.storage.attempts(*address)}
@@ -77,6 +81,16 @@ def _same_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int, 
     start = rows[0]
     assert isinstance(start, Start)
     return replace(start, retries=start.retries + 1, reopened=plan.children), writes
+
+
+def _replays(workflow_id: str, value_bytes_max: int, rows: Sequence[Row]) -> bool:
+    start = rows[0]
+    assert isinstance(start, Start)
+    try:
+        replay(REGISTRY.workflow(start.workflow, start.module), start, rows, workflow_id, 0, value_bytes_max).close()
+    except (NotRegistered, ReplayError):
+        return False
+    return True
 
 
 def _new_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int) -> tuple[Start, list[Write]]:

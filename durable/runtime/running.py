@@ -134,7 +134,7 @@ class Running:
             await engine.close()
             raise
         engine.scheduler.begin()
-        engine.retention.start(self.desk.ask)
+        engine.retention.start(self.desk.ask, self.desk.ask)
         return self
 
     async def come_to_rest(self, is_wanted: Callable[[], bool]) -> bool:

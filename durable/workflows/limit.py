@@ -7,12 +7,34 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
+from functools import wraps
 from itertools import count
+from typing import Any, TypeVar
 
 from durable.workflows.definition import is_async
 from durable.workflows.operation import plain
 
+T = TypeVar("T", bound=type)
 
+
+def _explaining_rates(kind: T) -> T:
+    """Replace Python's error for a rate such as ``per_hour`` with one that says what to do."""
+    init = vars(kind)["__init__"]
+
+    @wraps(init)
+    def explain(*args: Any, **settings: Any) -> None:
+        if unknown := [name for name in settings if name not in ("name", "at_once", "per_second", "per_minute", "key", "priority")]:
+            raise TypeError(
+                f"Limit has no setting {', '.join(map(repr, unknown))}: use at_once, per_second or per_minute. For a longer "
+                "period, spread the calls with per_minute, or raise durable.TryAgain(after=…) when the quota is used up."
+            )
+        init(*args, **settings)
+
+    kind.__init__ = explain  # type: ignore[misc]
+    return kind
+
+
+@_explaining_rates
 @dataclass(frozen=True, eq=False)
 class Limit:
     """A limit for ``@function(limit=…)``. A call that would exceed it waits for its turn; no call is dropped.

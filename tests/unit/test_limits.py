@@ -226,3 +226,48 @@ async def test_a_key_that_fails_fails_the_call(mistake: dict[str, Any]) -> None:
 def test_a_mistake_is_refused_where_it_is_written(mistake: Callable[[], object], words: str) -> None:
     with pytest.raises((TypeError, ValueError), match=words):
         mistake()
+
+
+@ONCE
+@pytest.mark.parametrize("apart_s", [0.0, 0.01])
+@in_virtual_time
+async def test_the_queue_keeps_its_order_across_a_restart_with_more_calls_than_slots(apart_s: float, once: bool) -> None:
+    service, store = Service(60, limit=Limit(at_once=1), once=once), InMemoryStore.open()
+    async with await open_node(store, max_concurrent_workflows=3, drain=100) as node:
+        for n in range(30):
+            await node.submit(calls, n, f"call-{n}")
+            await asyncio.sleep(apart_s)
+        await asyncio.sleep(5)
+    async with await open_node(store, max_concurrent_workflows=3) as node:
+        await asyncio.gather(*(node.handle(f"call-{n}") for n in range(30)))
+    assert service.order == list(range(30))
+
+
+@in_virtual_time
+async def test_executions_that_waited_for_a_slot_keep_their_order_across_a_restart() -> None:
+    service, store = Service(60), InMemoryStore.open()
+    async with await open_node(store, max_concurrent_workflows=1) as node:
+        for n in range(10):
+            await node.submit(calls, n, f"call-{n}")
+            await asyncio.sleep(0.01)
+    async with await open_node(store, max_concurrent_workflows=1) as node:
+        await asyncio.gather(*(node.handle(f"call-{n}") for n in range(10)))
+    assert service.order == [0, *range(10)]
+
+
+@pytest.mark.parametrize("together", [True, False])
+@pytest.mark.parametrize("park_after", [0.0, 1.0])
+@in_virtual_time
+async def test_many_calls_at_a_rate_are_not_replayed_for_every_window(together: bool, park_after: float) -> None:
+    replays = []
+
+    @workflow("limits-newsletter")
+    async def newsletter(ctx: Context) -> None:
+        replays.append(ctx.workflow_id)
+        made = (ctx.call("limits-body", n=n) for n in range(200))
+        await asyncio.gather(*made) if together else [await call for call in made]
+
+    Service(limit=Limit(per_minute=10))
+    async with await open_node(park_after=park_after) as node:
+        await (await node.submit(newsletter))
+    assert len(replays) <= 3  # only while its journal is short

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any
 
 import pytest
 from nodes import in_virtual_time, open_node, own_schedules
@@ -115,3 +116,51 @@ async def test_a_child_that_a_failure_has_cancelled_is_kept_as_long_as_that_fail
         await asyncio.sleep(1)
         await node.handle("f/1").send("go", "went")
         assert await handle == [["ship"], ["went"]]
+
+
+@workflow("safely-waits-for-objections")
+async def waits_for_objections(ctx: Context) -> Any:
+    done, delivery = ctx.start(steps, ["pack"], "packing"), ctx.start(family, [["ship"]], "delivery")
+    await ctx.sleep(12 * 3_600)
+    return await done, await delivery
+
+
+@in_virtual_time
+async def test_retention_keeps_failed_descendants_while_their_parent_may_be_retried_and_no_longer() -> None:
+    async with await open_node(keep=10 * 3_600) as node:
+        handle = await failed(node, waits_for_objections, None, "order")
+        assert {each.workflow_id for each in await node.list()} == {"order", "delivery", "delivery/0"}
+        await handle.retry()
+        with pytest.raises(WorkflowFailed, match="ship is down"):
+            await handle
+        await asyncio.sleep(14 * 3_600)
+        assert not await node.list()
+
+
+@workflow("safely-branches")
+async def branches(ctx: Context, alerts: bool) -> Any:
+    async def branch(*names: str) -> list[str]:
+        await ctx.sleep(1 if names[0] in ("ship", "mail") else 2)
+        return [await ctx.call(step, name) for name in names]
+
+    results = await asyncio.gather(branch("ship", "track"), branch("mail"), branch("bill", "book"), return_exceptions=True)
+    for error in (each for each in results if isinstance(each, Exception)):
+        if alerts:
+            await ctx.call(step, "alert")
+        raise error
+    return results
+
+
+@in_virtual_time
+async def test_a_retry_keeps_what_other_branches_did_after_the_failure_but_not_a_reaction_to_it() -> None:
+    OUTSIDE.broken.add("mail")
+    async with await open_node() as node:
+        handle = await failed(node, branches, False)
+        OUTSIDE.broken.clear()
+        await handle.retry()
+        assert await handle == [["ship", "track"], ["mail"], ["bill", "book"]]
+        assert OUTSIDE.runs == {"ship": 2, "mail": 2, "track": 1, "bill": 1, "book": 1}
+        assert len({key for keys in OUTSIDE.keys.values() for key in keys}) == 5
+        OUTSIDE.broken.add("ship")
+        with pytest.raises(WorkflowError, match="fork it at the step that failed"):
+            await (await failed(node, branches, True)).retry()

@@ -11,9 +11,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from nodes import HeldLog, asynchronous, turns, until
+from nodes import HeldLog, asynchronous, in_virtual_time, open_node, turns, until
 
-from durable import NodeConfig, NodeStorage, workflow
+from durable import Context, NodeConfig, NodeStorage, workflow
 from durable.bodies.threads import ThreadPool
 from durable.errors import ClusterError, StoreFull, ValueTooLarge
 from durable.journal.entries import Address, Envelope, EnvelopeKind, Failure, Mail, Status
@@ -314,3 +314,26 @@ def test_a_node_whose_loop_is_gone_does_not_keep_others_from_registering() -> No
 
     assert REGISTRY.workflow("unit-stuck") is stuck
     assert runtime is not None
+
+
+@workflow("parts-slow-reader")
+async def slow_reader(ctx: Context) -> list[int]:
+    got = []
+    for _ in range(120):
+        await ctx.sleep(5)
+        got.append(await ctx.receive("events", int))
+    return got
+
+
+@in_virtual_time
+async def test_a_long_mailbox_is_not_read_again_whenever_its_execution_wakes(monkeypatch: pytest.MonkeyPatch) -> None:
+    read, mail = [], NodeStorage.mail
+    monkeypatch.setattr(NodeStorage, "mail", lambda *address: read.extend(found := mail(*address)) or found)
+    async with await open_node() as node:
+        handle = await node.submit(slow_reader)
+        await asyncio.gather(*(handle.send("events", n) for n in range(100)))
+        for n in range(100, 200):
+            await asyncio.sleep(5)
+            await handle.send("events", n)
+        assert await handle == list(range(120))
+    assert not read

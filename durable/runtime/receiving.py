@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import logging
 from typing import TYPE_CHECKING, Any
+from zlib import crc32
 
 from msgspec.structs import replace
 
@@ -39,16 +40,16 @@ log = logging.getLogger("durable")
 SET_ASIDE_MAX = 100
 """A RECEIVE keeps this many of the messages that it has set aside, the latest ones."""
 UNREAD, RECEIVED = b"u", b"r"
-"""The first byte of a receipt. The message's arrival number follows, or the run that received it. Older receipts are empty."""
+"""The first byte of a receipt. The message's arrival number and the checksum of its value follow, or the run that received it.
+Older receipts are empty."""
 
 
 def admit(execution: Execution, mail: Mail, batch: PartitionBatch) -> None:
-    """Put a message into the open mailbox of an execution."""
-    assert execution.mailbox is not None
-    arrival, write = execution.mailbox.accept(mail)
+    """Put a message into the mailbox of an execution."""
+    arrival, write = execution.open_mailbox().accept(mail)
     batch.writes.append(write)
     if mail.key is not None:
-        _write_receipt(execution, mail.key, UNREAD + keys.number(arrival, 8), batch)
+        _write_receipt(execution, mail.key, UNREAD + keys.number(arrival, 8) + _checksum(mail), batch)
 
 
 def is_repeat(engine: NodeState, workflow_id: str, mail: Mail) -> bool:
@@ -59,10 +60,10 @@ def is_repeat(engine: NodeState, workflow_id: str, mail: Mail) -> bool:
         if (execution := engine.find(workflow_id)) is not None:
             engine.batch(execution).writes.append((keys.reply(workflow_id, execution.incarnation, mail.key), None))
         return False
-    if receipt[:1] == UNREAD and (execution := engine.find(workflow_id)) is not None:
-        mailbox, arrival = engine.mailboxes.open(execution), int.from_bytes(receipt[1:], "big")
+    if receipt[:1] == UNREAD and receipt[9:] != _checksum(mail) and (execution := engine.find(workflow_id)) is not None:
+        mailbox, arrival = execution.open_mailbox(), int.from_bytes(receipt[1:9], "big")
         first = mailbox.get(arrival)
-        if first and (first.key, first.channel) == (mail.key, mail.channel) and first.value_json != mail.value_json:
+        if first is not None and (first.key, first.channel) == (mail.key, mail.channel):
             engine.batch(execution).writes.append(mailbox.rewrite(arrival, replace(first, correction=mail)))
         engine.scheduler.wake(execution)  # so that it is parked again
     return True
@@ -83,7 +84,6 @@ def oldest(execution: Execution) -> Mail | None:
 
 def deliver(execution: Execution, mail: Mail, batch: PartitionBatch, now_ms: int) -> None:
     """Give the `oldest` message to the first RECEIVE that it fits, or set it aside. It leaves the mailbox in the same batch."""
-    assert execution.mailbox is not None
     assert execution.machine is not None
     waiting, misfit = execution.receivers[mail.channel], None
     for number in waiting:
@@ -96,7 +96,7 @@ def deliver(execution: Execution, mail: Mail, batch: PartitionBatch, now_ms: int
             misfit = misfit or (number, error)
             continue
         waiting.remove(number)
-        batch.writes.append(execution.mailbox.remove(mail.channel))
+        batch.writes.append(execution.open_mailbox().remove(mail.channel))
         if mail.key is not None:
             _write_receipt(execution, mail.key, RECEIVED + keys.number(execution.run), batch)
         execution.step(Answer(number, mail.value_json), batch, now_ms)
@@ -106,7 +106,7 @@ def deliver(execution: Execution, mail: Mail, batch: PartitionBatch, now_ms: int
 
 
 def _set_aside(execution: Execution, mail: Mail, number: int, error: Exception, batch: PartitionBatch, now_ms: int) -> None:
-    assert execution.mailbox is not None
+    mailbox = execution.open_mailbox()
     why = str(error) if isinstance(error, EncodingError) else f"the message cannot be read: {type(error).__name__}: {error}"
     failure, last = failures.record(EncodingError(why)), execution.attempts.get(number)
     count = 1 if last is None else last.attempt + 1
@@ -116,15 +116,19 @@ def _set_aside(execution: Execution, mail: Mail, number: int, error: Exception, 
         execution.delete_attempt(replace(attempt, attempt=count - SET_ASIDE_MAX), batch)
     question = questions.key_of(mail.value_json)
     if mail.correction is not None:
-        batch.writes.append(execution.mailbox.rewrite(execution.mailbox.first(mail.channel), mail.correction))
+        batch.writes.append(mailbox.rewrite(mailbox.first(mail.channel), mail.correction))
     else:
-        batch.writes.append(execution.mailbox.remove(mail.channel))
+        batch.writes.append(mailbox.remove(mail.channel))
         if question:
             operations.keep_reply(execution, questions.refusal(question, why), batch)
         if mail.key is not None:  # a question keeps its key, under which its asker finds the refusal
             _write_receipt(execution, mail.key, RECEIVED + keys.number(execution.run) if question else None, batch)
     text = "execution %r has set aside a message in channel %r, and goes on waiting: %s"
     batch.effects.append((log.warning, text, execution.workflow_id, mail.channel, failures.one_line(why)))
+
+
+def _checksum(mail: Mail) -> bytes:
+    return keys.number(crc32(mail.value_json))
 
 
 def _write_receipt(execution: Execution, key: str, receipt: bytes | None, batch: PartitionBatch) -> None:

@@ -1,0 +1,66 @@
+"""The bounds on what is recorded: how deep a value may be, how long a name, and whether a value is too large to be worth encoding.
+
+Read next: `durable.journal.forms`.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections import deque
+from itertools import accumulate
+from typing import Any
+
+from durable.errors import ValueTooLarge
+from durable.journal.hints import fields
+
+DEPTH_MAX = 200
+"""How many lists and objects may lie inside each other. Reading a value takes several of Python's 1,000 frames for each."""
+NAME_BYTES_MAX = 1_024
+"""The longest channel, key or request id, in UTF-8."""
+
+_NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
+_UP_AND_DOWN = bytes.maketrans(b"[]{}", b"\x01\xff\x01\xff")
+"""Turns each bracket into 1 or -1, as a signed byte."""
+
+
+def check_name(what: str, name: str) -> None:
+    """Raises `ValueTooLarge` above `NAME_BYTES_MAX`."""
+    if len(name) > NAME_BYTES_MAX // 4 and (size := len(name.encode())) > NAME_BYTES_MAX:
+        raise ValueTooLarge(f"{what} takes {size:,} bytes, and the limit is {NAME_BYTES_MAX:,}. Nothing was recorded.")
+
+
+def depth_of(data: bytes) -> int:
+    r"""Return how deeply some JSON is nested. No loop in Python looks at its bytes, because every long value comes through here.
+
+    >>> depth_of(b'7'), depth_of(b'[{"a":"]]\\"[[[[","b":[[]]},[]]')
+    (0, 4)
+    """
+    if b"\\" in data:
+        data = data.replace(b"\\\\", b"").replace(b'\\"', b"")
+    marks = data.translate(_UP_AND_DOWN, _NOT_STRUCTURE).replace(b'""', b"")
+    steps = b"".join(marks.split(b'"')[::2])  # without the brackets inside strings
+    inner = steps.replace(b"\x01\xff", b"")  # without the innermost level, which has most of them
+    return max(accumulate(array("b", inner)), default=0) + bool(steps)
+
+
+def least_bytes(value: Any, known: dict[int, int]) -> int:
+    """Return a lower bound for the length of a value's JSON. A part that occurs many times is visited once, and noted in ``known``.
+
+    >>> row = [0] * 1_000
+    >>> least_bytes([[row] * 1_000] * 1_000, {}) > 10**9
+    True
+    """
+    kind = type(value)
+    if kind is str or kind is bytes:
+        return len(value)
+    if kind is int or kind is float:
+        return 1
+    if (size := known.get(id(value))) is None:
+        if isinstance(value, dict):
+            parts: Any = value.values()
+        elif isinstance(value, list | tuple | set | frozenset | deque):
+            parts = value
+        else:
+            parts = [getattr(value, field.name, None) for field in fields(kind) or ()]
+        size = known[id(value)] = sum([1 + least_bytes(part, known) for part in parts])
+    return size

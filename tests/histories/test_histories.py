@@ -1,0 +1,22 @@
+"""A few short histories. `nox -s histories` plays more and larger ones."""
+
+from __future__ import annotations
+
+import pytest
+
+from histories.stores import STORES
+from histories.trial import Trial
+
+
+@pytest.mark.parametrize(
+    ("name", "seed"),
+    [
+        *(("folder", seed) for seed in range(3)),
+        pytest.param("cluster", 1, marks=pytest.mark.slow),
+        pytest.param("postgres", 1, marks=pytest.mark.slow),
+    ],
+)
+def test_every_order_does_what_the_model_says(name: str, seed: int) -> None:
+    with STORES[name](seed) as store:
+        problems = Trial(store, seed, orders=40).play()
+    assert not problems, "\n".join(problems)

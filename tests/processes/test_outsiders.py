@@ -1,0 +1,38 @@
+"""The command line has none of the code. On every store, its mistakes start nothing and stop nothing."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from datetime import date
+from pathlib import Path
+
+import pytest
+from everystore import STORES, running
+
+import durable
+
+
+@durable.workflow("outsiders-invoice")
+async def invoice(ctx: durable.Context, day: date = date(2026, 1, 1)) -> str:
+    return f"{day} {await ctx.receive('paid', int)}"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("store", STORES)
+def test_a_wrong_input_takes_no_id_a_missing_one_is_the_default_and_a_wrong_message_is_shown(store: str, tmp_path: Path) -> None:
+    with running(store, tmp_path / "db") as where, durable.connect(where, patience=60) as client:
+
+        def run(*arguments: str) -> subprocess.CompletedProcess[str]:
+            command = [sys.executable, "-m", "durable", *arguments, "--seeds" if store == "cluster" else "--store", where]
+            return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+
+        client.submit(invoice, workflow_id="ready").send("paid", 1)
+        mistyped = run("submit", invoice.name, "--id", "january", "--input", '"31.01.2026"')
+        assert mistyped.returncode and "does not fit" in mistyped.stderr
+        for _ in range(2):
+            assert run("submit", invoice.name, "--id", "january").returncode == 0
+        for value in ("nine", 9):
+            client.handle("january").send("paid", value)
+        assert client.handle("january").result(60) == "2026-01-01 9"
+        assert "\"nine\" in channel 'paid'" in run("show", "january").stdout
