@@ -107,7 +107,10 @@ def serving(folder: Path, *command: str) -> Iterator[str]:
                 until(partial(accepts, found[0]), partial(str, said))  # uvicorn says so before its workers listen
                 yield found[0]
                 break
-        os.killpg(server.pid, signal.SIGINT)
+        if "gevent" in command:  # after Ctrl-C, gunicorn's gevent workers print tracebacks of their own
+            server.terminate()
+        else:
+            os.killpg(server.pid, signal.SIGINT)
         said += server.communicate(timeout=PATIENCE_S)[0]
         assert server.returncode == 0 and "Traceback" not in said, said
     finally:
@@ -152,10 +155,13 @@ def test_a_flask_app_takes_orders_in_many_threads_and_has_them_after_a_restart(s
         (FLASK_APP, "gunicorn -w 4 -b 127.0.0.1:0 app:app"),
         (FLASK_APP, "gunicorn -w 4 --threads 4 -b 127.0.0.1:0 app:app"),
         (FLASK_APP, "gunicorn -w 4 --preload -b 127.0.0.1:0 app:app"),
+        (FLASK_APP, "gunicorn -w 4 -k gevent -b 127.0.0.1:0 app:app"),
+        (FLASK_APP, "gunicorn -w 2 -k gevent --preload -b 127.0.0.1:0 app:app"),
         (FASTAPI_APP, "uvicorn --workers 4 --port PORT app:app"),
         (FASTAPI_APP, "gunicorn -w 4 -k uvicorn_worker.UvicornWorker -b 127.0.0.1:0 app:app"),
     ],
-    ids=["processes", "processes and threads", "forked after it was opened", "async", "async under gunicorn"],
+    ids=["processes", "processes and threads", "forked after it was opened", "gevent", "gevent after import", "async",
+         "async under gunicorn"],
 )
 def test_an_app_with_many_processes_has_one_folder(app: str, command: str, shop: Path) -> None:
     server, *arguments = command.replace("PORT", str(free_port())).split()
@@ -376,3 +382,62 @@ def test_a_worker_that_is_told_to_quit_while_it_closes_ends_without_a_traceback(
     command = [sys.executable, "-c", textwrap.dedent(QUITS_WHILE_IT_CLOSES)]
     done = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=PATIENCE_S, check=True)
     assert "Traceback" not in done.stderr
+
+
+DROPPED_CONNECTIONS = """
+import django, durable
+from asgiref.sync import sync_to_async
+from django.conf import settings
+from django.db import connection
+
+settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.sqlite3"}})
+django.setup()
+
+def query() -> int:
+    with connection.cursor() as cursor:
+        found = cursor.execute("select 7").fetchone()[0]
+    connection.connection.close()  # the database drops it
+    return found
+
+@durable.function(retry=durable.RetryPolicy(max_attempts=1))
+def plain() -> int:
+    return query()
+
+@durable.function(retry=durable.RetryPolicy(max_attempts=2, initial_delay=0.001))
+async def awaiting() -> int:
+    return await sync_to_async(query)()
+
+@durable.workflow
+async def order(ctx: durable.Context) -> list[int]:
+    return [await ctx.call(each) for each in (plain, plain, awaiting, awaiting)]
+
+with durable.open("memory:", durable.NodeConfig(max_threads=1)) as orders:
+    print(orders.submit(order).result())
+"""
+GEVENT = """
+from gevent import monkey; monkey.patch_all()
+import asyncio, time, durable, gevent
+
+@durable.function
+def plain(n: int) -> bool:
+    time.sleep(0.01)
+    return asyncio._get_running_loop() is None
+
+@durable.workflow
+async def order(ctx: durable.Context, n: int) -> bool:
+    time.sleep(0.001)  # other greenlets run meanwhile
+    return await ctx.call(plain, n)
+
+with durable.open("orders.db") as orders:
+    requests = [gevent.spawn(lambda n: orders.submit(order, n).result(60), n) for n in range(20)]
+    print({each.get() for each in requests})
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("package", ["django", "gevent"])
+def test_functions_are_at_home_in(package: str, tmp_path: Path) -> None:
+    program, printed = (DROPPED_CONNECTIONS, "[7, 7, 7, 7]") if package == "django" else (GEVENT, "{True}")
+    pytest.importorskip(package)
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, timeout=2 * PATIENCE_S)
+    assert done.stdout.strip() == printed, done.stderr
