@@ -8,6 +8,7 @@ Read next: `durable.desk`.
 
 from __future__ import annotations
 
+import contextvars
 import logging
 from collections.abc import Sequence
 from typing import Any
@@ -92,6 +93,11 @@ class Observers:
 
     def tell(self, method: str, *arguments: Any) -> str:
         """Call a method of every observer, and return the first trace that one of them returns."""
+        if method == "began" or (method == "submitted" and not arguments[-1]):
+            return self._tell(method, arguments)
+        return contextvars.Context().run(self._tell, method, arguments)  # the variables here are those of an unrelated request
+
+    def _tell(self, method: str, arguments: tuple[Any, ...]) -> str:
         trace = ""
         for one in self.each:
             try:

@@ -6,11 +6,12 @@ import asyncio
 import io
 import logging
 from collections.abc import Iterator
+from contextvars import ContextVar
 
 import pytest
 from nodes import Gate, asynchronous, held, open_node, until
 
-from durable import Context, RetryPolicy, WorkflowCancelled, WorkflowFailed, function, workflow
+from durable import Context, Observer, RetryPolicy, WorkflowCancelled, WorkflowFailed, function, workflow
 
 
 @pytest.fixture(autouse=True)
@@ -224,3 +225,55 @@ async def test_an_id_neither_breaks_nor_forges_a_line(odd: str, caplog: pytest.L
     assert [line.rpartition("] ")[2] for line in shown[:3]] == ["greeted ann, 100%", "greeted ann", "100% greeted"]
     assert all(line.startswith("INFO greets [") for line in shown[:3])
     assert shown[3].startswith("ERROR _tell_failure execution ") and shown[4].startswith("Traceback")
+
+
+FORGERY = "ann\x1b[2J\r\nERROR forged"
+
+
+@pytest.mark.parametrize("place", ["message", "cause", "note", "group", "syntax", "own line"])
+@asynchronous
+async def test_a_traceback_forges_no_line(place: str, caplog: pytest.LogCaptureFixture) -> None:
+    @workflow("log-quotes")
+    async def quotes(ctx: Context) -> None:
+        error = {"message": ValueError(FORGERY), "syntax": SyntaxError(FORGERY)}.get(place, ValueError("no"))
+        if place == "note":
+            error.add_note(FORGERY)
+        if place == "own line":
+            ctx.logger.error("no", exc_info=ValueError(FORGERY))
+        if place == "group":
+            raise ExceptionGroup("several", [ValueError(FORGERY)])
+        raise error from ValueError(FORGERY) if place == "cause" else None
+
+    async with await open_node() as runtime:
+        with pytest.raises(WorkflowFailed):
+            await (await runtime.submit(quotes))
+    assert "Traceback" in caplog.text and lines(caplog, "failed")[0].exc_info
+    assert "\\x1b[2J\\r\\nERROR forged" in caplog.text and "\r" not in caplog.text
+
+
+@pytest.mark.parametrize("cause", ["timer", "message"])
+@asynchronous
+async def test_neither_a_line_nor_an_observer_has_the_variables_of_another_request(cause: str) -> None:
+    user, seen = ContextVar("user", default=None), []
+
+    class Ends(Observer):
+        def finished(self, execution: object) -> None:
+            seen.append(user.get())
+
+    @workflow("log-fails-later")
+    async def fails_later(ctx: Context) -> None:
+        await (ctx.sleep(0.01) if cause == "timer" else ctx.receive("go"))
+        raise RuntimeError("declined")
+
+    logging.getLogger("durable").addFilter(note := lambda record: seen.append(user.get()) or True)
+    try:
+        user.set("bob")
+        async with await open_node(observer=Ends()) as runtime:
+            handle = await runtime.submit(fails_later)
+            if cause == "message":
+                await handle.send("go", None)
+            with pytest.raises(WorkflowFailed):
+                await handle
+    finally:
+        logging.getLogger("durable").removeFilter(note)
+    assert len(seen) >= 2 and set(seen) == {None}
