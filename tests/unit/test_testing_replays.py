@@ -244,3 +244,23 @@ def test_what_was_refused_as_too_large_is_refused_again() -> None:
     workflow, journal = recorded_large(20_000_000)
     assert "ValueTooLarge" in journal
     assert check_replay(workflow, journal).status is durable.Status.FAILED
+
+
+@pytest.mark.parametrize("after_s", [0, 30])
+def test_a_terminated_execution_fits_its_code_and_no_other(after_s: int) -> None:
+    async def terminated() -> str:
+        async with durable.open("memory:") as runtime:
+            handle = await runtime.submit(as_recorded(), 3, workflow_id="o-1")
+            await asyncio.sleep(after_s)
+            await handle.terminate("out of business")
+            return await runtime.export("o-1")
+
+    text = run(terminated())
+    assert check_replay(as_recorded(), text).status is durable.Status.CANCELLED
+
+    @durable.workflow("replays-order")
+    async def pays_first(ctx: Context, n: int) -> int:
+        return await ctx.call(pay, n)
+
+    with pytest.raises(NonDeterminismError):
+        check_replay(pays_first, text)
