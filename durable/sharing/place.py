@@ -114,6 +114,11 @@ class FolderPlace:
             card = self._hosts_card()
         except (StoreLocked, Unreachable) as error:
             return str(error)
+        if (refused := self._door.bind_error) is not None:
+            return (
+                f"{card} runs the workflows of {self.folder} in another container, and this process cannot put a socket into that "
+                f"folder to reach it ({refused}). Use a named volume, not a bind mount of Docker Desktop."
+            )
         return f"{card} runs the workflows of {self.folder}, and {'is stopped' if is_stopped(card) else 'does not answer'}"
 
     def _card(self) -> Card | None:

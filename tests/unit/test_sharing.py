@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import os
 import shutil
+import socket
 import stat
 import sys
 from pathlib import Path
@@ -13,6 +15,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import AsyncMock
 
+import msgspec
 import pytest
 from children import output_of
 from hypothesis import given
@@ -39,7 +42,7 @@ from durable.desk.requests import Submit
 from durable.errors import Unreachable
 from durable.runtime.config import NodeConfig
 from durable.storage import open_store
-from durable.storage.card import HOST, read_card
+from durable.storage.card import HOST, Surroundings, read_card
 from durable.transports.door import Door
 from durable.transports.keyed import Keyed
 from durable.transports.seal import HELLO_BYTES, Rejected
@@ -475,3 +478,29 @@ def test_only_who_has_the_key_is_let_in(own: bytes, others: bytes, frame: bytes)
         another.open(recorded)  # the same hello, played again
     with pytest.raises(Rejected):
         caller.enter(hello, welcome[:HELLO_BYTES] + bytes(16))
+
+
+@pytest.mark.parametrize(
+    ("command", "shown"),
+    [
+        ("/bin/python /bin/durable send order-7 card 4929", "python /bin/durable"),
+        ("python -X dev -m durable terminate order-7 --reason 4929", "python -X dev -m durable"),
+        ("python -uc pay(4929)", "python"),
+    ],
+)
+def test_the_card_holds_no_arguments(command: str, shown: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "orig_argv", command.split())
+    durable.open(tmp_path).start().close()
+    assert read_card(tmp_path).program == shown
+
+
+def test_a_guest_in_another_container_says_that_it_cannot_bind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def bind(*_: object) -> None:
+        raise OSError(errno.EIO, "Input/output error")
+
+    with durable.open(tmp_path):
+        elsewhere = msgspec.structs.replace(Surroundings.here(), network="another")
+        monkeypatch.setattr(Surroundings, "here", lambda: elsewhere)
+        monkeypatch.setattr(socket.socket, "bind", bind)
+        with pytest.raises(durable.Unreachable, match=r"cannot put a socket into that folder.*Input/output error"):
+            durable.connect(tmp_path, patience=0.5).start()
