@@ -25,7 +25,8 @@ in three rounds over all nodes: ``old,new``, then ``new,old``, then ``new``.
 **Limits.** All nodes share one secret, and anyone who has it is a member. There is no forward secrecy: a secret that is stolen
 tomorrow opens the traffic recorded today. Without a secret (`Unsealed`), anyone who reaches the port is a member, so
 `durable.cluster.config` allows that only on the loopback address. A datagram doesn't name its receiver, so a recorded one can be
-delivered once to each other member; its claims are no newer for that.
+delivered once to each other member; its claims are no newer for that. A connection keeps its keys for as long as it lasts, whereas
+TLS would change them after about 390 GB (RFC 8446, 5.5). Beyond that no nonce repeats, but the margin of safety is smaller.
 
 Read next: `durable.transports.windows`.
 """

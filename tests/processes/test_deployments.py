@@ -91,3 +91,10 @@ def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
     unit.write_text((DEPLOY / unit.name).read_text().replace("/opt/shop/.venv/bin/durable", sys.executable))
     done = subprocess.run(["systemd-analyze", "verify", str(unit)], capture_output=True, text=True, check=False)
     assert done.returncode == 0 and unit.name not in done.stderr, done.stderr
+
+
+def test_the_supervisors_let_a_node_outlive_its_functions_and_write_its_volume() -> None:
+    assert "\nOOMPolicy=continue\n" in (DEPLOY / "durable-node.service").read_text()
+    documents = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
+    pod = next(each for each in documents if each["kind"] == "StatefulSet")["spec"]["template"]["spec"]
+    assert pod["shareProcessNamespace"] and pod["securityContext"]["fsGroup"] and ":" in pod["containers"][0]["image"]

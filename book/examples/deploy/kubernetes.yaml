@@ -1,4 +1,4 @@
-# The image `shop` has durable installed, and orders.py in its working directory. First make the key:
+# The image `shop:1` has durable installed, and orders.py in its working directory. First make the key:
 #   kubectl create secret generic durable --from-file=key=./key
 apiVersion: v1
 kind: Service
@@ -25,6 +25,10 @@ spec:
       labels: {app: durable}
     spec:
       terminationGracePeriodSeconds: 30
+      shareProcessNamespace: true  # then the node is not PID 1, and the orphans of its functions are reaped
+      securityContext:
+        fsGroup: 1000  # lets an image that does not run as root write to the volume
+        fsGroupChangePolicy: OnRootMismatch
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -33,7 +37,7 @@ spec:
                 matchLabels: {app: durable}
       containers:
         - name: node
-          image: shop
+          image: shop:1
           command: [durable, node, --data, /data/node.db, --app, orders]
           env:
             - name: CLUSTER_NODE_ID
