@@ -95,7 +95,8 @@ class Declarer:
         """Wait for the declarations that are on their way, and log those that have not arrived."""
         if self._closed or self._loop is not asyncio.get_running_loop():
             return
-        await asyncio.sleep(0)  # the last declaration may not have reached `_add`
+        if REGISTRY.schedules:
+            await asyncio.sleep(0)  # the last declaration may not have reached `_add`
         self._closed = True
         if self._task is not None:
             try:
