@@ -11,7 +11,7 @@ from itertools import accumulate
 from typing import Any
 
 from durable.errors import ValueTooLarge
-from durable.journal.hints import fields
+from durable.journal.hints import PLAIN, fields
 
 DEPTH_MAX = 200
 """How many lists and objects may lie inside each other. Reading a value takes several of Python's 1,000 frames for each."""
@@ -43,18 +43,17 @@ def depth_of(data: bytes) -> int:
     return max(accumulate(array("b", inner)), default=0) + bool(steps)
 
 
-def least_bytes(value: Any, known: dict[int, int]) -> int:
-    """Return a lower bound for the length of a value's JSON. A part that occurs many times is visited once, and noted in ``known``.
+def least_bytes(value: Any, enough: int, known: dict[int, int]) -> int:
+    """Return a lower bound for the length of a value's JSON. It stops counting above ``enough``.
 
-    >>> row = [0] * 1_000
-    >>> least_bytes([[row] * 1_000] * 1_000, {}) > 10**9
+    A part that occurs many times is visited once, and noted in ``known``.
+
+    >>> least_bytes([[[0] * 1_000] * 1_000] * 1_000, 10**9, {}) > 10**9
     True
     """
     kind = type(value)
-    if kind is str or kind is bytes:
-        return len(value)
-    if kind is int or kind is float:
-        return 1
+    if kind in PLAIN:
+        return len(value) + 2 if kind is str or kind is bytes else 1
     if (size := known.get(id(value))) is None:
         if isinstance(value, dict):
             parts: Any = value.values()
@@ -62,5 +61,10 @@ def least_bytes(value: Any, known: dict[int, int]) -> int:
             parts = value
         else:
             parts = [getattr(value, field.name, None) for field in fields(kind) or ()]
-        size = known[id(value)] = sum([1 + least_bytes(part, known) for part in parts])
+        size = 1 + 2 * len(parts)  # each part has at least one byte, and a comma or a bracket after it
+        for part in parts:
+            if size > enough:
+                break
+            size += least_bytes(part, enough, known) - 1
+        known[id(value)] = size
     return size

@@ -92,7 +92,8 @@ def room_after(value: Any, room: int) -> int:
     if kind in PLAIN:
         return room
     if kind is dict:
-        room -= len(value)
+        if (room := room - len(value)) < 0:
+            return -1
         for key, item in value.items():
             if type(key) is not str:
                 return room_after([*value.values()], room) if _has_plain_keys(value) else -1
@@ -100,7 +101,8 @@ def room_after(value: Any, room: int) -> int:
                 return -1
         return room
     if kind is list or kind is tuple:
-        room -= len(value)
+        if (room := room - len(value)) < 0:
+            return -1
         for item in value:
             if type(item) not in PLAIN and (room := room_after(item, room)) < 0:
                 return -1

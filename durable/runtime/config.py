@@ -28,11 +28,13 @@ class NodeConfig:
     node_id: str = "node-1"
     """The node that is named as an execution's owner. In a cluster it is that of the `ClusterConfig`."""
     max_concurrent_workflows: int = 100
-    """The most executions that run code or functions at once. Waiting for a timer, a message or a child does not count."""
+    """The most executions that run code or functions at once. Waiting for a timer, a message or a child does not count, and
+    neither does code that is being told of a cancel."""
     max_pending: int = 100_000
     """The most executions that are neither finished nor parked. Beyond it, ``submit`` raises `Overloaded`."""
     park_after: float = 1.0
-    """An execution that waits longer than this is dropped from memory, until it is needed."""
+    """An execution that waits longer than this is dropped from memory, until it is needed. One with a long journal that waits
+    for a `Limit` stays while there is room."""
     max_waiting_in_memory: int = 1_000
     """The most waiting executions kept in memory. Beyond it, the one that has waited longest is dropped at once."""
     max_threads: int = 32

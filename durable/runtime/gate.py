@@ -1,6 +1,6 @@
 """Holds back calls that may not begin yet: because of a `Limit`, or because a suspect of `durable.runtime.probation` runs alone.
 
-Such a call is *set aside*. It holds no slot and no thread, and its execution may be parked. The execution keeps its active row, so
+Such a call is *held back*. It holds no slot and no thread, and its execution may be parked. The execution keeps its active row, so
 the next process asks again. When its turn comes, the call continues as if the timer before a retry had fired.
 
 A node loads this module with its first limited call, or if `NodeConfig.max_crashes` is set.
@@ -30,12 +30,12 @@ if TYPE_CHECKING:
 class Permit:
     """The places that one attempt holds or waits for. Implements `durable.bodies.runner.BodyWatcher`."""
 
-    __slots__ = ("_gate", "_has_begun", "is_aside", "probation", "ticket")
+    __slots__ = ("_gate", "_has_begun", "is_held", "probation", "ticket")
 
     def __init__(self, gate: Gate) -> None:
         self._gate = gate
         self._has_begun = False
-        self.is_aside = False
+        self.is_held = False
         """Whether only the gate may wake the call. Its timer, if it has one, is not armed meanwhile."""
         self.ticket: Ticket | None = None
         self.probation: Probation | None = None
@@ -85,7 +85,7 @@ class Gate:
         return self._engine.config.max_crashes is not None or execution.workflow_id in self._permits
 
     def admits(self, execution: Execution, operation: Operation[Any]) -> bool:
-        """Return whether it is this call's turn. If not, the call is set aside until it is."""
+        """Return whether it is this call's turn. If not, the call is held back until it is."""
         number = operation.sequence_number
         permit = self._permits.setdefault(execution.workflow_id, {}).setdefault(number, Permit(self))
         try:
@@ -94,7 +94,7 @@ class Gate:
         except WorkflowError as error:
             self._fail(execution, number, error)
             return False
-        permit.is_aside = True
+        permit.is_held = True
         execution.working.pop(number, None)
         if number not in execution.timers:
             self._calls.put_off(execution, operation, WorkflowError("the function had to wait for its turn"))
@@ -170,11 +170,11 @@ class Gate:
                 self._engine.loop.call_soon(self._resume, *call)
 
     def _resume(self, workflow_id: str, number: int) -> None:
-        """Continue with a call that was set aside."""
+        """Continue with a call that was held back."""
         engine = self._engine
         if engine.closed or engine.failure is not None or number not in self._permits.get(workflow_id, ()):
             return
-        self._permits[workflow_id][number].is_aside = False
+        self._permits[workflow_id][number].is_held = False
         if not engine.storage.at_hand(workflow_id):
             engine.storage.bring(workflow_id).add_done_callback(lambda _: self._resume(workflow_id, number))
         elif (execution := engine.find(workflow_id)) is None:

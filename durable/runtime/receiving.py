@@ -110,7 +110,8 @@ def _set_aside(execution: Execution, mail: Mail, number: int, error: Exception, 
     why = str(error) if isinstance(error, EncodingError) else f"the message cannot be read: {type(error).__name__}: {error}"
     failure, last = failures.record(EncodingError(why)), execution.attempts.get(number)
     count = 1 if last is None else last.attempt + 1
-    attempt = Attempt(number, count, mail.received_at_ms, now_ms, failure, now_ms, message_json=mail.value_json.decode())
+    message_json = mail.value_json.decode(errors="replace")
+    attempt = Attempt(number, count, mail.received_at_ms, now_ms, failure, now_ms, message_json=message_json)
     execution.record_attempt(attempt, batch)
     if count > SET_ASIDE_MAX:
         execution.delete_attempt(replace(attempt, attempt=count - SET_ASIDE_MAX), batch)

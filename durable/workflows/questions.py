@@ -60,7 +60,7 @@ class AnyMessage(ValueType[Asked]):
 def _asked(data: bytes) -> Asked:
     try:
         return msgspec.json.decode(data, type=Asked)
-    except msgspec.ValidationError:
+    except msgspec.DecodeError:
         return Asked("", msgspec.Raw(data))
 
 

@@ -1,7 +1,8 @@
-"""The command line has none of the code. On every store, its mistakes start nothing and stop nothing."""
+"""Clients of every store: their mistakes start nothing and stop nothing, and what they were told is recorded counts."""
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
 from datetime import date
@@ -36,3 +37,31 @@ def test_a_wrong_input_takes_no_id_a_missing_one_is_the_default_and_a_wrong_mess
             client.handle("january").send("paid", value)
         assert client.handle("january").result(60) == "2026-01-01 9"
         assert "\"nine\" in channel 'paid'" in run("show", "january").stdout
+
+
+@durable.function("outsiders-block")
+async def block() -> None:
+    await asyncio.Event().wait()
+
+
+@durable.workflow("outsiders-hog")
+async def hog(ctx: durable.Context) -> None:
+    await ctx.call(block)
+
+
+@durable.workflow("outsiders-holds")
+async def holds(ctx: durable.Context) -> None:
+    await ctx.receive_question("q")
+    ctx.continue_as_new()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("store", STORES)
+def test_a_client_hears_of_a_lost_question_and_cancels_without_a_slot(store: str, tmp_path: Path) -> None:
+    config = durable.NodeConfig(max_concurrent_workflows=1, drain=0)
+    with running(store, tmp_path / "db", config) as where, durable.connect(where, patience=60) as client:
+        with pytest.raises(durable.WorkflowError, match="ended without replying"):
+            client.submit(holds).ask("q", timeout=60)
+        first, queued = client.submit(hog), client.submit(hog)
+        queued.cancel()
+        assert queued.status() is durable.Status.CANCELLED and not first.status().finished

@@ -40,7 +40,7 @@ def depth(value: Any) -> int:
 def test_depth_and_least_size_agree_with_the_json(value: Any) -> None:
     data = json.dumps(value, separators=(",", ":")).encode()
     assert bounds.depth_of(data) == depth(value)
-    assert bounds.least_bytes(value, {}) <= len(data)
+    assert bounds.least_bytes(value, 10**6, {}) <= len(data)
 
 
 @function("bounds-echo")
@@ -48,10 +48,16 @@ async def echo(value: Any) -> Any:
     return value
 
 
+@workflow("bounds-returns")
+async def returns(ctx: Context, value: Any) -> Any:
+    return value
+
+
 @workflow("bounds-passes-on")
 async def passes_on(ctx: Context, value: Any) -> Any:
-    ctx.state["value"] = value
-    return value
+    ctx.state["value"] = await ctx.call(echo, value)
+    await ctx.send(ctx.workflow_id, "value", value)
+    return await ctx.start(returns, await ctx.receive("value"))
 
 
 @dataclass
@@ -60,11 +66,11 @@ class Pair:
     right: Any
 
 
-@pytest.mark.parametrize("wrap", [lambda inner: [inner], lambda inner: {"]": inner}, lambda inner: Pair(inner, {1})])
+@pytest.mark.parametrize("wrap", [lambda inner: [inner], lambda inner: {"]": inner}, lambda inner: Pair(inner, 1 if inner == 1 else {1})])
 @in_virtual_time
-async def test_the_deepest_input_is_also_a_result_and_a_deeper_one_is_refused(wrap: Callable[[Any], Any]) -> None:
+async def test_the_deepest_input_goes_everywhere_and_a_deeper_one_is_refused(wrap: Callable[[Any], Any]) -> None:
     async with await open_node() as node:
-        assert depth(await (await node.submit(passes_on, nested(bounds.DEPTH_MAX - 1, wrap)))) >= bounds.DEPTH_MAX - 1
+        assert depth(await (await node.submit(passes_on, nested(bounds.DEPTH_MAX, wrap)))) == bounds.DEPTH_MAX
         for too_deep in (bounds.DEPTH_MAX + 1, 5_000):
             with pytest.raises(EncodingError, match="nested over 200 deep"):
                 await node.submit(passes_on, nested(too_deep, wrap))
@@ -76,6 +82,7 @@ async def test_the_deepest_input_is_also_a_result_and_a_deeper_one_is_refused(wr
         lambda: nested(60, lambda inner: [inner, inner]),
         lambda: nested(60, lambda inner: {1: inner, 2: inner}),
         lambda: {"tags": {1}, "rest": nested(60, lambda inner: Pair(inner, inner))},
+        lambda: [0] * 2**23,
         lambda: nested(5, lambda inner: [inner] * 1_000),
     ],
 )
