@@ -35,7 +35,7 @@ from durable.replication.moving import Move
 from durable.replication.replica import Replica
 from durable.replication.replication import Replication
 from durable.replication.voters import Voters
-from durable.runtime import calls
+from durable.runtime import calls, receiving
 from durable.runtime.batches import PartitionBatch
 from durable.runtime.execution import Execution
 from durable.runtime.localdesk import LocalDesk
@@ -65,12 +65,12 @@ def answers_mixed(patch: pytest.MonkeyPatch) -> None:
 
 
 def messages_again(patch: pytest.MonkeyPatch) -> None:
-    is_known = NodeState.has_accepted
+    is_repeat = receiving.is_repeat
 
-    def known(self: NodeState, workflow_id: str, request: bytes) -> bool:
-        return self.find(workflow_id) is None and is_known(self, workflow_id, request)
+    def repeats(engine: NodeState, workflow_id: str, mail: Any) -> bool:
+        return engine.find(workflow_id) is None and is_repeat(engine, workflow_id, mail)
 
-    patch.setattr(NodeState, "has_accepted", known)
+    patch.setattr(receiving, "is_repeat", repeats)
 
 
 def pauses_unheard(patch: pytest.MonkeyPatch) -> None:
@@ -82,7 +82,7 @@ def pauses_unheard(patch: pytest.MonkeyPatch) -> None:
 
 
 def cancels_unheard(patch: pytest.MonkeyPatch) -> None:
-    async def cancel(self: LocalDesk, workflow_id: str) -> None:
+    async def cancel(self: LocalDesk, workflow_id: str, at_ms: int) -> None:
         if await self._found(workflow_id) is not None:
             await self.resume(workflow_id)
         await self._recorded(partition_of(workflow_id), workflow_id)

@@ -82,7 +82,7 @@ async def test_an_answer_has_its_declared_type() -> None:
 @asynchronous
 async def test_answers_come_in_any_order_and_a_late_one_is_in_nobodys_way() -> None:
     gates = {str(n): asyncio.get_running_loop().create_future() for n in range(50)}
-    desk = ScriptedDesk(lambda name, workflow_id: gates[workflow_id] if name == "export" else None)
+    desk = ScriptedDesk(lambda name, workflow_id, *_: gates[workflow_id] if name == "export" else None)
     async with stations(ScriptedDesk(nobody), desk) as (a, b):
         calls = {n: asyncio.create_task(a.client.call(b.address, Export(n), SOON)) for n in gates}
         await until(lambda: len(desk.asked) == 50)
