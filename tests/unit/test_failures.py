@@ -404,3 +404,11 @@ def test_a_class_without_a_name_comes_back_with_all_of_its_bases(bases: tuple[ty
     error = returned(type("Local", bases, {})("no"))
     assert all(isinstance(again, base) for base in bases for again in (error, returned(error)))
     assert "__bases__" not in vars(error)
+
+
+def test_the_librarys_frames_are_known_where_it_is_installed_as_a_package(monkeypatch: pytest.MonkeyPatch) -> None:
+    packages = "/home/ann/shop/.venv/lib/python3.11/site-packages/"
+    monkeypatch.setattr(failures, "_HERE", f"{packages}durable/")
+    monkeypatch.setattr(failures, "_STANDARD", "/usr/lib/python3.11/")
+    assert failures.is_library(f"{packages}durable/runtime/calls.py") and failures.is_library("/usr/lib/python3.11/json/decoder.py")
+    assert not failures.is_library(f"{packages}shop.py") and not failures.is_library("/usr/lib/python3.11/site-packages/shop.py")
