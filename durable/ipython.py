@@ -32,6 +32,8 @@ DO_AWAIT = "{}(...) is async, and does nothing until you put `await` before it."
 _RED, _GREEN, _PLAIN = "\x1b[31m", "\x1b[32m", "\x1b[0m"
 _LINE = re.compile(r'  File "(.*)", line (\d+), in (.*)(?:\n\s*(.*))?')
 """The note with which a recorded exception names its line (`durable.journal.failures`)."""
+_ENDED = re.compile(r"""execution (?P<id>'.*?'|".*?") (?:of workflow .* failed|(?P<diverged>stops: ))""")
+"""The log's line about an execution that has failed or diverged."""
 
 
 def install(shell: Any) -> None:
@@ -46,13 +48,13 @@ def install(shell: Any) -> None:
     shell.events.register("pre_run_cell", lambda *_: log.hold())
     shell.events.register("post_run_cell", after_cell)
     if not shell.custom_exceptions:
-        shell.set_custom_exc((DurableError, TimeoutError, TypeError, ValueError, AttributeError), _show)
+        shell.set_custom_exc((DurableError, TimeoutError, TypeError, ValueError, AttributeError, KeyboardInterrupt), _show)
 
 
 # --- tracebacks
 
 
-def _show(shell: Any, kind: type, error: Exception, trace: TracebackType, tb_offset: int | None = None) -> None:
+def _show(shell: Any, kind: type, error: BaseException, trace: TracebackType, tb_offset: int | None = None) -> None:
     steps = list(traceback.walk_tb(trace))
     innermost = next(frame for frame, _ in reversed(steps) if _package(frame) not in sys.stdlib_module_names)
     hint = _hint(error, innermost)
@@ -74,9 +76,9 @@ def _render(shell: Any, error: BaseException, steps: list[tuple[FrameType, int]]
     """Return the lines from the cell down to the one that raised, then the error, its causes and its notes."""
     hidden = {"durable", "IPython", *sys.stdlib_module_names}
     lines = [(frame.f_code.co_filename, line, frame.f_code.co_name, "") for frame, line in steps if _package(frame) not in hidden]
-    said = [f"{_RED}{type(error).__name__}{_PLAIN}: {_harmless(str(error))}"]
+    said = [f"{_RED}{type(error).__name__}{_PLAIN}: {_harmless(str(error))}".removesuffix(": ")]
     for each in _with_causes(error, set()):
-        if each is not error and (str(each) not in str(error) or type(each).__name__ not in str(error)):
+        if each is not error and (str(each) or type(each).__name__) not in str(error):
             said.append(f"caused by {type(each).__name__}: {_harmless(str(each))}")
         for note in reversed(getattr(each, "__notes__", ())):  # each caller has added its line after that of its callee
             if found := _LINE.fullmatch(note):
@@ -106,7 +108,7 @@ def _harmless(text: str) -> str:
     return "".join(each if each.isprintable() else "\n  " if each == "\n" else ascii(each)[1:-1] for each in text)
 
 
-def _hint(error: Exception, frame: FrameType) -> str:
+def _hint(error: BaseException, frame: FrameType) -> str:
     """Explain the mistakes that a notebook invites."""
     if isinstance(error, ReplayError):
         return "" if isinstance(error, JournalCorrupted) else DIVERGED
@@ -135,7 +137,7 @@ class QuietLog(logging.Handler):
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
-        self._turn = threading.Lock()
+        self._turn = threading.RLock()
         self._held: list[logging.LogRecord] | None = None
         """The lines that wait for the end of the cell; None between cells."""
         self._raised = ""
@@ -164,16 +166,20 @@ class QuietLog(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         if self._is_configured(logging.getLogger(record.name)):
             return
-        message = str(record.msg)
-        if not re.match("execution %r (of workflow %r failed|stops: )", message):
-            sys.stderr.write(self.format(record) + "\n")
-            return
-        assert isinstance(record.args, tuple)
+        try:
+            self._print(record)
+        except Exception:
+            self.handleError(record)
+
+    def _print(self, record: logging.LogRecord) -> None:
+        ended = _ENDED.match(message := record.getMessage())
         with self._turn:
-            if self._held is not None:
+            if ended is None:
+                sys.stderr.write(self.format(record) + "\n")
+            elif self._held is not None:
                 self._held.append(record)
-            elif repr(record.args[0]) not in self._raised:
-                sys.stderr.write(record.getMessage() + (f"\n{DIVERGED}\n" if "stops" in message else "\n"))
+            elif ended["id"] not in self._raised:
+                sys.stderr.write(f"{message}\n{DIVERGED}\n" if ended["diverged"] else f"{message}\n")
 
     def _is_configured(self, logger: logging.Logger | None) -> bool:
         if logger is None:

@@ -38,6 +38,7 @@ async def test_the_code_of_a_delayed_execution_begins_after_the_delay() -> None:
     async with await open_node(park_after=0.0) as runtime:
         handle = await runtime.submit(tells_time, delay=0.05)
         assert await handle >= (await handle.metadata()).created_at + 50
+        assert (metadata := await handle.metadata()).begins_at == metadata.created_at + 50
 
 
 @asynchronous

@@ -36,6 +36,7 @@ runtime = await durable.open("memory:")""",
     + "\nhandle = orders.submit(approve)\nseen = handle.rows_after()"
     + "\nwhile seen.status.value != 'WAITING': seen = handle.rows_after(seen.position)",
     "timeout": "handle.result(timeout=0.01)",
+    "interrupt": "import os, threading\nthreading.Timer(0.2, os.kill, (os.getpid(), 2)).start()\nhandle.result()",
     "edited": APPROVE.format("after") + "\nhandle.send('go')\nhandle.result()",
     "await a handle": "await orders.submit(approve)",
     "await a list": "await orders.list()",
@@ -82,6 +83,7 @@ def test_an_edited_workflow_gets_the_hint_for_notebooks(shown: dict[str, str]) -
 
 def test_other_errors_of_the_library_lose_its_frames_too(shown: dict[str, str]) -> None:
     assert "TimeoutError" in shown["timeout"] and ".py" not in shown["timeout"]
+    assert "KeyboardInterrupt" in shown["interrupt"] and "blocking.py" not in shown["interrupt"]
 
 
 def test_mixing_blocking_calls_and_await_is_explained(shown: dict[str, str]) -> None:
