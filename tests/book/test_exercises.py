@@ -19,6 +19,8 @@ from bookstitch.drawn import importable
 from bookstitch.exercise import programs, tried
 from bookstitch.stage import answer
 
+pytestmark = pytest.mark.slow
+
 LIVE = REPOSITORY / "book" / "live"
 NAMES = sorted(path.parent.name for path in LIVE.glob("exercises/*/check.py"))
 CHAPTERS = "\n".join((REPOSITORY / f"{name}.md").read_text("utf8") for part in contents().values() for name in part)

@@ -91,6 +91,7 @@ def the_longest_wins(naive: ModuleType, patch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("without", [accept_all, one_is_enough, own_without_promises, the_longest_wins])
+@pytest.mark.slow
 def test_each_part_of_the_remedy_is_needed(
     naive: ModuleType, monkeypatch: pytest.MonkeyPatch, without: Callable[[ModuleType, pytest.MonkeyPatch], None]
 ) -> None:

@@ -64,6 +64,7 @@ def test_it_shows_what_the_live_owner_wrote_and_changes_nothing(engine: str, tmp
         assert owner.line() == str(b"v" * 1000)
 
 
+@pytest.mark.slow
 def test_while_the_owner_writes_at_full_speed_it_shows_one_instant(engine: str, tmp_path: Path) -> None:
     with child(BUSY_OWNER, f"{engine}:{tmp_path}") as owner:
         assert owner.line() == "busy"

@@ -135,6 +135,7 @@ for value in values:
 """
 
 
+@pytest.mark.slow
 def test_sets_have_the_same_bytes_in_every_process_however_deep_they_are() -> None:
     outputs = []
     for hash_seed in ("0", "1", "2", "3"):

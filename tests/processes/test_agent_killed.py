@@ -47,6 +47,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 def test_only_the_tool_that_was_running_runs_again(tmp_path: Path) -> None:
     with child(PROGRAM, tmp_path / "agents.db", "hangs") as first:
         assert [first.line(), first.line()] == ["model", "look_up"]

@@ -25,6 +25,8 @@ import pytest
 from durable.cluster import LocalCluster, MemberStatus
 from durable.errors import ClusterError
 
+pytestmark = pytest.mark.slow
+
 ALIVE, SUSPECT, DEAD, LEFT = MemberStatus
 SECRET = "a-secret-of-the-tests-1"
 

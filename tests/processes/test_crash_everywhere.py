@@ -19,6 +19,8 @@ from shapes import SHAPES
 from durable import NodeConfig
 from durable.testing import check_replay, crash_everywhere
 
+pytestmark = pytest.mark.slow
+
 TESTS = Path(__file__).parent.parent
 NAMES = list(SHAPES)
 GROUPS = {"even": NAMES[::2], "odd": NAMES[1::2]}  # two, so that two cores share them

@@ -17,6 +17,8 @@ from scenes import NOTEBOOKS, SCENES, Staged, staged, take_out, uncovered
 from durable.testing import crash_everywhere
 from durable.workflows.definition import REGISTRY
 
+pytestmark = pytest.mark.slow
+
 NAMES = list(SCENES)
 WRITTEN = "`workflow` is written 2 times, and 1 were found"
 GROUPS = {"even": NAMES[::2], "odd": NAMES[1::2]}  # two, so that two cores share them

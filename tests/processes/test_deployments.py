@@ -19,7 +19,10 @@ import yaml
 from fleets import DURABLE, SECRET, Fleet, eventually
 
 DEPLOY = Path(__file__).resolve().parents[2] / "book" / "examples" / "deploy"
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs many loopback addresses")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux", reason="needs many loopback addresses"),
+]
 
 
 class Node(NamedTuple):

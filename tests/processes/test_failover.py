@@ -155,6 +155,7 @@ def test_a_workflow_whose_owner_is_killed_goes_on_elsewhere_in_a_higher_epoch(tm
     on_cluster(3, body, tmp_path)
 
 
+@pytest.mark.slow
 def test_an_owner_that_stood_still_and_goes_on_commits_nothing(tmp_path: Path) -> None:
     async def body(bench: Bench, client: Any) -> None:
         await client.submit("failover-gated", GATE, workflow_id="w")
@@ -185,6 +186,7 @@ def test_an_owner_that_stood_still_and_goes_on_commits_nothing(tmp_path: Path) -
     on_cluster(3, body, tmp_path)
 
 
+@pytest.mark.slow
 def test_of_two_nodes_one_alone_accepts_nothing_loses_nothing_and_goes_on_with_the_other(tmp_path: Path) -> None:
     async def body(bench: Bench, client: Any) -> None:
         done = await accepted(client, "failover-quick", 3, "done")
@@ -300,6 +302,7 @@ def test_every_node_takes_what_belongs_to_another_and_answers_for_it(tmp_path: P
     on_cluster(3, body, tmp_path)
 
 
+@pytest.mark.slow
 def test_a_node_that_leaves_hands_over_what_it_owns(tmp_path: Path) -> None:
     async def body(bench: Bench, client: Any) -> None:
         await client.submit("failover-gated", GATE, workflow_id="w")

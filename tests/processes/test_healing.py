@@ -18,6 +18,8 @@ from chaos.members import FAULTS, storms
 
 from durable.cluster import ClusterConfig, ClusterNode, EventStream, LocalCluster, MemberChanged, MemberStatus, NodeAddress
 
+pytestmark = pytest.mark.slow
+
 ALIVE, SUSPECT, DEAD, LEFT = MemberStatus
 NAMES = tuple(f"node-{number}" for number in range(1, 6))
 

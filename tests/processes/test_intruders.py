@@ -30,6 +30,8 @@ from durable.transports.sockets import SocketTransport
 from durable.transports.tcp import FRAME_BYTES_MAX
 from durable.world import SystemEntropy
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).resolve().parents[2]
 ALIVE, SUSPECT, DEAD, LEFT = MemberStatus
 SECRET, OTHER_SECRET = "a-secret-of-the-tests-1", "another-secret-of-tests"

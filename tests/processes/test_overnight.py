@@ -25,7 +25,10 @@ from durable.cluster import ClusterClient
 from durable.errors import TooManyClients
 from durable.transports.descriptors import raise_limit
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs many loopback addresses, and prlimit")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux", reason="needs many loopback addresses, and prlimit"),
+]
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+import pytest
 from processes.test_failover import GATE, Bench, accepted, on_cluster, result_of
 
 from durable.journal.keys import partition_of
@@ -25,6 +26,7 @@ def ids_beside(workflow_id: str, count: int) -> list[str]:
     return [f"q{n}" for n in range(256 * 40 * count) if partition_of(f"q{n}") == wanted][:count]
 
 
+@pytest.mark.slow
 def test_an_owner_that_its_replicas_lost_and_others_see_is_replaced_and_its_work_is_done_once(tmp_path: Path) -> None:
     async def body(bench: Bench, client: Any) -> None:
         cluster, partition, quick = bench.cluster, partition_of("w"), ids_beside("w", QUICK)

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = Path(__file__).parents[1] / "ending_program.py"
 WAYS = {
     "asyncio.run": signal.SIGINT,

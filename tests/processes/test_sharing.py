@@ -25,6 +25,8 @@ import durable
 from durable import StoreLocked
 from durable.storage.card import Card, read_card
 
+pytestmark = pytest.mark.slow
+
 PATIENCE_S = 60.0
 WORKER = """
     import asyncio, os, sys, threading

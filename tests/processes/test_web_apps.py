@@ -25,6 +25,8 @@ import durable
 from durable import Status
 from durable.storage.card import read_card
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).resolve().parents[2]
 PATIENCE_S = 60
 BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "book/chapters/web-apps.md").read_text("utf8"), re.DOTALL)

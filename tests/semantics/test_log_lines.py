@@ -13,6 +13,8 @@ from nodes import Gate, asynchronous, held, open_node, until
 
 from durable import Context, Observer, RetryPolicy, WorkflowCancelled, WorkflowFailed, function, workflow
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _all(caplog: pytest.LogCaptureFixture) -> Iterator[None]:

@@ -46,6 +46,7 @@ async def with_finally(ctx: Context) -> str:
 
 
 @asynchronous
+@pytest.mark.slow
 async def test_finally_blocks_and_generators_have_no_effect_when_it_is_parked() -> None:
     NOTED.clear()
     async with await open_node(park_after=0.0) as runtime:

@@ -34,6 +34,8 @@ from durable.sim.world import SimWorld
 from durable.trials.journals import Journals
 from durable.trials.workloads import FEW, make_runner
 
+pytestmark = pytest.mark.slow
+
 NODES = 5
 SEEDS = range(1, 4)
 BOUNDS_S = {"lan": 3.0, "default": ClusterConfig.default().suspect_timeout + 3.0}

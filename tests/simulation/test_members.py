@@ -42,6 +42,7 @@ def suspected(beliefs: Beliefs) -> list[object]:
     return [belief for belief in beliefs.all if belief.member.status is MemberStatus.SUSPECT]
 
 
+@pytest.mark.slow
 def test_an_hour_at_five_percent_loss_costs_nobody_its_life(make: Callable[..., Made]) -> None:
     """SWIM, section 4.2: suspicion trades detection time for fewer false deaths; at 5 % loss none is left."""
     world, beliefs, _ = make(11, faults=Faults(loss=0.05))
@@ -79,6 +80,7 @@ def test_an_fsync_of_three_seconds_on_the_loop_costs_its_member_nothing(make: Ca
 
 
 @pytest.mark.parametrize(("members", "minutes"), [(5, 1), (10, 5), (20, 10)])
+@pytest.mark.slow
 def test_two_halves_that_buried_each_other_find_each_other(make: Callable[..., Made], members: int, minutes: int) -> None:
     for seed in range(1 if members > 10 else 2):
         world, _, agree = make(seed, members)

@@ -29,6 +29,7 @@ from durable.sim.records import Sent
 LAN = Tuning(interval_s=0.1, suspect_timeout_s=0.5)
 
 
+@pytest.mark.slow
 def test_a_crash_is_first_noticed_after_e_over_e_minus_1_periods() -> None:
     """SWIM, section 3.1: however many members there are, somebody pings the dead one in its first period with
     probability
@@ -110,6 +111,7 @@ def test_pauses_of_six_seconds_cost_nobody_of_five_its_life() -> None:
             assert seen.false_deaths == 0
 
 
+@pytest.mark.slow
 def test_a_member_that_pauses_two_seconds_at_a_time_buries_hardly_anybody_with_lifeguard() -> None:
     """Lifeguard, evaluation: false positives at a slow member fall by more than an order of magnitude."""
     seen = pauses(50, 1, pause_s=2.0, awake_s=(0.05, 0.2), run_s=600.0)
@@ -117,6 +119,7 @@ def test_a_member_that_pauses_two_seconds_at_a_time_buries_hardly_anybody_with_l
     assert seen.false_deaths <= 2
 
 
+@pytest.mark.slow
 def test_and_many_without_it_where_rumours_are_scarce(monkeypatch: pytest.MonkeyPatch) -> None:
     """The same pauses with a third of our gossip budget: refutations get lost. What Lifeguard is worth.
 
@@ -136,6 +139,7 @@ def test_and_many_without_it_where_rumours_are_scarce(monkeypatch: pytest.Monkey
     assert with_lifeguard <= without / 3
 
 
+@pytest.mark.slow
 def test_a_member_that_hardly_ever_runs_accuses_itself_first() -> None:
     """Lifeguard, "Local Health Aware Probe", and the stall rule: a slow member finds its acks unread.
 

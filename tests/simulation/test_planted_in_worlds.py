@@ -14,6 +14,8 @@ from plantedbugs import PLANTED
 
 from durable.trials.runs import Played, play
 
+pytestmark = pytest.mark.slow
+
 STORM = "storm"
 """Any faults, at any moment."""
 

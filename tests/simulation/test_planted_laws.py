@@ -20,6 +20,8 @@ from durable.trials.journals import Journals
 from durable.trials.runs import SCENES, Played, play
 from durable.trials.workloads import WITNESSED_EVERY, make_runner, partitions_in
 
+pytestmark = pytest.mark.slow
+
 WORKFLOWS = SCENES["workflows"]
 LATE = replace(WORKFLOWS, kinds={kind: FAULTS[kind] for kind in ("delay", "one-way cut", "pause")})
 """Answers come late, or not at all: whoever asked asks again."""

@@ -36,6 +36,7 @@ def here(request: pytest.FixtureRequest) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("hash_seed", ["1", "4242"])
+@pytest.mark.slow
 def test_a_seed_replays_to_the_byte_under_another_hash_seed(here: tuple[str, str], hash_seed: str) -> None:
     what, said = here
     assert len(said.splitlines()) == len(SEEDS)

@@ -17,6 +17,8 @@ from replicamutations import world_class
 from replicaplots import PLOTS, plotted
 from replicaworld import KINDS, ReplicaWorld, Violation
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 80
 
 CAUGHT_WITHIN = {

@@ -26,6 +26,7 @@ SEEDS = 12
 
 
 @pytest.mark.parametrize("scene", ["members", "workflows"])
+@pytest.mark.slow
 def test_no_law_is_broken_in_a_dozen_fresh_storms(scene: str) -> None:
     first = int.from_bytes(os.urandom(3), "big")
     for seed in range(first, first + SEEDS):
@@ -113,6 +114,7 @@ def test_a_failing_seed_is_reported_with_the_command_that_replays_it(monkeypatch
 
 
 
+@pytest.mark.slow
 def test_a_client_that_is_cut_off_when_a_storm_begins_tries_again_until_it_is_let_in() -> None:
     """Found by seed 93001126: a partition came before a client had been answered by anybody."""
     scene = SCENES["workflows"]

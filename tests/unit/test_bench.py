@@ -21,6 +21,8 @@ from bench.__main__ import main
 from bench.loopback import LoopbackClient
 from bench.workloads import CURVES, PEERS, WORKLOADS, Size, Workload
 
+pytestmark = pytest.mark.slow
+
 THREE = ("durable", "dbos", "restate")
 
 

@@ -485,6 +485,7 @@ def test_ctrl_c_ends_a_start_a_call_and_a_close_and_the_store_is_whole(tmp_path:
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # an event loop interrupted while it was made
+@pytest.mark.slow
 def test_ctrl_c_at_any_moment_leaves_nobody_waiting(tmp_path: Path) -> None:
     """Interrupt a program where Python may do it: as a function begins, and as one that is written in C returns."""
 

@@ -21,6 +21,8 @@ from chaos.watch import FAILOVER_BOUND_S, Failover, PartialCut, cuts_to_choose, 
 from durable.membership.member import MemberStatus
 from durable.replication.roles import Role
 
+pytestmark = pytest.mark.slow
+
 INF = float("inf")
 ALIVE, DEAD = MemberStatus.ALIVE, MemberStatus.DEAD
 

@@ -176,6 +176,7 @@ def replayed(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=folder, capture_output=True, text=True)
 
 
+@pytest.mark.slow
 def test_replay_exits_0_when_all_is_as_recorded_and_1_on_drift(tmp_path: Path) -> None:
     journal = export_of(tmp_path, 0.01)
     for target in ("app:order", "app"):

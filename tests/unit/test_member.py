@@ -60,6 +60,7 @@ def test_the_order_is_total_whoever_says_it(one: Claim, other: Claim) -> None:
 
 
 @given(st.lists(CLAIMS, min_size=1, max_size=6), st.randoms(use_true_random=False))
+@pytest.mark.slow
 def test_merging_commutes_is_associative_and_idempotent(claims: list[Claim], random) -> None:  # type: ignore[no-untyped-def]
     """SWIM, section 4.2: whoever hears the same claims, in any order and any number of times, believes the
     same.

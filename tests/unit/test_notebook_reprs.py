@@ -102,6 +102,7 @@ def test_every_figure_is_well_formed_also_with_hostile_names(index: int) -> None
 
 
 @pytest.mark.parametrize("index", range(9))
+@pytest.mark.slow
 def test_a_figure_is_the_same_twice_and_shows_no_address_path_or_date(index: int) -> None:
     one, two = (figures("charge", "no answer")[index] for _ in range(2))
     assert (one.html, str(one)) == (two.html, str(two))

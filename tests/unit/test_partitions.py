@@ -27,6 +27,7 @@ def test_the_partition_of_256_is_the_first_byte_of_the_hash() -> None:
 
 
 @given(st.text(), st.integers(1, 1000))
+@pytest.mark.slow
 def test_a_key_lies_in_its_slice(key: str, partitions: int) -> None:
     partition = partition_of(key, partitions)
     assert first_hash(partition, partitions) <= hash_of(key)
@@ -35,6 +36,7 @@ def test_a_key_lies_in_its_slice(key: str, partitions: int) -> None:
 
 
 @given(st.integers(1, 1000))
+@pytest.mark.slow
 def test_slices_are_equal_to_within_one_value(partitions: int) -> None:
     starts = [first_hash(partition, partitions) for partition in range(partitions)] + [2**64]
     widths = {after - before for before, after in pairwise(starts)}
@@ -42,6 +44,7 @@ def test_slices_are_equal_to_within_one_value(partitions: int) -> None:
 
 
 @given(st.text())
+@pytest.mark.slow
 def test_every_key_of_a_partition_has_the_same_nodes(key: str) -> None:
     ring = ten()
     twin = next(f"k{i}" for i in range(100_000) if partition_of(f"k{i}") == partition_of(key))

@@ -43,6 +43,8 @@ from durable.membership.member import NodeAddress, NodeId
 from durable.storage import InMemoryStore, open_store
 from durable.storage.recovery import Copy, copies_in, furthest, is_sure, recover, writes_of
 
+pytestmark = pytest.mark.slow
+
 NAMES = ("left-1", "left-2", "left-3")
 PATIENCE_S = 60.0
 

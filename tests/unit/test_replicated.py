@@ -361,6 +361,7 @@ def appends(frame: bytes) -> list[Append]:
 
 
 @pytest.mark.parametrize("everywhere", [False, True])
+@pytest.mark.slow
 def test_large_entries_of_one_turn_travel_in_frames_of_their_own(everywhere: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     size, count = 12 << 20, 4
 

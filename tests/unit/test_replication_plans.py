@@ -12,6 +12,8 @@ from durable.copies.tuning import ReplicationTuning
 from durable.membership.member import NodeId
 from durable.replication.roster import DOUBLINGS_MAX, Planner
 
+pytestmark = pytest.mark.slow
+
 PATIENCE_S = ReplicationTuning().planning_patience_s
 
 

@@ -56,6 +56,7 @@ async def live(store: InMemoryStore, for_s: float, **config: Any) -> None:
 
 @pytest.mark.parametrize("zone", ["Australia/Lord_Howe", "Pacific/Chatham", "Antarctica/Troll"])
 @in_virtual_time
+@pytest.mark.slow
 async def test_a_daily_job_runs_once_a_day_for_a_year_although_its_time_is_skipped_or_repeated(zone: str) -> None:
     cron = {"Australia/Lord_Howe": "15 2 * * *", "Pacific/Chatham": "0 3 * * *", "Antarctica/Troll": "30 1 * * *"}[zone]
     schedule("daily", report, cron=cron, zone=zone)

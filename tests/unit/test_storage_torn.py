@@ -18,6 +18,8 @@ from durable.storage.diskstore import MARK_BYTES, DiskStore
 from durable.storage.holding import SYNCED
 from durable.storage.torn import _masked, crc32c, logs_of, read_mark, records
 
+pytestmark = pytest.mark.slow
+
 PAGE = 4096
 Damage = Callable[[bytes, int], bytes]
 

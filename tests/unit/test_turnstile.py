@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from math import inf
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -19,6 +20,7 @@ EVENTS = st.tuples(st.sampled_from(["ask", "ask", "ask", "begin", "begin", "leav
     st.lists(st.tuples(st.integers(1, 9), st.integers(1, 4)), max_size=2),
     st.lists(EVENTS, min_size=15, max_size=50),
 )
+@pytest.mark.slow
 def test_it_admits_a_ticket_exactly_when_there_is_room(
     at_once: int | None, windows: list[tuple[int, int]], events: list[tuple[str, int]]
 ) -> None:
