@@ -4,7 +4,8 @@ A side effect does not run again in a replay. If it changes an object of the wor
 ``deps``, then those changes have to be recorded with its result.
 
 Only *data* is followed: lists, dicts, sets, tuples, dataclasses and their like, and other objects that hold nothing but data. An
-object that holds a socket, a lock or a function is a *service*, and its inner state is none of the journal's business.
+object that holds a socket, a lock or a function is a *service*. If its class is the author's own, its public attributes are
+followed as far as they are data. The rest of a service is none of the journal's business.
 
 >>> cart = {"items": ["violin"]}
 >>> before = Contents(cart)
@@ -52,17 +53,24 @@ _Place = tuple[Any, ...]
 class _Node(msgspec.Struct, eq=False):
     value: Any
     parts: dict[Any, _Node] | None = None
-    """What it held, by key, index or name. None if it is immutable, or a service."""
+    """What it held, by key, index or name. None if it is immutable, or a service of a library."""
     is_data: bool = True
     """False if it is a service, or holds one."""
+    is_service: bool = False
+
+    def shows(self, key: Any) -> bool:
+        """Whether a change of this part counts."""
+        if not self.is_service or self.parts is None:
+            return True
+        return not key.startswith("_") and (key not in self.parts or self.parts[key].is_data)
 
 
 class Contents:
-    """What ``value`` holds now. The objects that an ``earlier`` one followed are followed again, whatever they hold now."""
+    """What ``value`` holds now. The objects that were data at an ``earlier`` time are followed, whatever they hold now."""
 
     def __init__(self, value: Any, earlier: Contents | None = None) -> None:
         self._nodes: dict[int, _Node] = {}
-        self._followed = {key for key, node in earlier._nodes.items() if node.parts is not None} if earlier else set()
+        self._followed = {key for key, node in earlier._nodes.items() if node.is_data} if earlier else set()
         if _is_the_authors(type(value)):
             self._followed.add(id(value))
         self._root = self._node(value, 0)
@@ -82,9 +90,9 @@ class Contents:
         for key, item in held.items():
             parts[key] = self._node(item, depth + 1)
             node.is_data &= parts[key].is_data
-            if not (node.is_data or may_hold_services):
+            if not (node.is_data or may_hold_services or _is_the_authors(type(value))):
                 return node
-        node.parts = parts
+        node.parts, node.is_service = parts, not (node.is_data or may_hold_services)
         return node
 
     def changes(self, later: Contents, what: str, *, strict: bool = True) -> list[str]:
@@ -126,9 +134,10 @@ def _differences(old: _Node, new: _Node, place: _Place, seen: set[int]) -> Itera
     elif old.parts is not None and new.parts is not None and id(old) not in seen:
         seen.add(id(old))
         kept = _kept(old.parts, new.parts) if isinstance(old.value, dict) else old.parts.keys() & new.parts.keys()
-        yield from (((*place, key), None) for key in reversed(old.parts) if key not in kept)
+        yield from (((*place, key), None) for key in reversed(old.parts) if key not in kept and old.shows(key))
         for key, part in new.parts.items():
-            yield from _differences(old.parts[key], part, (*place, key), seen) if key in kept else [((*place, key), part)]
+            if old.shows(key) and new.shows(key):
+                yield from _differences(old.parts[key], part, (*place, key), seen) if key in kept else [((*place, key), part)]
 
 
 def _kept(old: dict[Any, _Node], new: dict[Any, _Node]) -> set[Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import queue
 import threading
 from collections import Counter, deque
 from collections.abc import Callable
@@ -79,9 +80,15 @@ def test_only_what_is_new_is_recorded_even_in_a_cycle() -> None:
     assert changes_of(items, lambda items: items.append("bow")) == ['[[1001],"bow"]']
 
 
-def test_the_inside_of_a_service_is_left_alone() -> None:
-    deps = Plain(pool=Plain(lock=threading.Lock()))
-    assert changes_of(deps, lambda deps: deps.pool.items.append(1)) == []
+def test_of_a_service_only_the_public_data_is_followed() -> None:
+    deps = Plain(shop=Plain(free=[threading.Lock()], _token="old", session=None), queue=queue.Queue())
+    for change in (
+        lambda deps: vars(deps.shop).update(_token="new", session=threading.Lock()),
+        lambda deps: deps.shop.free.pop(),
+        lambda deps: deps.queue.put(1),
+    ):
+        assert changes_of(deps, change) == []
+    assert changes_of(deps, lambda deps: deps.shop.items.append(1)) == ['[["shop","items",0],1]']
     assert changes_of(deps, lambda deps: deps.items.append(1)) == ['[["items",0],1]']
     assert changes_of(deps, lambda deps: setattr(deps, "_connection", threading.Lock())) == []
 
