@@ -51,3 +51,10 @@ async def test_a_cancel_and_a_message_come_before_calls_and_later_timers(db: Sch
         with pytest.raises(WorkflowCancelled):
             await worker.handle("queued")
     assert "queued" not in CALLED
+
+
+@asynchronous
+async def test_a_worker_that_counts_crashes_closes(db: Schema) -> None:
+    """It has a gate, but none of the rows that a folder keeps for limits."""
+    async with durable.open(db.url, NodeConfig(max_crashes=3)) as worker:
+        assert worker._engine.calls.limited() == {}

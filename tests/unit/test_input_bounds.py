@@ -66,7 +66,7 @@ class Pair:
     right: Any
 
 
-@pytest.mark.parametrize("wrap", [lambda inner: [inner], lambda inner: {"]": inner}, lambda inner: Pair(inner, 1 if inner == 1 else {1})])
+@pytest.mark.parametrize("wrap", [lambda inner: [inner], lambda inner: {"]": inner}, lambda inner: Pair(inner, inner == 1 or {1})])
 @in_virtual_time
 async def test_the_deepest_input_goes_everywhere_and_a_deeper_one_is_refused(wrap: Callable[[Any], Any]) -> None:
     async with await open_node() as node:
