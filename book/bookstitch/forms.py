@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -81,18 +82,33 @@ def script(code: str) -> str:
     return f'<div></div><script>new Function("element", {quoted})(document.currentScript.previousElementSibling)</script>'
 
 
-def terminal_text(text: str, block: nodes.Element) -> nodes.Element:
-    """Return a block of text with its styles for HTML, and ``block``, which has none, for the other builders."""
+def styled(text: str, block: nodes.Element) -> nodes.Element:
+    """Return a block of plain text with its styles restored for HTML.
+
+    MyST-NB's lexer for outputs knows only some of the styles, and drops blank lines at either end.
+    """
+    if block.get("language") != "myst-ansi" or not ("\x1b" in text or text.startswith("\n") or text.endswith("\n\n")):
+        return block
     markup = f'<div class="highlight"><pre><span></span>{ansi.html(text)}</pre></div>'  # a browser skips a newline after <pre>
-    styled = nodes.raw("", markup, format="html", classes=["highlight-myst-ansi", "notranslate"])
-    forms = nodes.container("", styled, mime_type=HTML), nodes.container("", block, mime_type=TEXT)
-    return nodes.container("", *forms, nb_element="mime_bundle")
+    raw = nodes.raw("", markup, format="html", classes=[*block["classes"], "highlight-myst-ansi", "notranslate"])
+    forms = nodes.container("", raw, mime_type=HTML), nodes.container("", block, mime_type=TEXT)
+    return nodes.container("", *forms, nb_element="mime_bundle")  # MyST-NB chooses between them, by the builder
 
 
 class Elements(NbElementRenderer):  # type: ignore[misc]
-    """MyST-NB's renderer of outputs, for which LaTeX is text with formulas in it, and not always one formula."""
+    """MyST-NB's renderer of outputs, with JupyterLab's reading of text and of LaTeX."""
+
+    def render_stdout(self, output: Any, *place: Any) -> list[nodes.Element]:
+        return [styled(output.text, block) for block in super().render_stdout({"text": ansi.plain(output.text)}, *place)]
+
+    def render_stderr(self, output: Any, *place: Any) -> list[nodes.Element]:
+        return [styled(output.text, block) for block in super().render_stderr({"text": ansi.plain(output.text)}, *place)]
+
+    def render_text_plain(self, data: MimeData) -> list[nodes.Element]:
+        return [styled(data.string, block) for block in super().render_text_plain(replace(data, content=ansi.plain(data.string)))]
 
     def render_text_latex(self, data: MimeData) -> list[nodes.Element]:
+        """LaTeX is text with formulas in it. MyST-NB takes all of it for one formula."""
         parts = list(FORMULA.finditer(data.string.strip()))
         box = nodes.container(classes=["output", "text_latex"])
         paragraph = None  # the one that takes the next words or inline formula

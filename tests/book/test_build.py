@@ -16,6 +16,8 @@ from pathlib import Path
 import pytest
 from bookmaker import Book, code, markdown, printed, ran, write_thirteen_demos
 
+pytestmark = pytest.mark.slow
+
 
 def marker(number: object) -> str:
     return f'<!-- @demo:num="{number}" -->\n'
@@ -105,6 +107,7 @@ def test_a_marker_in_code_is_no_marker(book: Book) -> None:
     assert built.status == 0, built.text
 
 
+@pytest.mark.quick
 def test_parameters_reach_every_notebook(book: Book) -> None:
     book.configure(parameters={"nodes": 5})
     book.notebook("01-a", code("nodes = 3", "parameters"), code("print('nodes:', nodes)"))

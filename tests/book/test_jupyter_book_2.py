@@ -147,7 +147,7 @@ def test_outputs_keep_their_order_and_tags_remove_what_they_say(mine: MystBook) 
     mine.saved(
         "00-outputs",
         markdown("An opening."),
-        markdown("# The `title`\n\nA claim.[^1]\n\n[^1]: A note."),
+        markdown("# Ada's `title`\n\nA claim.[^1]\n\n[^1]: A note."),
         ran("loop()", printed("one "), printed("\x1b[?25ltwo\n"), table, printed("1%\r"), warning, printed("100%"), table),
         ran("quiet()", printed("1%\r"), warning, printed("100%"), tags=("remove-stderr", "remove-input")),
         ran("secret()", printed("secret"), tags=("remove_cell",)),
@@ -162,7 +162,7 @@ def test_outputs_keep_their_order_and_tags_remove_what_they_say(mine: MystBook) 
     mine.built()
     *pieces, widget, note, own_note = list(shown(mine.tree()))[1:]
     assert pieces == [
-        *("Demo 0: The title", " (saved output) ", "00-outputs.ipynb", "An opening.", "A claim."),
+        *("Demo 0: Ada's title", " (saved output) ", "00-outputs.ipynb", "An opening.", "A claim."),
         *("loop()", "one two\n", "<b>table</b>", "1%", "warning", "100%", "<b>table</b>", "100%", "kept()"),
         *("data", '{\n  "a": 1\n}', "frame", "<iframe src='data:text/plain;base64,YmVzaWRl'>", "slider"),
     ]

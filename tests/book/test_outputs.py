@@ -119,6 +119,7 @@ KIND = st.sampled_from(["stdout", "stdout", "stderr", "text/plain", "text/html"]
 OUTPUTS = st.lists(st.tuples(KIND, TEXT), min_size=1, max_size=9)
 
 
+@pytest.mark.slow
 @settings(max_examples=3, deadline=None, derandomize=True, phases=[Phase.generate], suppress_health_check=list(HealthCheck))
 @given(st.lists(OUTPUTS, min_size=25, max_size=25))
 def test_any_sequence_of_outputs_keeps_its_order_and_its_text(cells: list[list[tuple[str, str]]]) -> None:

@@ -35,6 +35,7 @@ class Session:
         self.pages: dict[Path, Page] = {}  # every file that MyST has read, including the notebooks
         self.build: Build | None = None  # None while `failures` keep the book from being opened
         self.failures: list[str] = []
+        self.is_judged = False  # whether the problems were told since the last page was read
         self.refresh()
 
     def refresh(self) -> None:
@@ -55,7 +56,11 @@ class Session:
             if question["preview"] and path in self.pages:  # a file has changed
                 self.refresh()
             self.pages[path] = read(self.build, path, question["tree"]) if self.build else Page()
+            self.is_judged = False
             return {"tree": question["tree"]}
+        if self.is_judged:  # MyST asks once for every page
+            return {}
+        self.is_judged = True
         problems = self.problems()
         if self.report:
             Path(self.report).write_text(json.dumps(problems), "utf8")

@@ -5,6 +5,7 @@ Read next: `page`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -65,7 +66,7 @@ def fill(settings: Settings, demo: Demo, notebook: Any, tree: Node) -> None:
 def is_title(heading: Node, demo: Demo) -> bool:
     """Whether the first heading in a tree is the title. MyST has already removed a title that opens the notebook."""
     words = "".join(node.get("value", "") for node in walk(heading))
-    return bool(title(demo)) and words.replace("$", "") == title(demo).replace("$", "")
+    return bool(title(demo)) and re.sub(r"\W", "", words) == re.sub(r"\W", "", title(demo))  # MyST changes the punctuation
 
 
 def take_footnotes(demo: Demo, tree: Node) -> list[Node]:

@@ -6,6 +6,7 @@ Read next: `__main__`.
 
 from __future__ import annotations
 
+import os
 import re
 from pathlib import Path
 from typing import Any
@@ -31,6 +32,7 @@ class Stitcher:
 
     def __init__(self, build: Build, path: Path) -> None:
         self.build, self.settings, self.page = build, build.settings, Page()
+        self.folder = path.parent
         self.file = path  # the page, or the file that it includes at this point
         self.line = 1  # no later node of that file is above this line
 
@@ -121,7 +123,7 @@ class Stitcher:
         """Return the box that shows a whole notebook, and make it the target `demo-N`."""
         self.page.markers.append((demo.number, where))
         name = f"demo-{demo.number}"
-        url = "/" + quote(self.settings.name(demo.path))
+        url = quote(os.path.relpath(demo.path, self.folder))
         source = wrapped("link", {"type": "inlineCode", "value": demo.path.name}, url=url, static=True)
         between = text(" (saved output) " if demo.saved else " ")
         head = wrapped("paragraph", wrapped("strong", text(self.heading(demo))), between, source)

@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 
 const ARGUMENTS = process.argv.slice(2);
 const COMMAND = ARGUMENTS.find((word) => ["build", "start", "clean", "init"].includes(word));
-const PREVIEW = COMMAND === "start";
+const PREVIEW = COMMAND === "start" || ARGUMENTS.includes("--watch");
 
 // MyST exits with 0 after an error message, so a fault must end the process.
 function stop(message) {
