@@ -229,18 +229,18 @@ def test_a_mistake_is_refused_where_it_is_written(mistake: Callable[[], object],
 
 
 @ONCE
-@pytest.mark.parametrize("apart_s", [0.0, 0.01])
+@pytest.mark.parametrize("newest_first", [False, True])
 @in_virtual_time
-async def test_the_queue_keeps_its_order_across_a_restart_with_more_calls_than_slots(apart_s: float, once: bool) -> None:
-    service, store = Service(60, limit=Limit(at_once=1), once=once), InMemoryStore.open()
+async def test_the_queue_keeps_its_order_across_a_restart_with_more_calls_than_slots(newest_first: bool, once: bool) -> None:
+    service, store = Service(60, limit=Limit(at_once=1, priority=lambda n: n * newest_first), once=once), InMemoryStore.open()
     async with await open_node(store, max_concurrent_workflows=3, drain=100) as node:
         for n in range(30):
             await node.submit(calls, n, f"call-{n}")
-            await asyncio.sleep(apart_s)
+            await asyncio.sleep(0.01 * newest_first)  # otherwise all within one millisecond
         await asyncio.sleep(5)
     async with await open_node(store, max_concurrent_workflows=3) as node:
         await asyncio.gather(*(node.handle(f"call-{n}") for n in range(30)))
-    assert service.order == list(range(30))
+    assert service.order == [0, *sorted(range(1, 30), reverse=newest_first)]
 
 
 @in_virtual_time
