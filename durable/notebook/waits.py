@@ -25,6 +25,7 @@ def timeouts(journal: Sequence[JournalEntry]) -> dict[int, JournalEntry]:
         receive.sequence_number: timer
         for receive, timer in pairwise(journal)
         if (receive.entry_type, timer.entry_type) == (EntryType.RECEIVE, EntryType.SLEEP)
+        and timer.name != "until_ms"  # `sleep_until` holds a moment, and a timeout never does
         and (receive.timestamp, receive.where) == (timer.timestamp, timer.where)
     }
 

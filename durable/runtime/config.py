@@ -59,8 +59,9 @@ class NodeConfig:
     declare_schedules: bool = True
     """Whether the schedules that this process declares go into this store. Turn it off for a second store, or in tests."""
     max_crashes: int | None = None
-    """Fail a call with ``ProcessDied`` once the process has died this many times in a row while the call ran; at least 3. By
-    default a call always runs again, because a process cannot tell its own crash from a kill by somebody else."""
+    """Fail a call once the process has died this many times in a row while the call ran; at least 3. The workflow gets a
+    `FunctionFailed` whose ``error_type`` is "ProcessDied". By default a call always runs again, because a process cannot tell
+    its own crash from a kill by somebody else."""
     crash_window: float = 10.0
     """With ``max_crashes``: a crash counts against a call only this soon after the call began, and a suspect runs alone for at most
     this long."""

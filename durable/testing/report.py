@@ -96,7 +96,7 @@ class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
         return [
             (
                 self._place(line),
-                f"{line.entry_type.value} {line.name}",
+                "SLEEP" if line.entry_type is EntryType.SLEEP else f"{line.entry_type.value} {line.name}",
                 _runs(line),
                 "yes" if line.same else "NO",
             )

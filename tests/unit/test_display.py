@@ -10,6 +10,7 @@ import logging
 import typing
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -213,3 +214,18 @@ def test_tables_hand_out_all_their_rows_as_plain_records(orders: durable.Opening
     others += [notebook.membership_matrix({"node-1": {"node-2": dead}}), notebook.retry_delays(RetryPolicy(), [1])]
     for figure in (*others, notebook.replay_table()):
         assert figure.records and json.loads(json.dumps(figure.records)) == figure.records
+
+
+@durable.workflow
+async def before_friday(ctx: Context) -> None:
+    await ctx.first(answer=ctx.receive("approval"), late=ctx.sleep_until(ctx.now() + timedelta(days=2)))
+
+
+def test_a_deadline_beside_a_receive_is_shown_as_the_time_that_is_left() -> None:
+    async def waiting() -> str:
+        async with durable.open("memory:") as runtime:
+            handle = await runtime.submit(before_friday)
+            await asyncio.sleep(1)
+            return str(await handle.journal())
+
+    assert "SLEEP 2 d " in " ".join(durable.testing.run(waiting()).split())
