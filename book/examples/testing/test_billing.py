@@ -30,8 +30,14 @@ def test_a_customer_who_cancels_in_time_pays_nothing(bank):
     bank.assert_not_called()
 
 
+def flaky(customer):
+    if durable.current_call().attempt < 3:
+        raise ConnectionError("the bank does not answer")
+    return "paid"
+
+
 def test_a_charge_that_fails_is_tried_again(bank):
-    bank.side_effect = [ConnectionError, ConnectionError, "paid"]
+    bank.side_effect = flaky
     assert run(subscription()) == "paid"
     assert bank.call_count == 3
 
@@ -45,5 +51,6 @@ def test_the_audit_runs_once_a_week():
     assert len(run(four_weeks())) == 4
 
 
-def test_no_crash_changes_the_result():
-    crash_everywhere(subscribe, "ada").check()
+def test_no_crash_changes_the_result(bank):
+    bank.side_effect = flaky
+    crash_everywhere(subscribe, "ada", reset=bank.reset_mock).check()
