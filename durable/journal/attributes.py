@@ -125,7 +125,7 @@ def _data(value: Any) -> Any:
     if isinstance(value, enum.Enum):
         form = {_TYPE: name_of(kind), _VALUE: value.value if isinstance(value, enum.Flag) else value.name}
     else:
-        form = {_TYPE: name_of(kind), _VALUE: value_type(kind).encode(value, bytes_max=BYTES_MAX).decode()}
+        form = {_TYPE: name_of(kind), _VALUE: value_type(kind).encode(value).decode()}
     again = _read(form)
     if type(again) is not kind or again != value:
         raise TypeError(f"a {kind.__qualname__} would come back as another value")

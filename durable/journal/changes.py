@@ -85,6 +85,8 @@ class Contents:
         held = {} if isinstance(value, type | types.ModuleType | types.FunctionType) else _parts(value)
         if depth > DEPTH_MAX or not (held or may_hold_services):
             node.is_data = False
+            if depth <= DEPTH_MAX and not callable(value) and _is_the_authors(type(value)):  # it may get attributes later
+                node.parts, node.is_service = {}, True
             return node
         parts = {}
         for key, item in held.items():
@@ -101,14 +103,19 @@ class Contents:
         If a new value has no JSON form, this raises `EncodingError`, which calls the whole ``what``; without ``strict``, it leaves
         that change out. A service in a private attribute is always left out: it is a connection that was opened on first use.
         """
-        found = []
+        found, copied = [], {}
         for place, node in _differences(self._root, later._root, (), set()):
             try:
                 found.append(attributes.to_json([[*place]] if node is None else [[*place], node.value]).decode())
+                if node is not None and node.parts is not None:
+                    copied[place] = node
             except Exception as error:
                 is_private = any(isinstance(key, str) and key.startswith("_") for key in place)
                 if strict and not (is_private and node is not None and not node.is_data):
                     raise EncodingError(f"{'.'.join(map(str, (what, *place)))} cannot be recorded: {error}") from error
+        for place, home in _shared(later._root, copied):
+            with suppress(Exception):  # a key has no JSON form
+                found.append(attributes.to_json([[*place], "is", [*home]]).decode())
         return found
 
 
@@ -116,14 +123,41 @@ def apply(value: Any, changes: list[str]) -> None:
     """Make the changes that `Contents.changes` has found. Making one twice does no harm."""
     for change in changes:
         (*way, key), *new = attributes.from_json(change.encode())
-        holder = value
-        for step in way:
-            holder = holder[step] if isinstance(holder, dict | list | deque | tuple) else _parts(holder)[step]
-        if new:
-            _put(holder, key, *new)
+        if len(new) == 2:
+            with suppress(LookupError, AttributeError):  # the copy lacks it, as it lacks a model's private attributes
+                _put(_at(value, way), key, _at(value, new[1]))
+        elif new:
+            _put(_at(value, way), key, *new)
         else:
+            holder = _at(value, way)
             with suppress(LookupError, AttributeError):
                 _remove(holder, key)
+
+
+def _at(value: Any, place: list[Any]) -> Any:
+    for step in place:
+        value = value[step] if isinstance(value, dict | list | deque | tuple) else _parts(value)[step]
+    return value
+
+
+def _shared(root: _Node, copied: dict[_Place, _Node]) -> Iterator[tuple[_Place, _Place]]:
+    """JSON makes copies. Yield each place in them whose object is also at another place, with that other place."""
+    homes: dict[int, _Place] = {}
+
+    def visit(node: _Node, place: _Place) -> Iterator[tuple[_Place, _Place]]:
+        homes[id(node)] = place
+        for key, part in (node.parts or {}).items():
+            if part.parts is None or isinstance(node.value, set) or not node.shows(key) or (*place, key) in copied:
+                continue
+            if id(part) not in homes:
+                yield from visit(part, (*place, key))
+            elif not isinstance(node.value, tuple):
+                yield (*place, key), homes[id(part)]
+
+    if copied:
+        list(visit(root, ()))  # outside of the copies, a replay shares the same objects already
+    for place, node in copied.items():
+        yield from [(place, homes[id(node)])] if id(node) in homes else visit(node, place)
 
 
 def _differences(old: _Node, new: _Node, place: _Place, seen: set[int]) -> Iterator[tuple[_Place, _Node | None]]:

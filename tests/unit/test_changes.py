@@ -96,3 +96,38 @@ def test_of_a_service_only_the_public_data_is_followed() -> None:
 def test_data_without_a_json_form_is_refused_with_its_place() -> None:
     with pytest.raises(EncodingError, match=r"deps\._cart\.0 cannot be recorded"):
         changes_of(Plain(_cart=[]), lambda deps: deps._cart.append(Plain()))
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda cart: cart.update(chosen=cart["lines"][0]),
+        lambda cart: cart["lines"].pop(0),
+        lambda cart: cart["lines"].reverse(),
+        lambda cart: cart.update(lines=[*cart["lines"]]),
+        lambda cart: (cart["lines"].append(line := Slotted()), cart.update(chosen=line)),
+        lambda cart: cart.update(chosen=Slotted(cart["lines"][0].items)),
+    ],
+)
+def test_an_object_in_two_places_stays_one_object(change: Callable[[Any], object]) -> None:
+    value, twin = ({"lines": [Slotted(["violin"]), line], "chosen": line} for line in (Slotted(["bow"]), Slotted(["bow"])))
+    changes = changes_of(value, change)
+    apply(twin, changes)
+    apply(twin, changes)
+    apply(twin, changes_of(value, lambda cart: cart["chosen"].items.append("in a box")))
+    assert twin == value
+
+
+def test_an_object_that_has_no_attributes_yet_is_followed() -> None:
+    class Notes:
+        pass
+
+    value, twin = ({"notes": Notes()} for _ in range(2))
+    apply(twin, changes_of(value, lambda deps: setattr(deps["notes"], "colour", "red")))
+    assert vars(twin["notes"]) == {"colour": "red"}
+
+
+def test_a_record_may_be_as_large_as_any_other_value() -> None:
+    twin: list[Any] = []
+    apply(twin, changes_of([], lambda pages: pages.append(Slotted(["word " * 50_000]))))
+    assert twin == [Slotted(["word " * 50_000])]
