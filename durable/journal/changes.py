@@ -46,6 +46,8 @@ _IMMUTABLE = (
     datetime.date, datetime.time, datetime.timedelta,
 )  # fmt: skip
 _CONTAINERS = (dict, list, deque, tuple, set)
+_OWN = "$attributes"
+"""Stands among the items of a container for the attributes that its subclass has added."""
 _Place = tuple[Any, ...]
 """The keys, indexes and names of attributes that lead to a part of a value."""
 
@@ -91,7 +93,7 @@ class Contents:
         parts = {}
         for key, item in held.items():
             parts[key] = self._node(item, depth + 1)
-            node.is_data &= parts[key].is_data
+            node.is_data &= parts[key].is_data or key is _OWN
             if not (node.is_data or may_hold_services or _is_the_authors(type(value))):
                 return node
         node.parts, node.is_service = parts, not (node.is_data or may_hold_services)
@@ -136,7 +138,7 @@ def apply(value: Any, changes: list[str]) -> None:
 
 def _at(value: Any, place: list[Any]) -> Any:
     for step in place:
-        value = value[step] if isinstance(value, dict | list | deque | tuple) else _parts(value)[step]
+        value = value[step] if step != _OWN and isinstance(value, dict | list | deque | tuple) else _parts(value)[step]
     return value
 
 
@@ -182,13 +184,13 @@ def _kept(old: dict[Any, _Node], new: dict[Any, _Node]) -> set[Any]:
 
 def _parts(value: Any) -> dict[Any, Any]:
     """Each container is copied in one step, because another thread may be changing it."""
-    if isinstance(value, dict):
-        return dict(value)
-    if isinstance(value, set):
-        return {item: item for item in list(value)}
+    found: dict[Any, Any] = {}
     if isinstance(value, _CONTAINERS):
-        return dict(enumerate(list(value)))
-    found = {}
+        if type(value).__dictoffset__ and _is_the_authors(type(value)):
+            found[_OWN] = vars(value)
+        if isinstance(value, dict):
+            return found | dict(value)
+        return found | ({item: item for item in list(value)} if isinstance(value, set) else dict(enumerate(list(value))))
     for kind in type(value).__mro__:
         for name, slot in list(vars(kind).items()):
             if isinstance(slot, types.MemberDescriptorType):

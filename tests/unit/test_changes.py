@@ -131,3 +131,11 @@ def test_a_record_may_be_as_large_as_any_other_value() -> None:
     twin: list[Any] = []
     apply(twin, changes_of([], lambda pages: pages.append(Slotted(["word " * 50_000]))))
     assert twin == [Slotted(["word " * 50_000])]
+
+
+@pytest.mark.parametrize("base", [list, dict, set])
+def test_the_attributes_of_a_container_are_followed(base: type) -> None:
+    kind = type("Cart", (base,), {"total": 0})
+    value, twin = kind(), kind()
+    apply(twin, changes_of(value, lambda cart: (cart.__init__({"violin": 1}), setattr(cart, "total", 90))))
+    assert (list(twin), twin.total) == (["violin"], 90)
