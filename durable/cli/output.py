@@ -37,8 +37,11 @@ class UsageError(Exception):
 
 
 def put_json(value: Any, indent: int = 2) -> None:
-    text = msgspec.json.format(msgspec.json.encode(value), indent=indent).decode()
-    sys.stdout.write(_CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", text) + "\n")
+    put_encoded(msgspec.json.format(msgspec.json.encode(value), indent=indent).decode() + "\n")
+
+
+def put_encoded(json: str) -> None:
+    sys.stdout.write(_CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", json))
 
 
 def put_lines(lines: Iterable[str]) -> None:

@@ -89,7 +89,7 @@ def test_text_stays_text_in_every_command(command: Command, target: str) -> None
     hostile = f"order-{HOSTILE}"
     submit = "submit", "output-order", "--input", json.dumps(HOSTILE), "--id", f"new-{HOSTILE}"
     for arguments in (
-        ["list"], ["list", "--json"], ["latest"], ["show", hostile], ["journal", hostile],
+        ["list"], ["list", "--json"], ["latest"], ["show", hostile], ["journal", hostile], ["export", hostile],
         submit, [*submit, "--wait"], ["retry", "--status", "failed", "--text", "order-"], ["purge"],
     ):  # fmt: skip
         said = "".join(command(*arguments)[1:])
