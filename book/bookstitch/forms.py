@@ -19,14 +19,17 @@ from myst_nb.sphinx_ import NbMetadataCollector
 from bookstitch import ansi
 from bookstitch.markup import tag
 from bookstitch.outputs import FORMS, PDF, PLOTLY, SCRIPTS, TEXT
+from bookstitch.rawhtml import contained
+from bookstitch.state import build_of
 
 HTML, SVG = "text/html", "image/svg+xml"
 PLOTLY_JS = "plotly.min.js"
 DRAW_PLOTLY = "Plotly.newPlot(element, {...figure, config: {responsive: true, ...figure.config}})"
+BRACES = r"\{(?:\\.|[^\\{}]|\{(?:\\.|[^\\{}]|\{[^{}]*+\})*+\})*+\}"  # the dollars in `\text{if $x$}` end no formula
 FORMULA = re.compile(
     r"(?P<environment>\\begin\{(?P<name>[^{}]+)\}.*?\\end\{(?P=name)\})"
     r"|(?:\$\$|\\\[)(?P<displayed>(?:\\.|[^\\])+?)(?:\$\$|\\\])"
-    r"|(?:\$|\\\()(?P<inline>(?:\\.|[^\\$])+?)(?:\$|\\\))"
+    rf"|(?:\$|\\\()(?P<inline>(?>{BRACES}|\\.|[^\\$])+?)(?:\$|\\\))"
     r"|(?P<words>(?:\\[\\$]|.)(?:\\\$|[^\\$])*)",
     re.DOTALL,
 )
@@ -96,7 +99,7 @@ def styled(text: str, block: nodes.Element) -> nodes.Element:
 
 
 class Elements(NbElementRenderer):  # type: ignore[misc]
-    """MyST-NB's renderer of outputs, with JupyterLab's reading of text and of LaTeX."""
+    """MyST-NB's renderer of outputs, with JupyterLab's reading of text, HTML, Markdown and LaTeX."""
 
     def render_stdout(self, output: Any, *place: Any) -> list[nodes.Element]:
         return [styled(output.text, block) for block in super().render_stdout({"text": ansi.plain(output.text)}, *place)]
@@ -106,6 +109,16 @@ class Elements(NbElementRenderer):  # type: ignore[misc]
 
     def render_text_plain(self, data: MimeData) -> list[nodes.Element]:
         return [styled(data.string, block) for block in super().render_text_plain(replace(data, content=ansi.plain(data.string)))]
+
+    def render_text_html(self, data: MimeData) -> list[nodes.Element]:
+        return list(super().render_text_html(replace(data, content=contained(data.string))))
+
+    def render_markdown(self, data: MimeData) -> list[nodes.Element]:
+        """Unless the author has chosen a dialect, it is Jupyter's."""
+        dialect = self.renderer.get_cell_level_config("render_markdown_format", data.cell_metadata, line=data.line)
+        if dialect != "commonmark" or "nb_render_markdown_format" in build_of(self.renderer.sphinx_env).written:
+            return list(super().render_markdown(data))
+        return list(self.renderer.markdown_output(data.string, data.line or 0))
 
     def render_text_latex(self, data: MimeData) -> list[nodes.Element]:
         """LaTeX is text with formulas in it. MyST-NB takes all of it for one formula."""

@@ -14,7 +14,7 @@ from typing import Any
 import nbformat
 import pytest
 from bookmaker import code, displayed, markdown, marker, printed, ran
-from bookstitch import ansi, forms, outputs, project
+from bookstitch import ansi, forms, outputs, project, rawhtml
 from bookstitch.problems import BookError
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
@@ -186,6 +186,55 @@ def test_each_form_is_shown_as_in_jupyterlab(mine: Project) -> None:
         assert text in words(page)
     assert [text for _, text in blocks(page)] == ["loud", "quiet", "a thing", "Slider()", "KeyError: on purpose", "joined again"]
     assert 'style="color:#b22b31;text-decoration:underline">loud' in page and "data:image/webp" in page and "_images" not in page
+
+
+def test_a_dollar_inside_braces_does_not_end_a_formula(mine: Project) -> None:
+    texts = (r"$\text{if $x_{1}$ then}$", r"So $\{a$ and $b^{2}$, $\mbox{$c$}$.")
+    mine.saved("01-a", ran("1", *(displayed({"text/latex": text}) for text in texts)))
+    assert r"\[\text{if $x_{1}$ then}\] So \(\{a\) and \(b^{2}\), \(\mbox{$c$}\)." in words(mine.built())
+
+
+def test_a_markdown_output_keeps_its_text_and_its_own_links(mine: Project) -> None:
+    report = '% of total\n\n(a)=\n\n+++ b/file\n\n{{ x }}\n\nRun "it" --fast... ~~now~~ $y$\n\n- [x] done'
+    sources = [f"[source][1]\n\n[1]: https://example.org/{name}" for name in ("first", "second")]
+    mine.write("conf.py", "extensions = ['bookstitch']\nmyst_enable_extensions = ['substitution']\n")
+    mine.saved("01-a", ran("1", *(displayed({"text/markdown": text}) for text in (report, *sources))), markdown("% a comment"))
+    page = mine.built()
+    assert r'% of total (a)= +++ b/file {{ x }} Run "it" --fast... now \(y\) done' in words(page)
+    assert "<s>now</s>" in page and 'checked="checked"' in page and "a comment" not in words(page)
+    assert re.findall(r"example\.org/(\w+)", page) == ["first", "second"]
+
+
+def test_a_book_can_ask_for_myst_in_its_outputs(mine: Project) -> None:
+    mine.write("conf.py", "extensions = ['bookstitch']\nnb_render_markdown_format = 'myst'\n")
+    mine.saved("01-a", ran("1", displayed({"text/markdown": "% a comment\n\nshown"})))
+    assert "1 shown" in words(mine.built())
+
+
+@pytest.mark.parametrize(
+    ("sent", "added"),
+    [
+        ("<div><B>open", "</b></div>"),
+        ("<table><tr><td>cut", "</table>"),
+        ("<script>let a = '<div>'", "</script>"),
+        ("<div><!-- <b>", "--></div>"),
+        ("<ul><li><p>a<li>b<br><img src=x></ul> 1 < 2", ""),
+        ("<svg><title/><path d='M0 0'/></svg><div/>", "</div>"),
+        ("""<p title="</div>" lang=it's><style>/* </i> */</STYLE><textarea><b></textarea>""", ""),
+    ],
+)
+def test_html_gets_the_end_tags_that_it_lacks(sent: str, added: str) -> None:
+    assert rawhtml.contained(sent) == sent + added
+
+
+def test_an_html_output_cannot_close_or_swallow_the_page(mine: Project) -> None:
+    mine.saved("01-a", ran("1", displayed({"text/html": 'stray</div></section><div><i>a</div><a href="cut>'})))
+    assert "stray<div><i>a</i></div></div>" in mine.built()
+
+
+def test_help_is_shown_under_its_cell(mine: Project) -> None:
+    mine.notebook("01-a", code("len?"))
+    assert "Return the number of items" in words(mine.built())
 
 
 def test_several_main_headings_after_a_paragraph_are_parts_and_no_title(mine: Project) -> None:
