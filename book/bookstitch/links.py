@@ -75,14 +75,14 @@ class Links:
     def as_source(self) -> Iterator[None]:
         """Within the block, directives read their files from the notebook's folder, and messages name the notebook."""
         document, resolve = self.document, self.env.relfn2path
-        before = document["source"], document.current_source, document.reporter.source
+        before = document["source"], document.current_source, document.reporter.source, document.current_line
         document["source"] = document.current_source = document.reporter.source = str(self.demo.path)
         self.env.relfn2path = lambda name, docname=None: resolve(self.rooted(str(name)), docname)
         try:
             yield
         finally:
             del self.env.relfn2path
-            document["source"], document.current_source, document.reporter.source = before
+            document["source"], document.current_source, document.reporter.source, document.current_line = before
 
     def unpack_attachments(self, cell: Any, folder: Path) -> None:
         """Turn the images that were pasted into a cell into files in that folder."""

@@ -179,11 +179,11 @@ def test_each_form_is_shown_as_in_jupyterlab(mine: Project) -> None:
     mine.page("index", f"# Page\n\n{marker(0)}")
     page = mine.built()
     for text in (
-        r"Demo 0 The title saved output 00-a.ipynb An opening. The area is \[ A = a b \] for \(a\).",
+        r"Demo 0 The title saved output 00-a.ipynb An opening. The area is \[A = a b\] for \(a\).",
         r"It costs $5, or \(v_1\) *and* \(w\): \[x\] <b>",
         r"2 \(a\) and \(b\) 3 \begin{align}a \\ b\end{align} \[y\]",
     ):
-        assert text in words(page)
+        assert text in words(page).replace(r"\[ ", r"\[").replace(r" \]", r"\]")  # MyST 5 strips a formula, and MyST 3 does not
     assert [text for _, text in blocks(page)] == ["loud", "quiet", "a thing", "Slider()", "KeyError: on purpose", "joined again"]
     assert 'style="color:#b22b31;text-decoration:underline">loud' in page and "data:image/webp" in page and "_images" not in page
 
@@ -195,12 +195,12 @@ def test_a_dollar_inside_braces_does_not_end_a_formula(mine: Project) -> None:
 
 
 def test_a_markdown_output_keeps_its_text_and_its_own_links(mine: Project) -> None:
-    report = '% of total\n\n(a)=\n\n+++ b/file\n\n{{ x }}\n\nRun "it" --fast... ~~now~~ $y$\n\n- [x] done'
+    report = '% of total\n\n(a)=\n\n+++ b/file\n\n{{ x }}\n\nRun "it" --fast... ~~now~~ $y$ [^a-z]\n\n- [x] done'
     sources = [f"[source][1]\n\n[1]: https://example.org/{name}" for name in ("first", "second")]
     mine.write("conf.py", "extensions = ['bookstitch']\nmyst_enable_extensions = ['substitution']\n")
     mine.saved("01-a", ran("1", *(displayed({"text/markdown": text}) for text in (report, *sources))), markdown("% a comment"))
     page = mine.built()
-    assert r'% of total (a)= +++ b/file {{ x }} Run "it" --fast... now \(y\) done' in words(page)
+    assert r'% of total (a)= +++ b/file {{ x }} Run "it" --fast... now \(y\) [^a-z] done' in words(page)
     assert "<s>now</s>" in page and 'checked="checked"' in page and "a comment" not in words(page)
     assert re.findall(r"example\.org/(\w+)", page) == ["first", "second"]
 
@@ -263,6 +263,13 @@ def test_warnings_about_outputs_name_the_notebook_for_any_builder(mine: Project,
     assert build_main(["-q", "-btext", "-Dnb_output_stderr=warn", str(mine.root), str(mine.root / "_build/text")]) == 0
     assert re.findall(r"([\w.-]+):(\d)\d{4}: ", capsys.readouterr().err) == [("01-a.ipynb", "1"), ("01-a.ipynb", "2")]
     assert " red\n" in (mine.root / "_build/text/index.txt").read_text("utf8")
+
+
+def test_warnings_about_markdown_name_the_notebook_and_the_cell(mine: Project, capsys: pytest.CaptureFixture[str]) -> None:
+    mine.saved("01-a", ran("1", displayed({"text/markdown": "{odd}`role`"})), markdown("[a](#nowhere)"), ran("3", printed("3")))
+    assert build_main(["-q", str(mine.root), str(mine.root / "_build/html")]) == 0
+    said = re.findall(r"([\w.<>-]+):(\d)\d{4}: .*\[myst\.(\w+)\]", capsys.readouterr().err)
+    assert said == [("01-a.ipynb", "1", "role_unknown"), ("01-a.ipynb", "2", "xref_missing")]
 
 
 @pytest.mark.browser
