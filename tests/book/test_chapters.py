@@ -68,6 +68,7 @@ def elsewhere() -> Iterator[Executor]:
 
 
 @each_chapter
+@pytest.mark.slow
 def test_what_is_drawn_and_tabulated_is_there(chapter: Path, elsewhere: Executor) -> None:
     for name, options, _ in directives(chapter, "drawn"):
         drawn = pytest.importorskip("bookstitch.drawn", reason="the extra `book` is not installed")
@@ -130,6 +131,7 @@ def test_a_session_goes_as_its_page_says(chapter: Path, options: dict[str, str],
     assert terminal.session(terminal.parse(lines), chapter.parent / options["folder"])
 
 
+@pytest.mark.slow
 def test_the_order_that_survives_is_charged_once_and_the_column_twice() -> None:
     terminal = pytest.importorskip("bookstitch.terminal", reason="the extra `book` is not installed")
     introduction = ROOT / "book/chapters/01-introduction.md"
@@ -169,6 +171,7 @@ def test_every_program_of_the_book_runs(program: Path, tmp_path: Path) -> None:
     subprocess.run([sys.executable, program], cwd=tmp_path, check=True, timeout=60)
 
 
+@pytest.mark.slow
 def test_the_pytest_file_of_the_page_on_testing_passes_in_an_empty_folder(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "book/examples/testing", tmp_path, dirs_exist_ok=True)
     done = subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)

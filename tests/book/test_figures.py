@@ -70,6 +70,7 @@ def test_the_picture_is_the_same_however_time_is_cut() -> None:
     assert cut.shown() == whole.shown()
 
 
+@pytest.mark.slow
 def test_in_no_storm_does_the_workflow_pay_or_ship_twice() -> None:
     for seed in range(60):
         dice = Random(seed)

@@ -98,6 +98,7 @@ def test_what_a_command_has_started_ends_with_it(programs: Path) -> None:
     assert run(programs, "python starts.py wait", "@kill started").endswith("\nKilled\n")
 
 
+@pytest.mark.slow
 def test_a_command_that_takes_too_long_ends_with_all_that_it_started(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(terminal, "TIMEOUT_S", 2.0)
     with pytest.raises(TerminalError, match="took more than 2 s; it printed:\nstarted"):

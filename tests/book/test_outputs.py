@@ -141,6 +141,7 @@ def test_any_sequence_of_outputs_keeps_its_order_and_its_text(cells: list[list[t
         assert blocks(mine.built()) == expected * 2
 
 
+@pytest.mark.slow
 def test_a_real_kernel_s_prints_stay_with_their_tables(mine: Project) -> None:
     program = """\
 import sys, tqdm

@@ -176,6 +176,7 @@ def test_without_pip_a_sentence_says_what_to_install(tmp_path: Path, monkeypatch
         web.wheels(tmp_path / "requirements.txt", tmp_path)
 
 
+@pytest.mark.slow
 def test_a_package_without_its_hash_is_refused(tmp_path: Path) -> None:
     pyodide = tmp_path / "site" / "vendor" / "pyodide"
     pyodide.mkdir(parents=True)

@@ -131,6 +131,7 @@ TestSimulatedAgainstADict.settings = settings(_FEW, max_examples=50)
 
 
 @pytest.mark.parametrize("scheme", DISK_ENGINES)
+@pytest.mark.slow
 def test_a_disk_engine_behaves_like_a_dict(scheme: str) -> None:
     class DiskMachine(StoreMachine):
         engine = scheme

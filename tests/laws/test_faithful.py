@@ -467,6 +467,7 @@ def test_unions_that_msgspec_reads_are_left_to_it(inner: list[Any]) -> None:
     assert named_members(union) is None
 
 
+@pytest.mark.slow
 def test_the_bytes_are_the_same_in_every_process() -> None:
     program = "from test_faithful import *\nfor kind, value in VALUES: print(value_type(kind).encode(value).decode())"
     here = Path(__file__).parent

@@ -61,6 +61,7 @@ def replay_all(found: list[dict[str, Any]]) -> list[str]:
 
 
 @pytest.mark.parametrize("hash_seed", ["0", "1", "4242"])
+@pytest.mark.slow
 def test_a_journal_replays_in_a_process_with_another_hash_seed(hash_seed: str, tmp_path: Path) -> None:
     file = tmp_path / "journals.json"
     file.write_text(json.dumps(journals()))

@@ -74,6 +74,7 @@ def test_every_operation_has_its_place_and_at_most_one_answer(shape: Any, seed: 
 
 @LAW
 @given(TREES, st.integers(0, 2**32), st.data())
+@pytest.mark.slow
 def test_what_the_journal_does_not_say_is_reported_with_both_lines(shape: Any, seed: int, data: st.DataObject) -> None:
     """A command of another type, name or argument in the journal: the replay stops there, whatever the tree."""
     world = World(shape, seed).run()
@@ -96,6 +97,7 @@ def test_what_the_journal_does_not_say_is_reported_with_both_lines(shape: Any, s
 
 @LAW
 @given(st.lists(st.lists(st.integers(0, 9), max_size=4), min_size=2, max_size=4), st.integers(0, 2**32))
+@pytest.mark.slow
 def test_gathered_sequences_replay_in_any_interleaving(sequences: list[list[int]], seed: int) -> None:
     nested = [["seq", [["call", n] for n in numbers]] for numbers in sequences if numbers]
     if not nested:

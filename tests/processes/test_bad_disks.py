@@ -77,6 +77,7 @@ HOLDS = (
 
 @pytest.mark.parametrize("engine", LOG_ENGINES)
 @asynchronous
+@pytest.mark.slow
 async def test_a_full_disk_stops_the_node_and_loses_nothing_that_was_acknowledged(engine: str, tmp_path: Path) -> None:
     url = f"{engine}:{tmp_path / 'db'}"
     *acknowledged, full, still = (await asyncio.to_thread(output_of, FILLS, url)).split()
@@ -90,6 +91,7 @@ async def test_a_full_disk_stops_the_node_and_loses_nothing_that_was_acknowledge
 
 @pytest.mark.parametrize("engine", LOG_ENGINES)
 @asynchronous
+@pytest.mark.slow
 async def test_a_store_that_another_process_holds_names_it_and_opens_when_it_is_gone(engine: str, tmp_path: Path) -> None:
     url = f"{engine}:{tmp_path / 'db'}"
     with child(HOLDS, url) as holder:

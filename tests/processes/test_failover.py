@@ -275,6 +275,7 @@ def test_a_node_with_an_empty_disk_does_not_vote_until_it_is_let_back(tmp_path: 
     on_cluster(3, body, tmp_path, rpc_timeout=3.0)
 
 
+@pytest.mark.slow
 def test_every_node_takes_what_belongs_to_another_and_answers_for_it(tmp_path: Path) -> None:
     async def body(bench: Bench, client: Any) -> None:
         doors = {node: await bench.cluster.client(node) for node in bench.cluster.nodes}

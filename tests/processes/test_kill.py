@@ -6,8 +6,10 @@ import pytest
 from chaos.kill import run
 from stores import DISK_ENGINES
 
+FIRST, *OTHERS = *DISK_ENGINES, "postgresql"
 
-@pytest.mark.parametrize("engine", [*DISK_ENGINES, "postgresql"])
+
+@pytest.mark.parametrize("engine", [FIRST, *(pytest.param(each, marks=pytest.mark.slow) for each in OTHERS)])
 def test_nothing_durable_is_lost_or_done_again(engine: str) -> None:
     tally = run(rounds=6, store=engine, seed=7, say=False)
     assert tally.kills >= 6

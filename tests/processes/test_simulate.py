@@ -7,9 +7,12 @@ import select
 import subprocess
 import sys
 
+import pytest
+
 SHORT = ("--minutes", "5", "--scene", "members", "--nodes", "2", "--seconds", "1", "--faults", "0", "--processes", "2")
 
 
+@pytest.mark.slow
 def test_killing_the_command_kills_those_who_play_for_it() -> None:
     """It hands out seeds by minutes: a worker that stays would go on for as long, and nobody would hear of it."""
     end, held = os.pipe()

@@ -91,6 +91,7 @@ async def test_arguments_reach_the_function(which: str) -> None:
 
 
 @asynchronous
+@pytest.mark.slow
 async def test_what_a_function_with_any_keyword_does_not_get_is_said(caplog: pytest.LogCaptureFixture) -> None:
     @function("args-any-told")
     async def any_told(**options: float) -> int:

@@ -36,6 +36,7 @@ async def echo(ctx: Context, text: str) -> str:
 
 
 @asynchronous
+@pytest.mark.slow
 async def test_ten_thousand_submits_past_the_bound_are_refused_whole() -> None:
     async with await open_node(max_pending=500, park_after=60.0, max_waiting_in_memory=10_000) as runtime:
         tried = await asyncio.gather(

@@ -77,6 +77,7 @@ async def test_a_purge_waits_until_the_parent_has_the_result() -> None:
 
 
 @asynchronous
+@pytest.mark.slow
 async def test_system_exit_and_an_endless_loop_end_the_workflow_and_not_the_node() -> None:
     @workflow("stops-exit")
     async def leaves(ctx: Context) -> None:

@@ -93,6 +93,7 @@ def in_debug_mode() -> asyncio.AbstractEventLoop:
 
 
 @pytest.mark.parametrize("make_loop", [asyncio.new_event_loop, on_uvloop, with_eager_tasks, in_debug_mode])
+@pytest.mark.slow
 def test_everything_works_on_every_loop(make_loop: Callable[[], asyncio.AbstractEventLoop]) -> None:
     with asyncio.Runner(loop_factory=make_loop) as loop:
         told = loop.run(run_everything())
@@ -178,6 +179,7 @@ async def test_task_groups_and_cancel_scopes_of_anyio_work_in_a_workflow(park_af
         assert [entry.name for entry in await handle.journal() if entry.completed][-1] == "loops-slow"
 
 
+@pytest.mark.slow
 def test_a_notebook_may_run_loops_inside_loops() -> None:
     """nest_asyncio puts asyncio's tasks in Python in place of those in C; it cannot be taken back, so it has its own process."""
     pytest.importorskip("nest_asyncio2")

@@ -70,6 +70,7 @@ def test_every_member_is_probed_by_every_other_within_2n_minus_1_periods() -> No
     assert len(orders) == 8, "and each in an order of its own"
 
 
+@pytest.mark.slow
 def test_news_reaches_everybody_in_a_time_that_grows_with_log_n() -> None:
     """SWIM, section 4.1: an infection is complete after about lambda log n periods: sixteen times the
     members, a few rounds more.
@@ -81,6 +82,7 @@ def test_news_reaches_everybody_in_a_time_that_grows_with_log_n() -> None:
     assert mean[128] < 6 * mean[8]
 
 
+@pytest.mark.slow
 def test_five_survivors_agree_on_ninety_nine_kills_of_a_hundred_within_ten_and_a_half_seconds() -> None:
     """The defaults, 5 nodes: SIGKILL to all survivors agreeing, p50 within 7.5 s, p99 within 10.5 s.
 
@@ -153,6 +155,7 @@ def test_a_member_that_hardly_ever_runs_accuses_itself_first() -> None:
     assert of_healthy(True) == 0
 
 
+@pytest.mark.slow
 def test_any_member_may_be_the_one_that_pauses() -> None:
     seen = pauses(50, 2, pause_s=2.0, awake_s=(0.5, 1.5), run_s=200.0, one=False)
     assert seen.false_deaths <= 1

@@ -108,6 +108,7 @@ def test_without_calls_to_the_dead_two_halves_never_meet(monkeypatch: pytest.Mon
     assert not meet()
 
 
+@pytest.mark.slow
 def test_one_ride_a_rumour_leaves_somebody_in_the_dark(monkeypatch: pytest.MonkeyPatch) -> None:
     quick = max(spread_s(64, seed) for seed in range(4))
     monkeypatch.setattr(gossip, "rides_max", lambda members: 1)
@@ -115,6 +116,7 @@ def test_one_ride_a_rumour_leaves_somebody_in_the_dark(monkeypatch: pytest.Monke
     assert max(spread_s(64, seed) for seed in range(4)) > 2 * quick
 
 
+@pytest.mark.slow
 def test_a_fixed_order_of_probes_makes_members_probe_together(monkeypatch: pytest.MonkeyPatch) -> None:
     """All that know each other from the start would go round in one order: the crash of the last in it is noticed last."""
 

@@ -96,6 +96,7 @@ def test_what_is_raised_and_not_caught_is_found(monkeypatch: pytest.MonkeyPatch)
     assert "ZeroDivisionError: planted" in (first_broken(1) or "")
 
 
+@pytest.mark.slow
 def test_a_failing_seed_is_reported_with_the_command_that_replays_it(monkeypatch: pytest.MonkeyPatch) -> None:
     size = ["--faults", "3", "--seconds", "10", "--nodes", "3"]
     said = io.StringIO()

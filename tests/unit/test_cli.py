@@ -193,6 +193,7 @@ def test_replay_exits_0_when_all_is_as_recorded_and_1_on_drift(tmp_path: Path) -
     assert [(one["file"], one["result"]) for one in as_json] == [("o-1.jsonl", "DRIFT")]
 
 
+@pytest.mark.slow
 def test_replay_says_what_it_cannot_find(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "app.py").write_text(APP.format(seconds=1))
     no_module = replayed(tmp_path, "nowhere:order", "x.jsonl")

@@ -85,6 +85,7 @@ def target(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, caps
     return str(request.param)
 
 
+@pytest.mark.slow
 def test_text_stays_text_in_every_command(command: Command, target: str) -> None:
     hostile = f"order-{HOSTILE}"
     submit = "submit", "output-order", "--input", json.dumps(HOSTILE), "--id", f"new-{HOSTILE}"
@@ -97,6 +98,7 @@ def test_text_stays_text_in_every_command(command: Command, target: str) -> None
         assert all(line.isprintable() and not line.strip().startswith("FORGED") for line in said.split("\n")), arguments
 
 
+@pytest.mark.slow
 def test_an_id_is_never_cut_and_a_value_only_with_a_word(command: Command, target: str) -> None:
     assert LONG_ID in command("list")[1] and LONG_ID in command("latest")[1]
     for arguments in (["latest"], ["journal", LONG_ID]):

@@ -88,6 +88,7 @@ async def test_as_a_guest(tmp_path: Path) -> None:
         await tour(guest)
 
 
+@pytest.mark.slow
 def test_as_a_client_of_a_database() -> None:
     async def story(url: str) -> None:
         async with durable.connect(url) as client:

@@ -160,6 +160,7 @@ FULL = """
 """
 
 
+@pytest.mark.slow
 def test_a_full_disk_refuses_and_loses_nothing(engine: str, tmp_path: Path) -> None:
     acknowledged, _, message = output_of(FULL, f"{engine}:{tmp_path}").partition(" ")
     assert "Nothing that was acknowledged is lost. Free some space" in message

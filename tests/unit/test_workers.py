@@ -248,6 +248,7 @@ asyncio.run(main())
 
 
 @pytest.mark.parametrize("end", ["return", "raise SystemExit(1)", "os.kill(os.getpid(), 9)"])
+@pytest.mark.slow
 def test_nothing_is_left_behind_however_the_notebook_ends(end, tmp_path):
     environment = {**os.environ, "TMPDIR": str(tmp_path)}
     program = [sys.executable, "-c", NOTEBOOK.replace("END", end)]
