@@ -49,6 +49,7 @@ def test_the_words_of_the_chapter_are_true() -> None:
     assert "With hash % n, 80 orders move; on the ring 20, all to node-5. There, order-7 stays with node-1." in recorded
 
 
+@pytest.mark.slow
 def test_whatever_comes_and_goes_only_its_own_orders_move_on_the_ring() -> None:
     dice, played = Random(1), Stage(KEY)
     figure: Any = played.figure

@@ -160,6 +160,7 @@ def test_three_nodes_are_one_cluster_and_one_of_them_may_be_killed(
     assert capsys.readouterr().out.startswith("['charge'")
 
 
+@pytest.mark.slow
 def test_the_agent_pays_under_one_key_whichever_journal_write_is_struck_by_a_crash() -> None:
     pytest.importorskip("pydantic_ai", reason="agents need Pydantic AI (durable-book[pydantic-ai])")
     names: dict[str, Any] = {"__name__": "agents"}

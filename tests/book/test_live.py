@@ -53,6 +53,7 @@ def programs(tmp_path: Path) -> Path:
     return folder
 
 
+@pytest.mark.slow
 def test_commands_run_one_after_another_in_a_copy(programs: Path) -> None:
     text = run(programs, "python steps.py", "cat seen.txt")
     assert text == "$ python steps.py\nstep 0\nstep 1\nstep 2\n$ cat seen.txt\n0\n1\n2\n"

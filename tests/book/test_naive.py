@@ -27,6 +27,7 @@ def commit_twice(naive: ModuleType, make: Callable[[int], Any], runs: int = RUNS
     return sum(bool(naive.play(make, seed)[1]) for seed in range(runs))
 
 
+@pytest.mark.slow
 def test_each_obvious_scheme_commits_twice_in_more_than_a_fifth_of_its_runs(naive: ModuleType) -> None:
     *obvious, fenced = naive.SCHEMES.values()
     assert len(obvious) == 4 and fenced is naive.Fenced
@@ -55,6 +56,7 @@ def test_in_a_whole_network_none_of_them_ever_does_and_they_commit_all(naive: Mo
             assert len(run.committed) > 5, "a run in which nothing happens shows nothing"
 
 
+@pytest.mark.slow
 def test_with_epochs_and_majorities_no_run_commits_twice_and_most_commit_something(naive: ModuleType) -> None:
     runs = [naive.play(naive.Fenced, seed) for seed in range(RUNS)]
     assert [seed for seed, (_, twice) in enumerate(runs) if twice] == []

@@ -233,6 +233,7 @@ def test_an_html_output_cannot_close_or_swallow_the_page(mine: Project) -> None:
     assert "stray<div><i>a</i></div></div>" in mine.built()
 
 
+@pytest.mark.slow
 def test_help_is_shown_under_its_cell(mine: Project) -> None:
     mine.notebook("01-a", code("len?"))
     assert "Return the number of items" in words(mine.built())

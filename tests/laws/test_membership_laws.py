@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
@@ -169,6 +170,7 @@ def beliefs(swim: Swim) -> list[tuple[object, ...]]:
 
 
 @given(*[st.tuples(st.lists(CLAIMS, max_size=6), st.booleans())] * 3)
+@pytest.mark.slow
 def test_merging_lists_is_commutative_associative_and_idempotent(
     one: tuple[list[Claim], bool], two: tuple[list[Claim], bool], three: tuple[list[Claim], bool]
 ) -> None:

@@ -58,6 +58,7 @@ def test_half_a_journal_goes_on_as_if_there_had_been_no_crash(
 
 @LAW
 @given(TREES, st.integers(0, 2**32))
+@pytest.mark.slow
 def test_every_operation_has_its_place_and_at_most_one_answer(shape: Any, seed: int) -> None:
     world = World(shape, seed).run()
     made = 0

@@ -6,11 +6,11 @@ import pytest
 from chaos.kill import run
 from stores import DISK_ENGINES
 
-FIRST, *OTHERS = *DISK_ENGINES, "postgresql"
+THOROUGH = [pytest.param(engine, 6, marks=pytest.mark.slow) for engine in (*DISK_ENGINES, "postgresql")]
 
 
-@pytest.mark.parametrize("engine", [FIRST, *(pytest.param(each, marks=pytest.mark.slow) for each in OTHERS)])
-def test_nothing_durable_is_lost_or_done_again(engine: str) -> None:
-    tally = run(rounds=6, store=engine, seed=7, say=False)
-    assert tally.kills >= 6
+@pytest.mark.parametrize(("engine", "rounds"), [("rocksdb", 2), *THOROUGH])
+def test_nothing_durable_is_lost_or_done_again(engine: str, rounds: int) -> None:
+    tally = run(rounds=rounds, store=engine, seed=7, say=False)
+    assert tally.kills >= rounds
     assert tally.completions_checked > 0

@@ -16,8 +16,10 @@ from delayed import DelayedLog
 
 from durable.world import IN_BROWSER
 
+LOGS = ["local", pytest.param("delayed", marks=pytest.mark.slow), *([] if IN_BROWSER else ["postgres"])]
 
-@pytest.fixture(autouse=True, params=["local", "delayed", *([] if IN_BROWSER else ["postgres"])])
+
+@pytest.fixture(autouse=True, params=LOGS)
 def _log(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     if request.param == "delayed":
         monkeypatch.setattr(nodes, "make_log", lambda store: DelayedLog(store, seed=len(request.node.name)))

@@ -153,6 +153,7 @@ def test_a_name_that_lives_elsewhere_is_not_taken_over_and_free_once_its_holder_
         assert [m.address.host for m in world.node("node-1").members() if m.node_id == "node-3"] == ["elsewhere"]
 
 
+@pytest.mark.slow
 def test_a_leave_is_known_to_all_in_a_second_and_nobody_is_suspected(make: Callable[..., Made]) -> None:
     for seed in range(10):
         world, beliefs, _ = make(seed, 10)

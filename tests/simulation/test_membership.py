@@ -93,6 +93,7 @@ def test_five_survivors_agree_on_ninety_nine_kills_of_a_hundred_within_ten_and_a
     assert times[0] >= 5.0
 
 
+@pytest.mark.slow
 def test_with_the_lan_preset_everything_is_ten_times_faster() -> None:
     times = sorted(agreement_s(5, seed, LAN) for seed in range(60))
     assert times[30] <= 0.75
@@ -105,6 +106,7 @@ def test_a_join_is_seen_by_all_within_three_seconds(loss: float) -> None:
     assert max(times) <= 3.0
 
 
+@pytest.mark.slow
 def test_pauses_of_six_seconds_cost_nobody_of_five_its_life() -> None:
     for seed in range(4):
         for one in (True, False):

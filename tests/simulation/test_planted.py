@@ -74,6 +74,7 @@ def test_anothers_word_for_a_death_lets_one_that_was_away_bury_the_living(monkey
     assert buried() > 0
 
 
+@pytest.mark.slow
 def test_without_refutation_loss_kills_the_living(monkeypatch: pytest.MonkeyPatch) -> None:
     def buried() -> int:
         swarm = Swarm(11, faults=Faults(loss=0.05))
@@ -86,6 +87,7 @@ def test_without_refutation_loss_kills_the_living(monkeypatch: pytest.MonkeyPatc
     assert buried() > 0
 
 
+@pytest.mark.slow
 def test_without_calls_to_the_dead_two_halves_never_meet(monkeypatch: pytest.MonkeyPatch) -> None:
     def meet() -> bool:
         world, laws = world_of(1, 6)

@@ -431,6 +431,7 @@ FORKED_DURING_AN_IMPORT = """
 """
 
 
+@pytest.mark.slow
 def test_a_process_that_is_forked_during_an_import_can_use_the_folder(tmp_path: Path) -> None:
     assert output_of(FORKED_DURING_AN_IMPORT, tmp_path) == "0\n7\n"
 

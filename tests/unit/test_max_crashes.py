@@ -45,6 +45,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 def test_a_killer_among_forty_costs_three_processes_and_one_execution(tmp_path: Path) -> None:
     lives = [
         subprocess.run([sys.executable, "-c", FORTY, tmp_path / "db", str(life)], capture_output=True, text=True, timeout=120)

@@ -118,6 +118,7 @@ async def settle(ctx: Context) -> str:
     return (await clerk.run("Settle order 7", deps=ctx)).output
 
 
+@pytest.mark.slow
 def test_a_crash_at_any_journal_write_ends_alike() -> None:
     report = crash_everywhere(settle).check()
     assert json.loads(report.ending.output_json or b"") == '{"look_up":"12 euros","pay":"paid"}'

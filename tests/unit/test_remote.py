@@ -266,6 +266,7 @@ async def test_what_was_never_recorded_ends_as_no_quorum() -> None:
 
 
 @asynchronous
+@pytest.mark.slow
 async def test_what_may_have_been_recorded_ends_as_unknown_with_the_id() -> None:
     for script in ([UNKNOWN], [UNKNOWN, NO_QUORUM], [UNKNOWN, NotOwner(3)], [StoreClosed("it closes"), NotOwner(3)]):
         error = await end_of(raising(*script), submits)
@@ -406,6 +407,7 @@ async def test_an_own_desk_that_hangs_is_left() -> None:
 
 
 @asynchronous
+@pytest.mark.slow
 async def test_who_asks_all_waits_a_little_where_there_is_too_much_to_do() -> None:
     full, once = raising(Overloaded("full")), raising(Overloaded("full"), ["id-1"])
     async with stations(ScriptedDesk(lambda *_: None), full, once) as (a, b, c):

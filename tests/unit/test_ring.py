@@ -115,6 +115,7 @@ def test_two_nodes_on_one_point_are_ordered_by_name_whoever_joined_first(
         assert [node for _, node in ring] == ["a", "a", "c", "c"]
 
 
+@pytest.mark.slow
 def test_a_join_moves_one_key_in_n_plus_one() -> None:
     """Karger et al. 1997, section 4 (monotone, balanced). Measured W10: within 3 standard deviations of the
     ring's own spread.

@@ -167,6 +167,7 @@ async def test_a_guest_does_not_begin_an_empty_store_where_the_folder_was(tmp_pa
 
 
 @asynchronous
+@pytest.mark.slow
 async def test_a_guest_without_workflows_leaves_the_folder_to_those_who_have_some(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -234,6 +234,7 @@ def recorded_large(size: int, config: durable.NodeConfig | None = None) -> tuple
     return workflow, run(record())
 
 
+@pytest.mark.slow
 def test_what_a_node_with_a_larger_bound_recorded_is_replayed_under_that_bound() -> None:
     workflow, journal = recorded_large(20_000_000, LARGE)
     assert check_replay(workflow, journal).status is durable.Status.COMPLETED

@@ -119,6 +119,7 @@ def test_a_kill_is_a_sigkill_at_exactly_the_moment_asked_for(store, capsys):
     assert "process 1 │ (killed: exit code -9)" in said
 
 
+@pytest.mark.slow
 def test_the_moment_is_the_same_on_every_run(tmp_path):
     async def once(store: str) -> list[bool]:
         first = await notebook.start_worker(store, count)
