@@ -128,7 +128,7 @@ def sessions() -> list[object]:
 @pytest.mark.parametrize(("chapter", "options", "lines"), sessions())
 def test_a_session_goes_as_its_page_says(chapter: Path, options: dict[str, str], lines: list[str]) -> None:
     terminal = pytest.importorskip("bookstitch.terminal", reason="the extra `book` is not installed")
-    assert terminal.session(terminal.parse(lines), chapter.parent / options["folder"])
+    assert terminal.session(terminal.parse(lines), chapter.parent / options["folder"] if "folder" in options else None)
 
 
 @pytest.mark.slow
