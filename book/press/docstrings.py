@@ -14,8 +14,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import cache
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
+from unittest.mock import MagicMock
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -30,6 +32,16 @@ class Entry:
     signature: str = ""
     options: dict[str, str] = field(default_factory=dict)  # of the directive
     members: list[Entry] = field(default_factory=list)
+
+
+def import_without(module_name: str, package: str) -> None:
+    """Import a module for its docstrings, even if a package that it needs is not installed."""
+    if find_spec(package) is None:
+        sys.modules[package] = MagicMock()
+        try:
+            import_module(module_name)
+        finally:
+            del sys.modules[package]
 
 
 def public_names(module_name: str) -> list[str]:

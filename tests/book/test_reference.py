@@ -32,6 +32,7 @@ def test_a_field_has_its_type_its_default_and_its_words() -> None:
 
 @pytest.mark.parametrize("module", MODULES.split())
 def test_every_public_name_has_an_entry(module: str) -> None:
+    pytest.importorskip("plyvel", reason="LevelDBStore is a public name, and the extra `leveldb` is not installed")
     named = [name for line in re.findall(r"^```\{api\} (.*)", PAGES, re.MULTILINE) for name in line.split()]
     described = set(map(origin, named))
     assert public_names(module)
