@@ -136,7 +136,8 @@ def test_a_program_that_cancels_all_its_tasks_carries_on(db: Schema, loop: str) 
 
 def test_the_examples_of_the_book_run(db: Schema) -> None:
     book = Path(__file__).parents[2] / "book"
-    page, example = (book / "chapters/outgrowing.md").read_text(), book / "examples/postgres"
+    page = "".join((book / f"chapters/{name}.md").read_text() for name in ("transactions", "outgrowing"))
+    example = book / "examples/postgres"
     db.sql(f"create database {db.name}")
     url = db.server.url.replace("/postgres?", f"/{db.name}?")
     program = """
