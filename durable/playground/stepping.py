@@ -10,6 +10,7 @@ Read next: `durable.playground.services`.
 from __future__ import annotations
 
 import asyncio
+import math
 import sys
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -65,12 +66,14 @@ class SteppedNode:
         return self._opened
 
     async def submit(self, workflow: str, input: tuple[Any, ...], workflow_id: str) -> None:
-        runtime, _ = await self._open()
+        runtime, log = await self._open()
+        log.hold_after_next_batch()
         given = {"input": input[0]} if input else {}
         await runtime.submit(workflow, workflow_id=workflow_id, **given)
 
     async def send(self, workflow_id: str, channel: str, value: Any) -> None:
-        runtime, _ = await self._open()
+        runtime, log = await self._open()
+        log.hold_after_next_batch()
         await runtime.handle(workflow_id).send(channel, value)
 
     async def run_until(self, wanted: Breakpoint) -> None:
@@ -107,16 +110,19 @@ class WatchedLog:
         self._counts: dict[tuple[str, str], int] = {}
         self._wanted: Breakpoint | None = None
         self._stopped = False
+        self._batches_left = math.inf
+        """How many more batches may be written before the next `go_on`."""
         self._under_way: dict[asyncio.Future[None], asyncio.Future[None]] = {}
         self._untold: list[asyncio.Future[None]] = []
         self._unwritten: list[tuple[int, Batch, asyncio.Future[None]]] = []
         self.reached: asyncio.Future[None] = self._loop.create_future()
 
     def append(self, partition: int, batch: Batch) -> asyncio.Future[None]:
-        if self._stopped:
+        if self._stopped or not self._batches_left:
             told = self._loop.create_future()
             self._unwritten.append((partition, batch, told))
             return told
+        self._batches_left -= 1
         written = self._log.append(partition, batch)
         if written not in self._under_way:
             self._under_way[written] = self._loop.create_future()
@@ -136,6 +142,7 @@ class WatchedLog:
     def go_on(self, wanted: Breakpoint | None) -> None:
         """Write and tell what was held back, and stop again at the next breakpoint."""
         self._wanted, self._stopped, self.reached = wanted, False, self._loop.create_future()
+        self._batches_left = math.inf
         self._stop_if_there()
         untold, self._untold = self._untold, []
         for told in untold:
@@ -143,6 +150,10 @@ class WatchedLog:
         unwritten, self._unwritten = self._unwritten, []
         for partition, batch, told in unwritten:
             self.append(partition, batch).add_done_callback(partial(_pass_on, told))
+
+    def hold_after_next_batch(self) -> None:
+        """Record one request, and hold back what follows from it: the next breakpoint is not known yet, and might be passed."""
+        self._batches_left = 1
 
     def stop(self) -> None:
         """Stop now, wherever the breakpoint is."""

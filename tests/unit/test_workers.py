@@ -16,6 +16,8 @@ import durable
 from durable import Context, RetryPolicy, current_call, notebook
 from durable.cluster.ask import NodeView
 from durable.playground import gates, workers
+from durable.playground.stepping import Breakpoint, SteppedNode
+from durable.storage.memory import InMemoryStore
 
 DEMOS = Path(__file__).parents[2] / "demos"
 
@@ -411,3 +413,31 @@ def test_in_a_browser_the_kill_is_simulated_and_the_folder_is_in_memory(monkeypa
 
     run(main())
     assert "process 1 │ (killed: simulated, in this browser)" in capsys.readouterr().out
+
+
+@durable.workflow("worker-errands")
+async def errands(ctx: Context, after_a_word: bool) -> int:
+    if after_a_word:
+        await ctx.receive("word")
+    return await ctx.call(add_one, await ctx.call(add_one, 0))
+
+
+@pytest.mark.parametrize("after_a_word", [False, True], ids=["submit", "send"])
+def test_a_request_does_not_carry_a_workflow_past_the_next_breakpoint(after_a_word, capsys):
+    async def main():
+        disk = InMemoryStore()
+        node = SteppedNode(lambda: disk)
+        await node.submit(errands.name, (after_a_word,), "e")
+        if after_a_word:
+            await node.run_until(Breakpoint("started", "word", 1))
+            await node.send("e", "word", None)
+        with pytest.raises(TimeoutError):  # it gets every chance to go on
+            await asyncio.wait_for(node._opened[0].handle("e").result(), 0.2)
+        await node.run_until(Breakpoint("started", "add_one", 1))
+        assert capsys.readouterr().out == ""
+        with pytest.raises(durable.WorkflowAlreadyExists):
+            await node.submit(errands.name, (not after_a_word,), "e")
+        assert await node.result("e") == "2"
+        await node.stop()
+
+    run(main())
