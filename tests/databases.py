@@ -1,6 +1,6 @@
-"""A private PostgreSQL server in a temporary folder, which listens only on a Unix socket there.
+"""Private PostgreSQL servers and poolers in temporary folders, which listen only on Unix sockets there.
 
-Without PostgreSQL or psycopg, tests are skipped and say why. With DURABLE_NEEDS_POSTGRES=1, as in CI, they fail instead.
+Without PostgreSQL, psycopg or PgBouncer, tests are skipped and say why. With DURABLE_NEEDS_POSTGRES=1, as in CI, they fail instead.
 """
 
 from __future__ import annotations
@@ -44,10 +44,10 @@ def absent() -> str | None:
     return None
 
 
-def require() -> None:
+def require(also_absent: str | None = None) -> None:
     import pytest
 
-    if reason := absent():
+    if reason := absent() or also_absent:
         if os.environ.get("DURABLE_NEEDS_POSTGRES"):
             pytest.fail(reason)
         pytest.skip(reason, allow_module_level=True)
@@ -61,29 +61,40 @@ def wait_for(condition: Callable[[], Any], what: str, within_s: float = 90.0) ->
     return found
 
 
-class Server:
-    """Starts at once, with these settings. Its data is in ``data``, or beside its socket."""
+def _new_folder() -> Path:
+    folder = Path(tempfile.mkdtemp(prefix="durable-pg-", dir="/tmp"))  # a socket's path must be short
+    if os.geteuid() == 0:
+        shutil.chown(folder, USER)
+    return folder
 
-    def __init__(self, *settings: str, data: Path | None = None) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="durable-pg-", dir="/tmp"))  # a socket's path must be short
+
+def _as_owner() -> dict[str, Any]:
+    """Return the options with which `subprocess` runs a server's program."""
+    return {"cwd": "/", "user": USER} if os.geteuid() == 0 else {"cwd": "/"}
+
+
+class Server:
+    """Starts at once, with these settings. Its data is in ``data``, or beside its socket. It may be a ``standby_of`` another."""
+
+    def __init__(self, *settings: str, data: Path | None = None, standby_of: Server | None = None) -> None:
+        self.folder = _new_folder()
         self.url = f"postgresql://app@/postgres?host={self.folder}&port=5432"
         self._data = data or self.folder / "data"
         self._settings = ["listen_addresses=", "port=5432", f"unix_socket_directories={self.folder}", *settings]
-        self._data.mkdir()
-        self._as: dict[str, Any] = {"cwd": "/"}
+        self._data.mkdir(mode=0o700)
         if os.geteuid() == 0:
-            self._as["user"] = USER
-            shutil.chown(self.folder, USER)
             shutil.chown(self._data, USER)
         create = [f"{programs()}/initdb", "-D", self._data, "-A", "trust", "-U", "app", "-E", "UTF8", "--no-locale"]
-        subprocess.run(create + ["--no-sync"] * ("fsync=off" in settings), check=True, stdout=subprocess.DEVNULL, **self._as)
+        if standby_of is not None:
+            create = [f"{programs()}/pg_basebackup", "-D", self._data, "-R", "-c", "fast", "-d", standby_of.url]
+        subprocess.run(create + ["--no-sync"] * ("fsync=off" in settings), check=True, stdout=subprocess.DEVNULL, **_as_owner())
         self.start()
 
     def start(self) -> None:
         """Call it in the main thread: the server is killed when the thread that started it ends."""
         command = [f"{programs()}/postgres", "-D", self._data, *(f"--{setting}" for setting in self._settings)]
         with (self.folder / "log").open("a") as log:
-            self._process = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent, **self._as)
+            self._process = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent, **_as_owner())
         wait_for(self._is_ready, "the server to start")
         self.connection = self.connect(autocommit=True, prepare_threshold=None)
 
@@ -106,6 +117,40 @@ class Server:
 
     def close(self) -> None:
         self.stop("immediate")
+        shutil.rmtree(self.folder)
+
+
+class Pooler:
+    """PgBouncer in front of a server, in transaction mode unless the settings say otherwise. Every client acts as ``app``."""
+
+    def __init__(self, server: Server, *settings: str) -> None:
+        program = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
+        require(None if program else "PgBouncer is not installed (Debian's package `pgbouncer`)")
+        self.folder, self._server = _new_folder(), server
+        self.url = self.before(server.url)
+        own = ["auth_type = any", "listen_port = 5432", f"unix_socket_dir = {self.folder}", "pool_mode = transaction", *settings]
+        lines = ["[databases]", f"* = host={server.folder} port=5432 user=app", "[pgbouncer]", *own, ""]
+        (ini := self.folder / "pgbouncer.ini").write_text("\n".join(lines))
+        with (self.folder / "log").open("a") as log:
+            self._process = subprocess.Popen([str(program), ini], stdout=log, stderr=log, preexec_fn=die_with_parent, **_as_owner())
+        wait_for(self._is_ready, "the pooler to start")
+
+    def before(self, url: str) -> str:
+        """Return the URL that reaches the same database and schema through this pooler."""
+        return url.replace(str(self._server.folder), str(self.folder))
+
+    def connect(self, **options: Any) -> Any:
+        import psycopg
+
+        return psycopg.connect(self.url, prepare_threshold=None, **options)
+
+    def _is_ready(self) -> bool:
+        assert self._process.poll() is None, (self.folder / "log").read_text()
+        return "process up" in (self.folder / "log").read_text()
+
+    def close(self) -> None:
+        self._process.kill()
+        self._process.wait()
         shutil.rmtree(self.folder)
 
 

@@ -14,7 +14,8 @@ from durable import NodeConfig, NodeRuntime
 from durable.journal import keys
 from durable.ports import Batch, Store
 from durable.postgres import near, schema
-from durable.postgres.database import Database, Line
+from durable.postgres.database import Database
+from durable.postgres.line import Line
 from durable.postgres.log import PostgresLog
 from durable.postgres.runtime import PostgresRuntime
 

@@ -15,7 +15,7 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 5. `slips`, `reading` and `sqldesk`: how any process reaches an execution.
 6. `runtime` wires these together. `caller` and `transactions` share a transaction with the application.
 
-`database` and `chores` are the plumbing: connections that reconnect, and background tasks.
+`database`, `line` and `chores` are the plumbing: connections that reconnect, and background tasks.
 
 Read next: `durable.postgres.schema`.
 """

@@ -23,7 +23,7 @@ from durable.journal import keys
 from durable.ports import Batch
 from durable.postgres import columns
 from durable.postgres.chores import PAUSE_MAX_S, Chores, Gathering
-from durable.postgres.database import Line
+from durable.postgres.line import Line
 from durable.storage.memory import InMemoryStore
 from durable.storage.node import NodeStorage
 from durable.world import begin_later, monotonic_s

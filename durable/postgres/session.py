@@ -4,7 +4,8 @@ Every worker renews its own lease and judges the others, by the database's clock
 
 - Its lease has run out: it is frozen or cut off, or its machine is gone.
 - Its advisory lock has been free for `GRACE_S`, without a renewal. The operating system closes the connections of a killed process
-  at once, so nobody has to wait for that lease.
+  at once, so nobody has to wait for that lease. A worker behind a pooler can neither hold a lock nor listen. It registers with a
+  negative number, which tells the others to go by its lease alone.
 
 A wrong verdict costs only repeated work. Deleting the row is the fence (`durable.postgres.log`), and a worker that finds its row
 gone registers again. An outage makes everybody look dead, so a worker that has lost contact judges nobody for one lease, and a
@@ -18,13 +19,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping
-from datetime import datetime, timedelta
+from datetime import timedelta
 
-from durable.errors import ClusterError, StoreError
+from durable.errors import ClusterError
 from durable.journal import keys
 from durable.ports import Entropy
 from durable.postgres.columns import text
-from durable.postgres.database import Line
+from durable.postgres.line import Line
 from durable.postgres.log import PostgresLog
 from durable.postgres.schema import check_version
 from durable.world import monotonic_s
@@ -39,9 +40,9 @@ REGISTER = """
     insert into durable.logs select session from worker"""
 _RENEW = "update durable.workers set renewed_at = clock_timestamp() where session = %s"
 _SURVEY = """
-    select session, renewed_at, (select count(*) from durable.partitions p where p.session = w.session),
+    select session, to_json(renewed_at), (select count(*) from durable.partitions p where p.session = w.session),
            greatest(renewed_at, pg_postmaster_start_time()) + lease < clock_timestamp(),
-           renewed_at > pg_postmaster_start_time() and pg_try_advisory_xact_lock_shared(session)
+           session > 0 and renewed_at > pg_postmaster_start_time() and pg_try_advisory_xact_lock_shared(session)
     from durable.workers w order by started_at, session"""
 
 
@@ -67,16 +68,7 @@ class Session:
         self._renewed_s = self._judges_from_s = 0.0
         self._contact = (1, monotonic_s())
         """The connection and the time of the last beat."""
-        self._unlocked_since_s: dict[tuple[int, datetime], float] = {}
-
-    async def check_connections(self, other: Line) -> None:
-        """Raise `StoreError` if two connections take turns on the server's sessions, as behind a pooler in transaction mode."""
-        first, second, again = [await line.run("select pg_backend_pid()") for line in (self._line, other, self._line)]
-        if (first == second or first != again) and self._line.connections == 1:
-            raise StoreError(
-                f"{other.database} seems to be a pooler in transaction mode, but a worker needs sessions of its own. Connect it to "
-                "the server directly, or through a pooler in session mode."
-            )
+        self._unlocked_since_s: dict[tuple[int, str], float] = {}
 
     async def keep(self, bells: Mapping[str, asyncio.Event]) -> None:
         """Beat until the line is closed, and pass on notifications in between."""
@@ -93,6 +85,7 @@ class Session:
         if not self._locked_on or monotonic_s() - self._renewed_s > self._lease_s / 4:
             await self._line.run(_RENEW, [self.number])
             self._renewed_s = monotonic_s()
+            self._log.confirm(0)  # a failover may have lost its last commits, which a quiet worker would never notice
         workers = await self._line.run(_SURVEY)
         dead = await self._judge(workers)
         alive = {session: owned for session, _, owned, _, _ in workers if session not in dead}
@@ -107,20 +100,19 @@ class Session:
         await self.leave(self._line)
         [(version,)] = await self._line.run("select version from durable.durable_version")
         check_version(version, f"the schema of {self._line.database}")
-        self.number = int.from_bytes(self._entropy.random_bytes(8), "big") >> 1
+        self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._line.is_direct else -1)
         await self._lock()
         await self._line.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
         self.fair = self.owned = 0
         self._log.begin(self.number)
 
     async def _lock(self) -> None:
-        connection = self._line.connections
-        for statement in ("select pg_advisory_unlock_all()", "unlisten *", f"listen durable_{self.number}"):
-            await self._line.run(statement)
-        [(locked,)] = await self._line.run("select pg_try_advisory_lock(%s)", [self.number])
-        self._locked_on, self._renewed_s = connection if locked else 0, 0.0
+        """Listen and take the lock, if the connection is direct."""
+        locked = self.number > 0 and await self._line.claim(self.number, f"durable_{self.number}")
+        self._locked_on = self._line.connections if locked else 0
+        self._renewed_s = 0.0
 
-    async def _judge(self, workers: list[tuple[int, datetime, int, bool, bool]]) -> set[int]:
+    async def _judge(self, workers: list[tuple[int, str, int, bool, bool]]) -> set[int]:
         """Delete the dead among these workers, and return their sessions."""
         now_s, (connection, last_s) = monotonic_s(), self._contact
         self._contact = self._line.connections, now_s

@@ -14,7 +14,7 @@ from collections.abc import Collection
 from durable.errors import ClusterError, NotOwner
 from durable.journal import keys
 from durable.postgres import columns
-from durable.postgres.database import Line, StatementRefused
+from durable.postgres.line import Line, StatementRefused
 from durable.postgres.log import PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.session import Session

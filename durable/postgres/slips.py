@@ -25,7 +25,7 @@ from durable.desk.requests import Cancel, Request, SendMessage, Submit
 from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.postgres.chores import AT_ONCE_MAX, Chores, Gathering, Watch, nap
 from durable.postgres.columns import text
-from durable.postgres.database import Line
+from durable.postgres.line import Line
 from durable.postgres.log import GROUP_BYTES, PostgresLog
 from durable.postgres.near import NearRows
 from durable.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
@@ -43,7 +43,7 @@ INSERT = """
 _LIGHTLY = "set_config('synchronous_commit', 'off', true)"
 _NOTIFY = f"""
     select {_LIGHTLY}, pg_notify('durable_' || session, 'asked')
-    from durable.partitions where partition = any(%s::smallint[]) and session is not null group by session"""
+    from durable.partitions where partition = any(%s::smallint[]) and session > 0 group by session"""
 _HEAR = f"""
     with heard as (delete from durable.requests where token = any(%(tokens)s::bytea[]) and answer is not null)
     select token, answer, {_LIGHTLY} from unnest(%(tokens)s::bytea[]) as token left join durable.requests using (token)

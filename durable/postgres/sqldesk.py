@@ -41,7 +41,7 @@ from durable.journal.entries import FAILURES, OPEN, Attempt, Envelope, Failure, 
 from durable.ports import Entropy
 from durable.postgres.chores import AT_ONCE_MAX, PAUSE_MAX_S, PAUSE_MIN_S, Chores, Gathering, Watch, closed
 from durable.postgres.columns import EXCERPT, LOAD, text, whole_tables
-from durable.postgres.database import Line
+from durable.postgres.line import Line
 from durable.postgres.log import PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.reading import Reading

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import databases
@@ -17,6 +18,23 @@ import pytest
 def db(monkeypatch: pytest.MonkeyPatch) -> databases.Schema:
     monkeypatch.setattr(nodes, "PATIENCE_S", 180.0)
     return databases.Schema()
+
+
+@pytest.fixture
+def pooler() -> Iterator[Callable[..., databases.Pooler]]:
+    """``pooler(*settings).before(db.url)`` is a URL that goes through PgBouncer."""
+    with ExitStack() as started:
+        yield lambda *settings, server=None: started.enter_context(
+            closing(databases.Pooler(server or databases.shared_server(), *settings))
+        )
+
+
+@pytest.fixture
+def server() -> Iterator[Callable[..., databases.Server]]:
+    """``server(*settings)`` starts a server that belongs to this test alone."""
+    databases.require()
+    with ExitStack() as started:
+        yield lambda *settings, **options: started.enter_context(closing(databases.Server("fsync=off", *settings, **options)))
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ import durable
 from durable.cli import main
 
 require()
-from durable.postgres import database, schema
+from durable.postgres import schema
 
 
 @pytest.mark.parametrize(
@@ -96,19 +96,6 @@ def test_an_upgrade_keeps_the_rows_and_older_processes_refuse_it(db: Schema, tmp
     for use in (durable.open(db.url).start, durable.connect(db.url).start, lambda: schema.migrate(db.url)):
         with pytest.raises(durable.StoreError, match=r"has version 2.*upgrade durable"):
             use()
-
-
-def test_a_worker_refuses_connections_that_share_a_session(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
-    connect, made = database.Database.connect, []
-
-    async def pooled(*arguments: Any) -> Any:
-        if not made:
-            made.append(await connect(*arguments))
-        return made[0]
-
-    monkeypatch.setattr(database.Database, "connect", pooled)
-    with pytest.raises(durable.StoreError, match="pooler in transaction mode"):
-        durable.open(db.url).start()
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
