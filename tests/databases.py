@@ -103,6 +103,12 @@ class Server:
 
         return psycopg.connect(self.url, **options)
 
+    def configure(self, name: str, value: str) -> None:
+        """Change a setting of the running server."""
+        self.connection.execute(f"alter system set {name} = '{value}'")
+        self.connection.execute("select pg_reload_conf()")
+        wait_for(lambda: self.connection.execute(f"show {name}").fetchone() == (value,), "the new setting")
+
     def _is_ready(self) -> bool:
         from psycopg import pq
 

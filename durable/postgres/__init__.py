@@ -12,7 +12,7 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 2. `log`: one fenced transaction for all appends that arrive together.
 3. `near`: the rows that a worker keeps in memory for its current work.
 4. `session` and `share`: which workers are alive, and which partitions each of them runs.
-5. `slips`, `reading` and `sqldesk`: how any process reaches an execution.
+5. `slips`, `reservations`, `reading` and `sqldesk`: how any process reaches an execution.
 6. `runtime` wires these together. `caller` and `transactions` share a transaction with the application.
 
 `database`, `line` and `chores` are the plumbing: connections that reconnect, and background tasks.

@@ -15,6 +15,7 @@ from itertools import islice
 from typing import Any, Generic, TypeVar
 
 from durable.errors import StoreClosed
+from durable.world import monotonic_s
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -48,6 +49,19 @@ async def nap(bell: asyncio.Event, seconds: float) -> None:
     bell.clear()
 
 
+class Backoff:
+    """The pauses after a failure that repeats: 1, 2, 4 ... 60 seconds. They begin afresh after two minutes without a failure."""
+
+    def __init__(self) -> None:
+        self._pause_s = self._failed_s = 0.0
+
+    def next_s(self) -> float:
+        now_s = monotonic_s()
+        self._pause_s = min(2 * self._pause_s, 60.0) if self._pause_s and now_s - self._failed_s < 120.0 else 1.0
+        self._failed_s = now_s
+        return self._pause_s
+
+
 class Chores:
     """The background tasks of a worker or a client.
 
@@ -61,19 +75,20 @@ class Chores:
         self._tasks: set[asyncio.Task[None]] = set()
         self._promised: set[asyncio.Future[Any]] = set()
 
-    def start(self, chore: Chore) -> None:
+    def start(self, chore: Chore, backoff: Backoff | None = None) -> None:
         if not self.closed:
             task = asyncio.Task(chore(), loop=self.loop, name="durable-chore", context=contextvars.Context())
             self._tasks.add(task)
-            task.add_done_callback(partial(self._ended, chore))
+            task.add_done_callback(partial(self._ended, chore, backoff))
 
-    def _ended(self, chore: Chore, task: asyncio.Task[None]) -> None:
+    def _ended(self, chore: Chore, backoff: Backoff | None, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if task.cancelled():
             self.loop.call_later(PAUSE_MAX_S, self.start, chore)
         elif (error := task.exception()) is not None and not isinstance(error, StoreClosed):
-            log.error("a background task failed, and starts again in a second", exc_info=error)
-            self.loop.call_later(1.0, self.start, chore)
+            backoff = backoff or Backoff()
+            log.error("a background task failed, and starts again in %g s", pause_s := backoff.next_s(), exc_info=error)
+            self.loop.call_later(pause_s, self.start, chore, backoff)
 
     def promise(self) -> asyncio.Future[Any]:
         """Return a future for a chore to complete. It fails with `StoreClosed` if `close` comes first."""

@@ -25,6 +25,8 @@ from durable.postgres.database import SYNCHRONOUS, Arguments, AsyncConnection, D
 from durable.world import monotonic_s
 
 log = logging.getLogger("durable")
+LIGHTLY = "set_config('synchronous_commit', 'off', true)"
+"""Lets a statement commit without waiting for the disk, if it may be lost."""
 REMIND_S = 60.0
 """How often the log repeats that the database is still away."""
 TRIES = 3

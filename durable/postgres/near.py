@@ -14,9 +14,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Collection, Container, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Container, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
+from typing import Any
 
 from durable.errors import ClusterError
 from durable.journal import keys
@@ -37,12 +38,14 @@ class NotAtHand(ClusterError):
 
 
 class NearRows:
-    """Implements `durable.ports.Reader`. A scan of a whole table finds only the ids at hand."""
+    """Implements `durable.ports.Reader`. A scan of a whole table finds only the ids at hand. ``load(ids)`` runs
+    `columns.LOAD` on ``line``."""
 
-    def __init__(self, line: Line, chores: Chores) -> None:
+    def __init__(self, line: Line, chores: Chores, load: Callable[[list[str]], Awaitable[list[Any]]]) -> None:
         self.queued: set[str] = set()
         """The ids that exist only as a submit in ``durable.requests``."""
         self._line = line
+        self._fetch = load
         self._store = InMemoryStore()
         self._partitions: dict[int, dict[str, set[bytes]]] = {}
         """The keys of each id at hand, by partition."""
@@ -111,7 +114,7 @@ class NearRows:
                 each.result()
 
     async def _load(self, ids: list[str]) -> None:
-        writes, queued = columns.decode(await self._line.run(columns.LOAD, [ids, True]))
+        writes, queued = columns.decode(await self._fetch(ids))
         now_s = monotonic_s()
         for workflow_id in ids:
             if (partition := self._partitions.get(keys.partition_of(workflow_id))) is not None:

@@ -62,6 +62,11 @@ class Reading(NodeStorage):
         """Whether no worker has taken its submit yet. Raises like `existing`."""
         return self.existing(workflow_id).incarnation == _NOT_BORN
 
+    def has_refused(self, workflow_id: str, body: bytes) -> bool:
+        """Whether a worker has refused the submit with this body."""
+        queued = self._queued.get(workflow_id)
+        return queued is not None and queued.answer is not None and queued.body == body
+
     def knows(self, submit: Submit) -> bool:
         """Whether this submit was accepted before. Raises `WorkflowAlreadyExists` if its id is taken by something else."""
         workflow_id = submit.workflow_id

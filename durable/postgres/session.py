@@ -24,9 +24,10 @@ from datetime import timedelta
 from durable.errors import ClusterError
 from durable.journal import keys
 from durable.ports import Entropy
+from durable.postgres.chores import Backoff
 from durable.postgres.columns import text
-from durable.postgres.line import Line
-from durable.postgres.log import PostgresLog
+from durable.postgres.line import Line, StatementRefused
+from durable.postgres.log import FENCED, PostgresLog
 from durable.postgres.schema import check_version
 from durable.world import monotonic_s
 
@@ -65,6 +66,9 @@ class Session:
         self._lease_s = line.database.lease_s
         self._locked_on = 0
         """Which of the line's connections holds the lock."""
+        self._backoff = Backoff()
+        self._pause_s = 0.0
+        """How long to wait before registering again."""
         self._renewed_s = self._judges_from_s = 0.0
         self._contact = (1, monotonic_s())
         """The connection and the time of the last beat."""
@@ -96,8 +100,16 @@ class Session:
         else:
             self._log.end(self.number, ClusterError("it was silent for too long, and another worker declared it dead"))
 
+    def ended(self, why: ClusterError) -> None:
+        """A new session repeats the functions that were under way. So it must wait if the database may refuse it the same way."""
+        if isinstance(why, StatementRefused) and why.sqlstate != FENCED:
+            self._pause_s = self._backoff.next_s()
+            log.error("%s. The worker %r registers again in %g s.", why, self._name, self._pause_s)
+
     async def _register(self) -> None:
         await self.leave(self._line)
+        await asyncio.sleep(self._pause_s)
+        self._pause_s = 0.0
         [(version,)] = await self._line.run("select version from durable.durable_version")
         check_version(version, f"the schema of {self._line.database}")
         self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._line.is_direct else -1)

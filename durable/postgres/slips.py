@@ -7,7 +7,7 @@ every verb recognises a repetition.
 Notifications only save time, because both sides also poll. They are never part of a transaction that waits for the disk: NOTIFY
 holds a server-wide lock until its commit is over, so all such commits would queue behind each other.
 
-Read next: `durable.postgres.reading`.
+Read next: `durable.postgres.reservations`.
 """
 
 from __future__ import annotations
@@ -25,9 +25,10 @@ from durable.desk.requests import Cancel, Request, SendMessage, Submit
 from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.postgres.chores import AT_ONCE_MAX, Chores, Gathering, Watch, nap
 from durable.postgres.columns import text
-from durable.postgres.line import Line
+from durable.postgres.line import LIGHTLY, Line
 from durable.postgres.log import GROUP_BYTES, PostgresLog
 from durable.postgres.near import NearRows
+from durable.postgres.reservations import TAKE_OVER
 from durable.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
 from durable.runtime.engine import Engine
 from durable.world import SystemClock
@@ -36,17 +37,18 @@ log = logging.getLogger("durable")
 LOOK_S = 0.1
 """How often an owner looks for requests that came without a notification."""
 
-INSERT = """
-    insert into durable.requests (token, partition, workflow_id, workflow, body, asker)
-    select * from unnest(%s::bytea[], %s::smallint[], %s::text[], %s::text[], %s::bytea[], %s::bigint[])
-    on conflict (token) do nothing"""
-_LIGHTLY = "set_config('synchronous_commit', 'off', true)"
+_INTO = """
+    insert into durable.requests as r (token, partition, workflow_id, workflow, body, asker)
+    select * from unnest(%s::bytea[], %s::smallint[], %s::text[], %s::text[], %s::bytea[], %s::bigint[])"""
+INSERT = f"{_INTO} on conflict (token) do nothing"
+# On a conflict this locks the row even if it changes nothing. That is a write, so the commit waits for synchronous replicas.
+_LEAVE = f"{_INTO} {TAKE_OVER} and excluded.workflow is not null"
 _NOTIFY = f"""
-    select {_LIGHTLY}, pg_notify('durable_' || session, 'asked')
+    select {LIGHTLY}, pg_notify('durable_' || session, 'asked')
     from durable.partitions where partition = any(%s::smallint[]) and session > 0 group by session"""
 _HEAR = f"""
     with heard as (delete from durable.requests where token = any(%(tokens)s::bytea[]) and answer is not null)
-    select token, answer, {_LIGHTLY} from unnest(%(tokens)s::bytea[]) as token left join durable.requests using (token)
+    select token, answer, {LIGHTLY} from unnest(%(tokens)s::bytea[]) as token left join durable.requests using (token)
     where answer is not null or id is null"""
 _LOOK = f"""
     select id, partition, workflow_id, body, asker, (extract(epoch from clock_timestamp() - at) * 1000)::bigint
@@ -60,7 +62,7 @@ _ANSWER = f"""
     done as (delete from durable.requests where id = any(array(select id from said where answer is null))),
     told as (update durable.requests r set answer = said.answer, at = clock_timestamp() from said
              where r.id = said.id and said.answer is not null returning asker)
-    select {_LIGHTLY}, count(pg_notify('durable_' || asker, 'answered')) from told where asker > 0"""
+    select {LIGHTLY}, count(pg_notify('durable_' || asker, 'answered')) from told where asker > 0"""
 
 
 class Slip(NamedTuple):
@@ -104,7 +106,7 @@ def _portions(slips: list[Slip]) -> Iterator[list[Slip]]:
 
 
 class Asking:
-    """The asker's side. ``leave(slip)`` is done when the row has committed."""
+    """The asker's side. ``leave(slip)`` is done when a row with its token has committed."""
 
     def __init__(self, line: Line, chores: Chores) -> None:
         self._line = line
@@ -120,8 +122,11 @@ class Asking:
                 return answer
 
     async def _insert(self, slips: list[Slip]) -> None:
-        for portion in _portions(slips):
-            await self._line.run(INSERT, columns(portion))
+        firsts: dict[bytes, Slip] = {}
+        for slip in slips:
+            firsts.setdefault(slip.token, slip)
+        for portion in _portions(list(firsts.values())):
+            await self._line.run(_LEAVE, columns(portion))
         await self._line.run(_NOTIFY, [list({slip.partition for slip in slips})])
 
     async def _hear(self, tokens: list[bytes]) -> dict[bytes, bytes | None]:

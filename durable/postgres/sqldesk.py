@@ -45,6 +45,7 @@ from durable.postgres.line import Line
 from durable.postgres.log import PostgresLog
 from durable.postgres.near import NearRows
 from durable.postgres.reading import Reading
+from durable.postgres.reservations import Reservations, token_of
 from durable.postgres.slips import Asking, Slip, value_of
 from durable.runtime import admin, by_time, followers, purging
 from durable.runtime.engine import Engine
@@ -323,19 +324,37 @@ class PostgresDesk:
         async with self._patiently(request.repeat_id):
             if not isinstance(request, Submit):
                 return await self._ask(request, partition, workflow_id)
-            if not (await self._heads.add(workflow_id)).knows(request):
-                await self.asking.leave(Slip.of(request, self._entropy.random_bytes(16), partition, workflow_id))
-                (await self._heads.add(workflow_id)).knows(request)  # another caller may have taken the id meanwhile
+            reading = await self._heads.add(workflow_id)
+            # A submit that is already queued is left again, because its first commit may not have reached the replicas.
+            if not reading.knows(request) or reading.is_queued(workflow_id):
+                await self._leave_submit(request)
                 if request.version is None:
-                    await self._hear_refusal(workflow_id)
+                    await self._hear_refusal(request)
             return None
 
-    async def _hear_refusal(self, workflow_id: str) -> None:
+    async def _leave_submit(self, request: Submit) -> None:
+        """Return when this submit or an equal one has the id. Raises `WorkflowAlreadyExists` if a rival has won it."""
+        workflow_id = request.workflow_id
+        slip = Slip.of(request, token_of(workflow_id), keys.partition_of(workflow_id), workflow_id)
+        pause_s = PAUSE_MIN_S
+        while True:
+            await self.asking.leave(slip)
+            reading = await self._heads.add(workflow_id)
+            if reading.knows(request) or reading.has_refused(workflow_id, slip.body):
+                return
+            await asyncio.sleep(pause_s)  # a worker has reserved the id, and its own submit may yet fail
+            pause_s = min(2 * pause_s, PAUSE_MAX_S)
+
+    async def _hear_refusal(self, request: Submit) -> None:
         """Give a worker a moment to check an input that this process cannot check. A later refusal is raised by ``result``."""
+        workflow_id = request.workflow_id
         partition = keys.partition_of(workflow_id)
 
         async def look() -> bool | None:
-            is_queued = (await self._heads.add(workflow_id)).is_queued(workflow_id)
+            reading = await self._heads.add(workflow_id)
+            is_queued = reading.is_queued(workflow_id)
+            if is_queued:
+                reading.knows(request)  # it may have been refused, and replaced by a rival
             return None if is_queued and partition in await self._owners.add(partition) else True
 
         await self._poll(look, min(FIRST_LOOK_S, self._patience_s / 2))
@@ -374,12 +393,20 @@ class WorkerDesk(PostgresDesk):
     """The desk of a worker. Whenever its own engine cannot answer, it falls back on the database."""
 
     def __init__(
-        self, line: Line, chores: Chores, patience_s: float, engine: Engine, durable_log: PostgresLog, near: NearRows
+        self,
+        line: Line,
+        chores: Chores,
+        patience_s: float,
+        engine: Engine,
+        durable_log: PostgresLog,
+        near: NearRows,
+        reservations: Reservations,
     ) -> None:
         super().__init__(line, chores, engine.entropy, patience_s)
         self._engine = engine
         self._log = durable_log
         self._near = near
+        self._reservations = reservations
         self._local = LocalDesk(engine)
         self._queues = Gathering(chores, self._with_requests)
 
@@ -433,12 +460,16 @@ class WorkerDesk(PostgresDesk):
         if self._engine.tenures.runs(workflow_id):
             async with self._patiently(request.repeat_id):
                 with suppress(ClusterError, OutcomeUnknown), self._near.holding([workflow_id]):
-                    # The shortcut must not overtake requests in the table. Loading a new id has just checked the table for
-                    # them.
-                    is_new = isinstance(request, Submit) and not self._near.at_hand(workflow_id)
-                    await self._near.bring_all([workflow_id])
-                    if workflow_id not in (self._near.queued if is_new else await self._queues.add(workflow_id)):
-                        return await request.of(self._local)
+                    # The shortcut must not overtake requests in the table.
+                    if isinstance(request, Submit) and not self._is_known(workflow_id):
+                        with self._reservations.wanting(workflow_id):
+                            await asyncio.shield(self._near.bring(workflow_id))
+                            if self._reservations.holds(workflow_id) and workflow_id not in self._near.queued:
+                                return await request.of(self._local)
+                    else:
+                        await self._near.bring_all([workflow_id])
+                        if workflow_id not in await self._queues.add(workflow_id):
+                            return await request.of(self._local)
         return await super()._change(request)
 
     async def _poll(self, look: Callable[[], Awaitable[A | None]], timeout_s: float | None) -> A | None:
@@ -447,6 +478,11 @@ class WorkerDesk(PostgresDesk):
 
     def _now_ms(self) -> int:
         return self._engine.clock.now_ms()
+
+    def _is_known(self, workflow_id: str) -> bool:
+        """Whether an execution exists, as far as this worker can tell without asking the database."""
+        status = keys.of(keys.partition_of(workflow_id), keys.STATUS, workflow_id)
+        return workflow_id in self._engine.live or (self._near.at_hand(workflow_id) and self._near.get(status) is not None)
 
     async def _with_requests(self, ids: list[str]) -> set[str]:
         return {workflow_id for (workflow_id,) in await self._line.run(_QUEUED, [ids])}
