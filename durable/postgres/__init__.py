@@ -13,7 +13,10 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 3. `near`: the rows that a worker keeps in memory for its current work.
 4. `session` and `share`: which workers are alive, and which partitions each of them runs.
 5. `slips`, `reservations`, `reading` and `sqldesk`: how any process reaches an execution.
-6. `runtime` wires these together. `caller` and `transactions` share a transaction with the application.
+6. `runtime` wires these together.
+7. `caller` and `connections`: requests in the application's own transaction.
+8. `transactions`, `pool`, `orm_sqlalchemy` and `orm_django`: steps that commit together with their result.
+9. `move`: from a folder to a schema.
 
 `database`, `line` and `chores` are the plumbing: connections that reconnect, and background tasks.
 
@@ -25,7 +28,7 @@ try:
 except ImportError as missing:
     raise ImportError("PostgreSQL needs psycopg: run pip install 'durable-book[postgres]'") from missing
 
-from durable.postgres.caller import cancel, result, send, submit
+from durable.postgres.caller import cancel, cancel_async, result, result_async, send, send_async, submit, submit_async
 from durable.postgres.schema import migrate
 
-__all__ = ["cancel", "migrate", "result", "send", "submit"]
+__all__ = ["cancel", "cancel_async", "migrate", "result", "result_async", "send", "send_async", "submit", "submit_async"]

@@ -6,22 +6,24 @@
         connection.execute("insert into orders values (%s, %s)", [7, "paid"])
         durable.postgres.submit(connection, "process_order", 7, "order-7")
 
-``connection`` is a blocking psycopg 3 connection, or a wrapper such as ``django.db.connection``. Nothing here commits. A
-worker finds a request within `durable.postgres.slips.LOOK_S` of the commit. Nobody waits for its answer, so a worker that
-refuses one logs a warning.
+Nothing here commits. A worker finds a request within `durable.postgres.slips.LOOK_S` of the commit. Nobody waits for its answer,
+so a worker that refuses one logs a warning.
 
-Read next: `durable.postgres.transactions`.
+Each verb is written once, as a `Script` that yields statements and gets their rows back. `_play` runs it on a blocking connection,
+and `_play_async` on an async one.
+
+Read next: `durable.postgres.connections`.
 """
 
 from __future__ import annotations
 
+import asyncio
+import functools
 import math
 import time
+from collections.abc import Callable, Coroutine, Generator, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Protocol
-
-import psycopg
-from psycopg.rows import tuple_row
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from durable.desk.arguments import check_id, check_name, checked_seconds
 from durable.desk.face import delayed, submission
@@ -32,25 +34,29 @@ from durable.journal import keys
 from durable.journal.codec import ANY, MISSING, VALUE_BYTES_MAX, encode_value
 from durable.postgres.chores import PAUSE_MAX_S, PAUSE_MIN_S
 from durable.postgres.columns import LOAD
-from durable.postgres.database import Arguments, in_schema
+from durable.postgres.connections import Run, RunAsync, async_runner, demand_await, runner
+from durable.postgres.database import SYNCHRONOUS, in_schema
 from durable.postgres.reading import Reading
 from durable.postgres.schema import check_version
 from durable.postgres.slips import INSERT, Slip, columns
 from durable.workflows.definition import Workflow
 from durable.world import SystemEntropy
 
+P = ParamSpec("P")
+T = TypeVar("T")
+Script = Generator[tuple[str, Sequence[Any]] | float, Any, T]
+"""Yields a statement with its arguments, or a pause in seconds."""
+
 _ENTROPY = SystemEntropy()
+_INSERT_DURABLY = f"with added as ({INSERT}) select set_config('synchronous_commit', {SYNCHRONOUS}, true)"
+"""One statement, because on a connection in autocommit mode that is the whole transaction."""
 _WOULD_HANG = """
     select current_setting('transaction_isolation') <> 'read committed' and now() <> statement_timestamp() as is_frozen,
            pg_current_xact_id_if_assigned() is not null as has_written"""
 
 
-class Connection(Protocol):
-    def cursor(self) -> Any: ...
-
-
 def submit(
-    connection: Connection,
+    connection: Any,
     workflow: Workflow[Any, Any] | str,
     input: Any = MISSING,
     workflow_id: str | None = None,
@@ -60,76 +66,169 @@ def submit(
     schema: str = "durable",
 ) -> str:
     """Start an execution when the transaction commits, and return its id. Raises `WorkflowAlreadyExists` as ``runtime.submit``
-    does; the transaction stays usable."""
-    request, _ = submission(workflow, input, workflow_id, _ENTROPY, VALUE_BYTES_MAX, runs_code=False)
-    request = delayed(request, delay, at)
-    tables = _Tables(connection, schema)
-    if not tables.read(request.workflow_id).knows(request):
-        tables.leave(request)
-    return request.workflow_id
+    does; the transaction stays usable.
+
+    ``connection`` is a connection of psycopg 3 or 2, ``django.db.connection``, or SQLAlchemy's ``Session``, ``scoped_session`` or
+    ``Connection``. The commit waits for the disk even if ``synchronous_commit`` is off.
+    """
+    return _play(runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema))
 
 
 def send(
-    connection: Connection, workflow_id: str, channel: str, value: Any = None, key: str | None = None, *, schema: str = "durable"
+    connection: Any, workflow_id: str, channel: str, value: Any = None, key: str | None = None, *, schema: str = "durable"
 ) -> None:
     """Send a message when the transaction commits. Raises `MailRefused` if the execution does not exist, or if it has finished
     and there is no ``key`` to mark the message as a possible repeat.
     """
-    check_name("channel", channel)
-    check_name("key", key, or_none=True)
-    value_json, tables = encode_value(value, f"message to {workflow_id}/{channel}"), _Tables(connection, schema)
-    row = tables.read(workflow_id).status(workflow_id)
-    if row is None or (row.status.finished and key is None):
-        why = "does not exist" if row is None else "has finished"
-        raise MailRefused(f"{workflow_id!r} {why}: the message to its channel {channel!r} was not accepted")
-    tables.leave(SendMessage(workflow_id, channel, value_json, key).repeatable(_ENTROPY))
+    _play(runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema))
 
 
-def cancel(connection: Connection, workflow_id: str, *, schema: str = "durable") -> None:
+def cancel(connection: Any, workflow_id: str, *, schema: str = "durable") -> None:
     """Ask an execution to stop when the transaction commits. Raises `WorkflowNotFound`."""
-    tables = _Tables(connection, schema)
-    tables.read(workflow_id).existing(workflow_id)
-    tables.leave(Cancel(workflow_id))
+    _play(runner(connection, "cancel"), schema, _cancel(workflow_id, schema))
 
 
-def result(connection: Connection, workflow_id: str, timeout: float | timedelta | None = None, *, schema: str = "durable") -> Any:
+def result(connection: Any, workflow_id: str, timeout: float | timedelta | None = None, *, schema: str = "durable") -> Any:
     """Wait for a result, as ``handle.result`` does, and return it as plain JSON values.
 
     Raises `NotAllowedHere` rather than wait in a transaction that has written something or that cannot see later commits.
     """
+    return _play(runner(connection, "result"), schema, _result(workflow_id, timeout, schema))
+
+
+def _must_be_awaited(verb: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[..., Coroutine[Any, Any, T]]:
+    """Check the connection when the verb is called, and not only when it is awaited."""
+
+    @functools.wraps(verb)
+    def checked(connection: Any, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
+        async_runner(connection, verb.__name__.removesuffix("_async"))
+        demand_await(connection, request := verb(connection, *args, **kwargs))
+        return request
+
+    return checked
+
+
+@_must_be_awaited
+async def submit_async(
+    connection: Any,
+    workflow: Workflow[Any, Any] | str,
+    input: Any = MISSING,
+    workflow_id: str | None = None,
+    *,
+    delay: float | timedelta | None = None,
+    at: datetime | None = None,
+    schema: str = "durable",
+) -> str:
+    """`submit` for an async connection of psycopg or asyncpg, or SQLAlchemy's ``AsyncSession``, ``async_scoped_session`` or
+    ``AsyncConnection``."""
+    return await _play_async(async_runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema))
+
+
+@_must_be_awaited
+async def send_async(
+    connection: Any, workflow_id: str, channel: str, value: Any = None, key: str | None = None, *, schema: str = "durable"
+) -> None:
+    """`send` for an async connection or session."""
+    await _play_async(async_runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema))
+
+
+@_must_be_awaited
+async def cancel_async(connection: Any, workflow_id: str, *, schema: str = "durable") -> None:
+    """`cancel` for an async connection or session."""
+    await _play_async(async_runner(connection, "cancel"), schema, _cancel(workflow_id, schema))
+
+
+async def result_async(
+    connection: Any, workflow_id: str, timeout: float | timedelta | None = None, *, schema: str = "durable"
+) -> Any:
+    """`result` for an async connection or session."""
+    return await _play_async(async_runner(connection, "result"), schema, _result(workflow_id, timeout, schema))
+
+
+def _play(run: Run, schema: str, script: Script[T]) -> T:
+    rows = None
+    while True:
+        try:
+            step = script.send(rows)
+        except StopIteration as end:
+            return cast(T, end.value)
+        if isinstance(step, tuple):
+            rows = run(in_schema(step[0], schema), step[1])
+        else:
+            time.sleep(step)
+
+
+async def _play_async(run: RunAsync, schema: str, script: Script[T]) -> T:
+    rows = None
+    while True:
+        try:
+            step = script.send(rows)
+        except StopIteration as end:
+            return cast(T, end.value)
+        if isinstance(step, tuple):
+            rows = await run(in_schema(step[0], schema), step[1])
+        else:
+            await asyncio.sleep(step)
+
+
+def _submit(
+    workflow: Workflow[Any, Any] | str,
+    input: Any,
+    workflow_id: str | None,
+    delay: float | timedelta | None,
+    at: datetime | None,
+    schema: str,
+) -> Script[str]:
+    request, _ = submission(workflow, input, workflow_id, _ENTROPY, VALUE_BYTES_MAX, runs_code=False)
+    request = delayed(request, delay, at)
+    yield from _check(schema)
+    if not (yield from _read(request.workflow_id)).knows(request):
+        yield from _leave(request)
+    return request.workflow_id
+
+
+def _send(workflow_id: str, channel: str, value: Any, key: str | None, schema: str) -> Script[None]:
+    check_name("channel", channel)
+    check_name("key", key, or_none=True)
+    value_json = encode_value(value, f"message to {workflow_id}/{channel}")
+    yield from _check(schema)
+    row = (yield from _read(workflow_id)).status(workflow_id)
+    if row is None or (row.status.finished and key is None):
+        why = "does not exist" if row is None else "has finished"
+        raise MailRefused(f"{workflow_id!r} {why}: the message to its channel {channel!r} was not accepted")
+    yield from _leave(SendMessage(workflow_id, channel, value_json, key).repeatable(_ENTROPY))
+
+
+def _cancel(workflow_id: str, schema: str) -> Script[None]:
+    yield from _check(schema)
+    (yield from _read(workflow_id)).existing(workflow_id)
+    yield from _leave(Cancel(workflow_id))
+
+
+def _result(workflow_id: str, timeout: float | timedelta | None, schema: str) -> Script[Any]:
     deadline = math.inf if timeout is None else time.monotonic() + checked_seconds(timeout)
-    tables, pause_s = _Tables(connection, schema), PAUSE_MIN_S
-    while (row := tables.read(workflow_id).ending(workflow_id)) is None:
+    pause_s = PAUSE_MIN_S
+    yield from _check(schema)
+    while (row := (yield from _read(workflow_id)).ending(workflow_id)) is None:
         if time.monotonic() >= deadline:
             raise TimeoutError(f"{workflow_id!r} has not finished within {timeout}; it goes on")
-        if pause_s == PAUSE_MIN_S and any(tables.run(_WOULD_HANG)[0]):
+        if pause_s == PAUSE_MIN_S and any((yield _WOULD_HANG, [])[0]):
             raise NotAllowedHere(f"waiting for {workflow_id!r} inside this transaction might never end. Commit it first.")
-        time.sleep(max(0.0, min(pause_s, deadline - time.monotonic())))
+        yield max(0.0, min(pause_s, deadline - time.monotonic()))
         pause_s = min(1.5 * pause_s, PAUSE_MAX_S)
     return result_of(workflow_id, row, ANY)
 
 
-class _Tables:
-    """A schema, seen through the caller's connection."""
+def _check(schema: str) -> Script[None]:
+    [(exists,)] = yield "select to_regclass('durable.durable_version') is not null", []
+    version = (yield "select version from durable.durable_version", [])[0][0] if exists else 0
+    check_version(version, f"the schema {schema!r}")
 
-    def __init__(self, connection: Connection, schema: str) -> None:
-        if isinstance(connection, psycopg.AsyncConnection) or not hasattr(connection, "cursor"):
-            raise TypeError(f"expected a blocking connection of psycopg or Django, not {type(connection).__name__}")
-        self._connection = connection
-        self._schema = schema
-        [(exists,)] = self.run("select to_regclass('durable.durable_version') is not null")
-        check_version(self.run("select version from durable.durable_version")[0][0] if exists else 0, f"the schema {schema!r}")
 
-    def run(self, statement: str, arguments: Arguments | None = None) -> list[Any]:
-        with self._connection.cursor() as cursor:
-            if isinstance(cursor, psycopg.Cursor):
-                cursor.row_factory = tuple_row
-            cursor.execute(in_schema(statement, self._schema), arguments)
-            return list(cursor.fetchall()) if cursor.description else []
+def _read(workflow_id: str) -> Script[Reading]:
+    check_id(workflow_id)
+    return Reading((yield LOAD, [[workflow_id], False]))
 
-    def read(self, workflow_id: str) -> Reading:
-        check_id(workflow_id)
-        return Reading(self.run(LOAD, [[workflow_id], False]))
 
-    def leave(self, request: OfOne[Any]) -> None:
-        self.run(INSERT, columns([Slip.of(request, _ENTROPY.random_bytes(16), keys.partition_of(request.about), request.about)]))
+def _leave(request: OfOne[Any]) -> Script[None]:
+    yield _INSERT_DURABLY, columns([Slip.of(request, _ENTROPY.random_bytes(16), keys.partition_of(request.about), request.about)])

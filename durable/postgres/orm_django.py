@@ -1,0 +1,288 @@
+"""Django's ORM inside the transaction of a step. Only a program that has imported Django imports this module.
+
+Django looks up its connection in ``django.db.connections`` for every query. In the context of a step, that look-up finds a
+stand-in, which behaves as if it were inside ``atomic``. Its first query decides what it stands for:
+
+- If the alias names the step's database, the stand-in uses the step's connection, with the alias's role, search path and time zone.
+- Any other alias can be read, but a write raises `NotAllowedHere`, because it would survive a rollback of the step.
+
+Contexts follow ``sync_to_async`` and ``asyncio.to_thread``, so the same holds for an ``async def``. A thread that the body starts
+by other means has no context, and so Django's ordinary connection.
+
+Read next: `durable.postgres.move`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import functools
+import re
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import Any, NamedTuple
+from weakref import WeakKeyDictionary
+
+import psycopg
+from asgiref.sync import ThreadSensitiveContext, sync_to_async
+from django.db import connections
+from django.db.transaction import TransactionManagementError
+from django.utils.asyncio import async_unsafe
+from psycopg.adapt import AdaptersMap
+
+from durable.errors import NotAllowedHere
+from durable.postgres.database import AsyncConnection, Database
+
+_PLACE = "extract(epoch from pg_postmaster_start_time()) || ' ' || current_database()"
+"""Identifies a database, by whatever host name or pooler it is reached."""
+_PROFILE = f"select {_PLACE}, current_user::text, current_setting('search_path'), current_setting('TimeZone')"
+_COMPARE = f"select case when {_PLACE} = %s then pg_has_role(session_user, %s, 'member') end"
+_ADOPT = """
+    select current_setting('role'), set_config('search_path', %(path)s, true), set_config('TimeZone', %(zone)s, true),
+           case when current_user <> %(role)s then set_config('role', %(role)s, true) end"""
+_WRITES = re.compile(
+    r"(?is)(?:\s|\(|/\*.*?\*/|--[^\n]*)*+(?!select|with|values|show|explain|pragma|set|begin|savepoint|release|rollback)"
+    r"|\s*with\b.*\b(?:insert|update|delete|merge)\b"
+)
+
+
+class _Profile(NamedTuple):
+    """How Django sets up the connections of an alias."""
+
+    settings: dict[str, str]
+    """The arguments of `_ADOPT`."""
+    adapters: AdaptersMap
+    cursor_factory: Any
+
+
+_PROFILES: WeakKeyDictionary[Database, dict[str, _Profile]] = WeakKeyDictionary()
+"""The aliases that are known to name each database."""
+
+
+class _Step:
+    """One run of a body."""
+
+    def __init__(self, db: Any, database: Database, loop: asyncio.AbstractEventLoop | None) -> None:
+        self.db = db
+        self.database = database
+        self.loop = loop
+        """The loop that ``db`` belongs to, if it is async."""
+        self.stand_ins: dict[str, Any] = {}
+        self.role: str | None = None
+        """The role to return to, if an alias has changed it."""
+        self.is_over = False
+        self.is_used = False
+        """Whether the body has looked up any connection."""
+
+    @contextmanager
+    def current(self) -> Iterator[None]:
+        connections.__class__ = _extended(connections.__class__, _Handler)
+        token = _STEP.set(self)
+        try:
+            yield
+        finally:
+            self.is_over = True
+            _STEP.reset(token)
+
+    def hooks(self) -> list[Callable[[], Any]]:
+        """Return what ``on_commit`` was given. Raises `NotAllowedHere` if Django would roll back instead."""
+        if any(each.needs_rollback for each in self.stand_ins.values()):
+            raise NotAllowedHere(
+                "Django has marked the transaction for rollback, so it has no result. To carry on after an error of the database, "
+                "put the query into an atomic block of its own."
+            )
+        return [hook for each in self.stand_ins.values() for _, hook, _ in each.run_on_commit]
+
+    def close(self) -> None:
+        for each in self.stand_ins.values():
+            if each.own is not None:
+                each.own.close()
+
+
+_STEP: contextvars.ContextVar[_Step | None] = contextvars.ContextVar("durable_step", default=None)
+_RESTORE = "select set_config('role', %s, true)"
+
+
+@contextmanager
+def joined(db: psycopg.Connection[Any], database: Database, hooks: list[Callable[[], Any]]) -> Iterator[None]:
+    """Make Django use ``db`` within the block. What must wait for the commit goes into ``hooks``."""
+    step = _Step(db, database, None)
+    try:
+        with step.current():
+            yield
+    finally:
+        step.close()
+    hooks += step.hooks()
+    if step.role is not None:
+        db.execute(_RESTORE, [step.role])
+
+
+@asynccontextmanager
+async def joined_async(db: AsyncConnection, database: Database, hooks: list[Callable[[], Any]]) -> AsyncIterator[None]:
+    """Like `joined`, for an ``async def``."""
+    step = _Step(db, database, asyncio.get_running_loop())
+    # Without a thread of its own, a step that waits for a row lock would hold up the step that has the lock.
+    async with ThreadSensitiveContext():
+        try:
+            with step.current():
+                yield
+        finally:
+            if step.is_used:
+                await sync_to_async(step.close)()
+                await sync_to_async(connections.close_all)()
+    hooks += [sync_to_async(functools.partial(hook)) for hook in step.hooks()]
+    if step.role is not None:
+        await db.execute(_RESTORE, [step.role])
+
+
+@functools.cache
+def _extended(base: type, mixin: type) -> Any:
+    return base if issubclass(base, mixin) else type(base.__name__, (mixin, base), {})
+
+
+class _Handler:
+    """Mixed into ``django.db.connections``. It changes nothing outside a step."""
+
+    def __getitem__(self, alias: str) -> Any:
+        step = _STEP.get()
+        if step is not None and alias in step.stand_ins:
+            return step.stand_ins[alias]
+        ordinary = super().__getitem__(alias)  # type: ignore[misc]
+        if step is None:
+            return ordinary
+        step.is_used = True
+        if ordinary.vendor == "postgresql":
+            return step.stand_ins.setdefault(alias, _extended(ordinary.__class__, _StandIn)(ordinary.settings_dict, alias, step))
+        if _refuse_writes not in ordinary.execute_wrappers:
+            ordinary.execute_wrappers.insert(0, _refuse_writes)
+        return ordinary
+
+
+def _refuse_writes(execute: Callable[..., Any], sql: object, params: object, many: bool, context: dict[str, Any]) -> Any:
+    if (step := _STEP.get()) is not None and isinstance(sql, str) and _WRITES.match(sql):
+        connection = context["connection"]
+        why = getattr(connection, "why_apart", "is another database")
+        raise NotAllowedHere(
+            f"this transaction runs on {step.database}, and Django's {connection.alias!r} {why}, so a write there would survive a "
+            "rollback. Write from an ordinary function, or give the transaction that database: @durable.transaction(database=URL)."
+        )
+    return execute(sql, params, many, context)
+
+
+class _StandIn:
+    """Mixed into the ``DatabaseWrapper`` of a PostgreSQL backend."""
+
+    alias: str
+    atomic_blocks: list[Any]
+    execute_wrappers: list[Any]
+    run_on_commit: list[Any]
+
+    def __init__(self: Any, settings_dict: dict[str, Any], alias: str, step: _Step) -> None:
+        super().__init__(settings_dict, alias)  # type: ignore[call-arg]
+        self.step = step
+        self.own = None
+        """An ordinary connection of the alias, if that cannot join the step."""
+        self.hooks_kept = 0
+        """How many of ``run_on_commit`` a rollback leaves."""
+        self.in_atomic_block = True
+        self.inc_thread_sharing()
+
+    @async_unsafe  # type: ignore[untyped-decorator]
+    def connect(self: Any) -> None:
+        step = self.step
+        shared = _SharedConnection(step)
+        known = _PROFILES.setdefault(step.database, {})
+        if self.alias not in known and (profile := contextvars.Context().run(self._look, shared)) is not None:
+            known[self.alias] = profile
+        if self.own is None:
+            profile = known[self.alias]
+            [(role, _, _, new_role)] = shared.execute(_ADOPT, profile.settings).fetchall()
+            step.role = step.role or (new_role and role)
+            shared.own_adapters, shared.cursor_factory = AdaptersMap(profile.adapters), profile.cursor_factory
+            self.connection = shared
+        else:
+            self.own.set_autocommit(False)
+            self.connection = self.own.connection
+            self.connection.execute("set transaction read only")  # for the writes that do not look like writes
+            self.execute_wrappers.insert(0, _refuse_writes)
+        self.connection.execute("savepoint django")
+
+    def _look(self: Any, shared: _SharedConnection) -> _Profile | None:
+        """Connect as Django would. Return the alias's profile if it can join the step, and otherwise keep the connection."""
+        self.own = own = connections.create_connection(self.alias)
+        own.inc_thread_sharing()
+        with own.cursor() as cursor:
+            cursor.execute(_PROFILE)
+            place, role, path, zone = cursor.fetchone()
+        [(may_join,)] = shared.execute(_COMPARE, [place, role]).fetchall()
+        if not may_join:
+            self.why_apart = "is another database" if may_join is None else f"has the role {role!r}, which it cannot assume"
+            return None
+        profile = _Profile({"role": role, "path": path, "zone": zone}, own.connection.adapters, own.connection.cursor_factory)
+        self.own = own.close()
+        return profile
+
+    def commit(self: Any) -> None:
+        self._at_top("release django; savepoint django")
+        self.hooks_kept = len(self.run_on_commit)
+
+    def rollback(self: Any) -> None:
+        self._at_top("rollback to django")
+        self.needs_rollback = False
+        del self.run_on_commit[self.hooks_kept :]
+
+    def set_autocommit(self, autocommit: bool, force_begin_transaction_with_broken_autocommit: bool = False) -> None:
+        self.commit()
+
+    def _at_top(self: Any, statement: str) -> None:
+        if self.atomic_blocks:
+            raise TransactionManagementError("This is forbidden when an 'atomic' block is active.")
+        self.ensure_connection()
+        with self.wrap_database_errors:
+            self.connection.execute(statement)
+
+    def close(self) -> None:
+        """Do nothing, because the connection is the step's."""
+
+
+class _SharedConnection(psycopg.Connection[Any]):
+    """A blocking view of the step's connection. It has its own adapters, because Django loads some types in its own way."""
+
+    def __init__(self, step: _Step) -> None:
+        pgconn = step.db.pgconn
+        handlers = pgconn.notice_handler, pgconn.notify_handler
+        super().__init__(pgconn)
+        pgconn.notice_handler, pgconn.notify_handler = handlers
+        self.lock = _Turn(step)  # type: ignore[assignment]
+        self.prepare_threshold = None
+        self.own_adapters = AdaptersMap(psycopg.adapters)
+
+    @property
+    def adapters(self) -> AdaptersMap:
+        return self.own_adapters
+
+    def __del__(self, *_: object) -> None:
+        """Do not warn that the connection is still open."""
+
+
+class _Turn:
+    """The lock of the step's connection, for a thread. It is refused after the body, when another step may have it."""
+
+    def __init__(self, step: _Step) -> None:
+        self._step = step
+
+    def __enter__(self) -> None:
+        step = self._step
+        if step.loop is None:
+            step.db.lock.acquire()
+        elif asyncio._get_running_loop() is step.loop:
+            raise NotAllowedHere("Django's blocking queries cannot run on the event loop. Use acreate, aget, or sync_to_async.")
+        else:
+            asyncio.run_coroutine_threadsafe(step.db.lock.acquire(), step.loop).result()
+        if step.is_over:
+            self.__exit__()
+            raise NotAllowedHere("this query belongs to a transaction that has ended")
+
+    def __exit__(self, *_: object) -> None:
+        step = self._step
+        step.db.lock.release() if step.loop is None else step.loop.call_soon_threadsafe(step.db.lock.release)

@@ -1,0 +1,112 @@
+"""Django's ORM inside ``durable.transaction`` commits with the step, or is refused. The steps are in ``postgres_django``."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from databases import Schema, require, wait_for
+
+import durable
+
+require()
+both_kinds = pytest.mark.parametrize("kind", ["blocking", "on_loop"])
+
+
+class Shop:
+    """A schema, a worker that runs the Django project, and a client."""
+
+    def __init__(self, folder: Path) -> None:
+        self.db, self.folder = Schema(), folder
+        clerk = f"{self.db.name}_clerk"
+        self.db.sql(f"""
+            create table durable.entries (id int generated always as identity, name text unique, details jsonb, at timestamptz);
+            create role {clerk} login; grant usage on schema {self.db.name} to {clerk}; grant all on durable.entries to {clerk}""")
+        self.client = durable.connect(self.db.url, patience=90).start()
+        self.start()
+
+    def start(self) -> None:
+        command = [sys.executable, "-m", "durable", "worker", "--store", self.db.url, "--app", "postgres_django"]
+        told = {"PYTHONPATH": str(Path(__file__).parents[1]), "DATABASE": self.db.url, "FOLDER": str(self.folder)}
+        self.worker = subprocess.Popen(command, env=os.environ | told)
+
+    def submit(self, *what: str) -> Any:
+        return self.client.submit("calls", what)
+
+    def entries(self) -> list[str]:
+        return [name for (name,) in self.db.sql("select name from durable.entries order by 1")]
+
+    def notes(self) -> list[str]:
+        return (self.folder / "notes").read_text().splitlines()
+
+    def close(self) -> None:
+        self.client.close()
+        self.worker.kill()
+        self.worker.wait()
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
+    with closing(Shop(tmp_path_factory.mktemp("django"))) as shop:
+        yield shop
+
+
+@pytest.fixture
+def shop(shared: Shop) -> Shop:
+    shared.db.sql("delete from durable.entries")
+    (shared.folder / "notes").write_text("")
+    return shared
+
+
+@both_kinds
+@pytest.mark.parametrize(
+    ("body", "outcome", "entries", "notes"),
+    [
+        ("writes", None, ["a"], []),
+        ("fails", "KeyError", [], []),
+        ("nests", None, ["a", "d"], []),
+        ("swallows", "NotAllowedHere", [], []),
+        ("hooks", None, ["a"], ["sees 1, in a transaction: False"]),
+        ("conflicts", 1, ["a"], ["ran", "ran", "hook"]),
+        ("converts", True, ["a"], []),
+        ("submits", "KeyError", [], []),
+        ("has_a_role", "_clerk", ["a"], []),
+        ("reads_elsewhere", ["template1", 7], [], []),
+        ("writes_elsewhere", "NotAllowedHere", [], []),
+        ("writes_to_a_file", "NotAllowedHere", [], []),
+        ("writes_in_disguise", "InternalError", [], []),
+    ],
+)
+def test_a_step_commits_all_of_djangos_writes_or_none(
+    shop: Shop, kind: str, body: str, outcome: Any, entries: list[str], notes: list[str]
+) -> None:
+    assert (shop.submit(kind, body).result(90), shop.entries(), shop.notes()) == (outcome, entries, notes)
+    with pytest.raises(durable.WorkflowNotFound):
+        shop.client.handle("submitted").status()
+
+
+def test_async_steps_share_their_connection_with_django_and_wait_for_each_others_locks(shop: Shop) -> None:
+    assert [handle.result(90) for handle in [shop.submit("mixes", "counter") for _ in range(8)]] == [None] * 8
+    assert shop.db.one("select details from durable.entries") == 8
+
+
+def test_a_thread_cannot_write_after_its_step_has_ended(shop: Shop) -> None:
+    assert shop.submit("outlives", "late").result(90) == "FunctionTimeout"
+    (shop.folder / "go").touch()
+    assert (wait_for(shop.notes, "the late write"), shop.entries()) == (["NotAllowedHere"], [])
+
+
+@both_kinds
+def test_a_write_happens_once_when_workers_are_killed_before_and_after_the_commit(shop: Shop, kind: str) -> None:
+    handle = shop.submit(kind, "dies")
+    for entries in ([], ["run 2"]):
+        assert (shop.worker.wait(90), shop.entries()) == (-signal.SIGKILL, entries)
+        shop.start()
+    assert (handle.result(90), shop.entries(), shop.notes()) == (None, ["run 2"], ["ran", "ran"])

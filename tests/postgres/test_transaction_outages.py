@@ -1,0 +1,166 @@
+"""``durable.transaction`` behind poolers, and on servers that refuse, hang or are replaced."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import threading
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from databases import Pooler, Schema, Server, require, wait_for
+
+import durable
+from durable import Context
+
+require()
+from durable.postgres import migrate, pool, transactions
+
+both_kinds = pytest.mark.parametrize("kind", ["blocking", "async"])
+SETTINGS = "select array_agg(name || '=' || setting order by name)::text from pg_settings where name !~ 'application|plpgsql'"
+
+
+def paying(kind: str, *statements: str, runs: list[int] | None = None, **options: Any) -> Any:
+    """Return a workflow that runs these statements in so many transactions at once. Each gives its attempt and its last value."""
+
+    def begin() -> int:
+        attempt = durable.current_call().attempt
+        if runs is not None:
+            runs.append(attempt)
+        return attempt
+
+    @durable.transaction(**options)
+    def blocking(db: Any) -> list[Any]:
+        return [begin(), *[db.execute(statement) for statement in statements][-1].fetchone()]
+
+    @durable.transaction(**options)
+    async def on_loop(db: Any) -> list[Any]:
+        return [begin(), *await [await db.execute(statement) for statement in statements][-1].fetchone()]
+
+    @durable.workflow
+    async def pg_pays(ctx: Context, count: int) -> list[Any]:
+        return list(await asyncio.gather(*(ctx.call(blocking if kind == "blocking" else on_loop) for _ in range(count))))
+
+    return pg_pays
+
+
+@both_kinds
+def test_a_transaction_is_durable_and_leaves_nothing_in_a_poolers_session(
+    db: Schema, pooler: Callable[..., Pooler], kind: str
+) -> None:
+    shared = pooler("default_pool_size = 1")
+    with shared.connect(autocommit=True) as application:
+        application.execute("set synchronous_commit = off")  # the only session, so this is the default
+        before = application.execute(SETTINGS).fetchone()
+        pays = paying(kind, "show synchronous_commit", isolation="serializable", timeout=60)
+        with durable.open(shared.before(db.url)) as worker:
+            assert worker.submit(pays, 12).result(90) == [[1, "on"]] * 12
+        assert application.execute(SETTINGS).fetchone() == before
+        assert application.execute("select count(*) from pg_prepared_statements").fetchone() == (0,)
+
+
+@both_kinds
+def test_transactions_take_turns_on_a_small_pool_of_sessions(
+    db: Schema, pooler: Callable[..., Pooler], kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pool, "IDLE_S", 600.0)
+    url = pooler("pool_mode = session", "default_pool_size = 5").before(db.url) + "&connect_timeout=600&lease=600"
+    with durable.open(url) as worker:
+        assert worker.submit(paying(kind, "select 7 from pg_sleep(0.05)"), 6).result(50) == [[1, 7]] * 6
+
+
+def test_idle_connections_are_closed_and_their_thread_ends(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pool, "IDLE_S", 0.2)
+    others = set(threading.enumerate())
+    with durable.open(db.url) as worker:
+        pids = [pid for _, pid in worker.submit(paying("async", "select pg_backend_pid()"), 4).result(90)]
+        wait_for(lambda: not db.sql("select from pg_stat_activity where pid = any(%s)", pids), "the connections to close")
+        wait_for(lambda: "durable-pool" not in {each.name for each in set(threading.enumerate()) - others}, "the thread to end")
+
+
+@both_kinds
+@pytest.mark.parametrize("refusal", ["read-only", "no grant"])
+def test_a_refusal_is_logged_and_waited_out_without_running_the_body(
+    db: Schema, kind: str, refusal: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    role, runs = f"{db.name}_role", []
+    db.sql(f"create role {role} login; grant usage on schema {db.name} to {role}")
+    db.sql(f"grant all on all tables in schema {db.name} to {role}")
+    refuse, allow = f"revoke update on durable.outputs from {role}", f"grant update on durable.outputs to {role}"
+    if refusal == "read-only":
+        refuse, allow = f"alter role {role} set default_transaction_read_only = on", f"alter role {role} reset all"
+    with durable.open(db.url.replace("app@", f"{role}@")) as worker:
+        db.sql(refuse)
+        handle = worker.submit(paying(kind, "select 7", runs=runs), 1)
+        wait_for(lambda: "has tried to begin 8 times" in caplog.text, "the warning")
+        db.sql(allow)
+        assert (handle.result(90), runs) == ([[1, 7]], [1])
+
+
+def test_a_body_that_makes_its_transaction_read_only_fails(db: Schema) -> None:
+    with durable.open(db.url) as worker, pytest.raises(durable.WorkflowFailed, match="ReadOnlySqlTransaction"):
+        worker.submit(paying("async", "set transaction read only", "select 7"), 1).result(90)
+
+
+def test_a_body_that_rolls_back_by_itself_gets_no_result(db: Schema) -> None:
+    with durable.open(db.url) as worker:
+        for ending in ("rollback", "rollback and chain"):
+            with pytest.raises(durable.WorkflowFailed):
+                worker.submit(paying("blocking", ending, "select 7"), 1).result(90)
+    assert db.sql("select from durable.outputs") == []
+
+
+def test_a_conflict_that_never_ends_is_logged_and_slows_down(
+    db: Schema, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pauses, pause_after = [], transactions._Attempt._pause_after
+    monkeypatch.setattr(transactions._Attempt, "_pause_after", lambda *given: pauses.append(pause_after(*given)) or 0.001)
+    with durable.open(db.url) as worker:
+        handle = worker.submit(paying("blocking", "do 'begin raise serialization_failure; end'"), 1)
+        wait_for(lambda: "has been rolled back 16 times" in caplog.text, "the warning")
+        handle.terminate()
+    assert pauses[0] < 0.1 and transactions.REPEAT_MAX_S / 2 <= pauses[14] <= transactions.REPEAT_MAX_S
+
+
+def test_independent_serializable_transactions_do_not_conflict(db: Schema) -> None:
+    runs: list[int] = []
+    pays = paying("async", "select 7 from pg_sleep(0.02)", runs=runs, isolation="serializable")
+    with durable.open(db.url) as worker:
+        db.sql("analyze durable.outputs")
+        worker.submit(pays, 30).result(90)
+    assert len(runs) == 30
+
+
+def test_a_statement_may_take_longer_than_a_lease(db: Schema, tmp_path: Any) -> None:
+    runs: list[int] = []
+    with durable.open(tmp_path) as folder:
+        pays = paying("async", "select 7 from pg_sleep(2)", runs=runs, database=db.url + "&lease=1")
+        assert (folder.submit(pays, 1).result(90), runs) == ([[1, 7]], [1])
+
+
+def test_transactions_leave_a_hung_primary_for_the_promoted_replica(server: Callable[..., Server], tmp_path: Any) -> None:
+    primary = server()
+    migrate(primary.url)
+    primary.connection.execute("create table paid (n int)")
+    replica = server(standby_of=primary)
+    url = f"postgresql://app@/postgres?host={primary.folder},{replica.folder}&port=5432&lease=1&connect_timeout=2"
+    statements = "select pg_advisory_xact_lock_shared(7)", "insert into paid values (1) returning n"
+    primary.connection.execute("select pg_advisory_lock(7)")
+    waiting = "select pid from pg_locks where not granted"
+    with durable.open(tmp_path / "blocking") as one, durable.open(tmp_path / "async") as other:
+        handles = []
+        for folder, kind in ((one, "blocking"), (other, "async")):
+            handles.append(folder.submit(paying(kind, *statements, database=url), 1))
+            wait_for(lambda: primary.connection.execute(waiting).rowcount == len(handles), "the transaction to begin")
+        hung = [primary._process.pid, *(pid for (pid,) in primary.connection.execute(waiting))]
+        try:
+            for pid in hung:
+                os.kill(pid, signal.SIGSTOP)
+            replica.connection.execute("select pg_promote()")
+            assert [handle.result(90) for handle in handles] == [[[1, 1]]] * 2
+        finally:
+            for pid in hung:
+                os.kill(pid, signal.SIGCONT)
+    assert replica.connection.execute("select count(*) from paid").fetchone() == (2,)
