@@ -11,10 +11,10 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import Any, NoReturn, TypeVar
 
-from durable.cli.output import complain, put_lines, usage
+from durable.cli.output import UsageError, complain, counted, put_lines, usage
 from durable.desk.face import Face
 from durable.runtime.opening import connect
-from durable.storage.names import is_database, without_password
+from durable.storage.names import is_database, named_folder, without_password
 
 T = TypeVar("T")
 CONFIG = "a durable.NodeConfig with further settings, such as observer and keep, e.g. shop:config"
@@ -44,6 +44,12 @@ def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> N
     migrating = commands.add_parser("migrate", help="create or upgrade durable's schema in PostgreSQL")
     migrating.add_argument("store", metavar="URL", help=what)
     migrating.set_defaults(command=_migrate)
+    text = "Stop the folder's program first. If the move is interrupted, run it again. Afterwards, the folder can only be read."
+    moving = commands.add_parser("move", help="move a folder's executions to PostgreSQL", description=text)
+    moving.add_argument("folder", metavar="FOLDER", help="the folder of the store")
+    moving.add_argument("url", metavar="URL", help=what)
+    moving.add_argument("--ignore-limits", action="store_true", help="the folder has used limits, but the code no longer has any")
+    moving.set_defaults(command=_move)
 
 
 def _url(text: str) -> str:
@@ -64,6 +70,26 @@ def _migrate(options: argparse.Namespace) -> int:
     done = "is up to date" if before == after else f"was upgraded from version {before}" if before else "was created"
     sys.stdout.write(f"the schema {done}: version {after}\n")
     return 0
+
+
+def _move(options: argparse.Namespace) -> int:
+    if is_database(options.folder):
+        raise UsageError("the folder comes first, and then the URL: durable move FOLDER URL")
+    with usage():
+        from durable.postgres.database import Database
+        from durable.postgres.move import move
+
+        folder, database = named_folder(options.folder), Database(options.url)
+    inventory = move(folder, database, ignore_limits=options.ignore_limits, progress=_show_progress)
+    moved = f"{counted(inventory.executions, 'execution')} ({inventory.unfinished} unfinished)"
+    put_lines([f"{folder} was moved to {database}, with {moved}. Start your workers there."])
+    return 0
+
+
+def _show_progress(copied: int, rows: int) -> None:
+    if sys.stderr.isatty():
+        sys.stderr.write(f"\r{copied:,} of {rows:,} rows" + "\n" * (copied == rows))
+        sys.stderr.flush()
 
 
 def who(url: str) -> bool:

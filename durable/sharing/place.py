@@ -30,6 +30,7 @@ from durable.storage.card import (
 )
 from durable.storage.diskstore import DiskStore, EngineLeft
 from durable.storage.engines import DEFAULT_SCHEME
+from durable.storage.folder import moved_notice
 from durable.storage.holding import is_held, locked
 from durable.storage.names import engine_and_path, named_folder
 from durable.transports.door import Door
@@ -143,6 +144,8 @@ class FolderPlace:
         return card
 
     def _nobody(self) -> str:
+        if (moved := moved_notice(self.folder)) is not None:
+            return f"{self.folder}: {moved}"
         text = f"nobody runs the workflows of {self.folder} now. Start the program that does, or `durable serve`."
         if (card := self._card()) is not None:
             end = "which did not close it" if card.port else f"until {datetime.fromtimestamp(card.at_ms // 1000)}"
