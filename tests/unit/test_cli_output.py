@@ -177,5 +177,5 @@ def test_ctrl_c_ends_a_wait_without_a_traceback(orders: durable.Opening, store: 
         workflow_id = waiting.stderr.readline().split()[-1]
         waiting.send_signal(signal.SIGINT)
         said = waiting.stderr.read()
-    assert waiting.returncode == 130 and "Traceback" not in said and f"{workflow_id} goes on" in said
+    assert waiting.returncode == 130 and "Traceback" not in said and f"{workflow_id} continues" in said
     assert not orders.handle(workflow_id).status().finished
