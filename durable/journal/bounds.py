@@ -18,6 +18,7 @@ DEPTH_MAX = 200
 NAME_BYTES_MAX = 1_024
 """The longest channel, key or request id, in UTF-8."""
 
+_SHORT_BYTES = 16_384
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
 _UP_AND_DOWN = bytes.maketrans(b"[]{}", b"\x01\xff\x01\xff")
 """Turns each bracket into 1 or -1, as a signed byte."""
@@ -29,6 +30,12 @@ def check_name(what: str, name: str) -> None:
         raise ValueTooLarge(f"{what} takes {size:,} bytes, and the limit is {NAME_BYTES_MAX:,}. Nothing was recorded.")
 
 
+def is_deeper(data: bytes, depth: int) -> bool:
+    """Whether some JSON is nested more than ``depth`` deep. Short JSON seldom has that many brackets at all."""
+    has_few = len(data) < _SHORT_BYTES and data.count(b"[") + data.count(b"{") <= depth
+    return not has_few and depth_of(data) > depth
+
+
 def depth_of(data: bytes) -> int:
     r"""Return how deeply some JSON is nested. No loop in Python looks at its bytes, because every long value comes through here.
 
@@ -37,8 +44,10 @@ def depth_of(data: bytes) -> int:
     """
     if b"\\" in data:
         data = data.replace(b"\\\\", b"").replace(b'\\"', b"")
-    marks = data.translate(_UP_AND_DOWN, _NOT_STRUCTURE).replace(b'""', b"")
-    steps = b"".join(marks.split(b'"')[::2])  # without the brackets inside strings
+    marks = data.translate(_UP_AND_DOWN, _NOT_STRUCTURE)
+    steps = marks.translate(None, b'"')
+    if len(steps) + 2 * marks.count(b'""') < len(marks):  # some strings have brackets inside them
+        steps = b"".join(marks.replace(b'""', b"").split(b'"')[::2])
     inner = steps.replace(b"\x01\xff", b"")  # without the innermost level, which has most of them
     return max(accumulate(array("b", inner)), default=0) + bool(steps)
 

@@ -34,6 +34,7 @@ from collections import abc
 from collections.abc import Callable
 from contextvars import ContextVar
 from datetime import UTC, date, datetime, time, timedelta
+from itertools import chain
 from typing import Any
 
 import msgspec
@@ -64,6 +65,8 @@ _WHOLE = PLAIN | {date, timedelta, decimal.Decimal, uuid.UUID, bytearray, memory
 """Types that msgspec writes and reads as they are."""
 _MAPPINGS = (collections.Counter, collections.OrderedDict, collections.defaultdict)
 _KEYS = frozenset({str, int, float, bytes, date, decimal.Decimal, uuid.UUID})
+_FEW = 30
+"""A list with more items is worth the set-up of `_room_after_many`."""
 
 
 _AS_TEXT = frozenset({
@@ -103,6 +106,8 @@ def room_after(value: Any, room: int) -> int:
     if kind is list or kind is tuple:
         if (room := room - len(value)) < 0:
             return -1
+        if len(value) > _FEW:
+            return _room_after_many(value, room)
         for item in value:
             if type(item) not in PLAIN and (room := room_after(item, room)) < 0:
                 return -1
@@ -116,6 +121,25 @@ def room_after(value: Any, room: int) -> int:
             if (room := room_after(getattr(value, name, None), room - 1)) < 0:
                 return -1
     return -1 if doubtful is None else room
+
+
+def _room_after_many(items: abc.Sequence[Any], room: int) -> int:
+    """Like `room_after`, for the items of a long list. It takes all that have one type together, so that most loops run in C."""
+    kinds = set(map(type, items))
+    for kind in kinds - PLAIN:
+        alike: abc.Sequence[Any] = items if len(kinds) == 1 else [item for item in items if type(item) is kind]
+        if kind is dict or kind is list or kind is tuple:
+            if sum(map(len, alike)) > room:
+                return -1
+            if kind is not dict or set(map(type, set().union(*alike))) <= {str}:
+                room = room_after([*chain.from_iterable(map(dict.values, alike) if kind is dict else alike)], room)
+                alike = ()
+        for item in alike:
+            if (room := room_after(item, room)) < 0:
+                break
+        if room < 0:
+            return -1
+    return room
 
 
 def _has_plain_keys(value: dict[Any, Any]) -> bool:

@@ -2,9 +2,10 @@
 
 pydantic writes JSON for others to read, and omits or masks what they must not see, but a journal needs all of it. So every
 value is read back as soon as it is written, and refused if it has changed: a `SecretStr` comes back as asterisks, and a
-field with ``exclude=True`` is missing. The error names the field.
+field with ``exclude=True`` is missing. The error names the field. Only a value that is sure to come back skips this
+(`durable.journal.model_plans`).
 
-Read next: `durable.journal.first_encoding`.
+Read next: `durable.journal.model_plans`.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ import msgspec
 
 from durable.journal import moments
 from durable.journal.hints import bare, kept
+from durable.journal.model_plans import Plan, Sort
 
 _encode = msgspec.json.Encoder().encode
 ReadPart = Callable[[Any, Any, bool], Any]
@@ -38,8 +40,12 @@ def _adapter(kind: Any) -> tuple[Any, dict[str, bool]]:
     return TypeAdapter(kind), {"by_alias": True, "by_name": True} if by_name else {}
 
 
-Sort = Callable[[Any], list[Any]]
-"""Puts the members of a set in order."""
+@kept
+def _plan(kind: Any, sort: Sort) -> Plan | None:
+    try:
+        return Plan(_adapter(kind)[0].core_schema, sort)
+    except TypeError:  # `Unusual`, or pydantic's own error for a class that is not fully defined
+        return None
 
 
 def form(value: Any, sort: Sort, part: Callable[[Any, Any], Any], read_part: ReadPart) -> msgspec.Raw:
@@ -49,6 +55,14 @@ def form(value: Any, sort: Sort, part: Callable[[Any, Any], Any], read_part: Rea
     Raises `TypeError`, naming the field, if no way gives it back.
     """
     kind = type(value)
+    if (plan := _plan(kind, sort)) is not None:
+        try:
+            data = _encode(plan.write(value))
+            zoned = moments.MARK in data  # only by chance, in some text, which a reader might then take for a time
+            if (plan.is_exact and not zoned) or _difference(value, read(kind, msgspec.json.decode(data), zoned, read_part)) is None:
+                return msgspec.Raw(data)
+        except (TypeError, ValueError):
+            pass  # one of the other ways may work, and they name the cause if none does
     problem = ""
     for way in (*_WAYS, None):
         try:

@@ -1,0 +1,232 @@
+"""The fast ways to write a value give the bytes of the slow ways, and refuse the same values."""
+
+import collections
+import datetime as dt
+import enum
+import itertools
+import math
+import uuid
+from decimal import Decimal
+from typing import Annotated, Any, Literal
+from unittest import mock
+from zoneinfo import ZoneInfo
+
+import pydantic
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from pydantic.alias_generators import to_camel
+
+import durable
+from durable import EncodingError
+from durable.journal import forms, models
+from durable.journal.codec import encode_value, value_type
+
+pytestmark = pytest.mark.filterwarnings("ignore:Pydantic serializer warnings", "ignore:The .* attribute with value")
+
+
+class Colour(enum.Enum):
+    RED = "red"
+    BLUE = "blue"
+
+
+class Level(enum.IntEnum):
+    LOW = 2
+    HIGH = 10
+
+
+class Rights(enum.Flag):
+    READ = 1
+    WRITE = 2
+
+
+OFFSETS = [dt.timezone(dt.timedelta(seconds=seconds)) for seconds in (0, 3600, -12_600, 61)]
+ZONES = st.sampled_from([None, dt.UTC, ZoneInfo("Europe/Zurich"), ZoneInfo("UTC"), *OFFSETS])
+TEXT = st.text(max_size=4) | st.sampled_from(["null", "[{", "\\u005b", "1", " a ", "\ud800", "2026-01-01T00:00:00[UTC]"])
+NUMBERS = st.integers(-3, 20) | st.integers()
+JSON = st.recursive(st.none() | st.booleans() | NUMBERS | st.floats() | TEXT, lambda s: st.lists(s) | st.dictionaries(TEXT, s))
+LEAVES = [
+    (str, TEXT),
+    (int, NUMBERS),
+    (bool, st.booleans()),
+    (float, st.floats()),
+    (Decimal, st.decimals(allow_nan=False) | st.sampled_from([Decimal("NaN"), Decimal("1E+3"), Decimal("-0.00")])),
+    (uuid.UUID, st.uuids()),
+    (dt.date, st.dates()),
+    (dt.datetime, st.datetimes(dt.datetime(2, 1, 1), dt.datetime(9998, 1, 1), timezones=ZONES)),
+    (Colour, st.sampled_from(Colour)),
+    (Level, st.sampled_from(Level)),
+    (Literal["a", 1], st.sampled_from(["a", 1, True, "b"])),
+    (Annotated[int, pydantic.Field(gt=0)], NUMBERS),
+    (Annotated[str, pydantic.AfterValidator(str.strip)], TEXT),
+    (pydantic.AwareDatetime, st.datetimes(dt.datetime(2000, 1, 1), dt.datetime(2030, 1, 1), timezones=ZONES)),
+]
+RARE_LEAVES = [
+    (Any, JSON | st.dates()),
+    (dict, st.dictionaries(TEXT | NUMBERS, JSON, max_size=2)),
+    (bytes, st.binary(max_size=3)),
+    (dt.timedelta, st.timedeltas()),
+    (Rights, st.just(Rights.READ | Rights.WRITE)),
+    (pydantic.SecretStr, st.just(pydantic.SecretStr("abc"))),
+    (Annotated[int, pydantic.PlainSerializer(str)], NUMBERS),
+    (Annotated[int, pydantic.Field(exclude=True)], NUMBERS),
+    (Annotated[int, pydantic.Field(alias="field_0")], NUMBERS),
+]
+CONFIGS = [
+    {"strict": True, "extra": "forbid", "frozen": True},
+    {"extra": "allow"},
+    {"alias_generator": to_camel},
+    {"alias_generator": to_camel, "serialize_by_alias": True},
+    {"str_to_lower": True},
+    {"use_enum_values": True},
+    {"ser_json_temporal": "seconds"},
+]
+_numbers = itertools.count()
+
+
+@st.composite
+def fields(draw, depth):
+    """Draw a declared type, and a strategy for its values."""
+    nested = ["list", "tuple", "dict", "none", "union", "model"] if depth else []
+    shape = draw(st.sampled_from([*["leaf"] * 4, "rare", "set", *nested]))
+    if shape in ("leaf", "rare", "set"):
+        hint, values = draw(st.sampled_from(RARE_LEAVES if shape == "rare" else LEAVES))
+        return (set[hint], st.sets(values, max_size=3)) if shape == "set" else (hint, values)
+    if shape == "model":
+        return draw(classes(depth - 1))
+    hint, values = draw(fields(depth - 1))
+    if shape == "union":
+        other, others = draw(fields(depth - 1))
+        return hint | other, values | others
+    return {
+        "list": (list[hint], st.lists(values, max_size=2)),
+        "tuple": (tuple[hint, ...], st.lists(values, max_size=2).map(tuple)),
+        "dict": (dict[str, hint], st.dictionaries(TEXT, values, max_size=2)),
+        "none": (hint | None, values | st.none()),
+    }[shape]
+
+
+@st.composite
+def classes(draw, depth=2):
+    """Draw a model, and a strategy for its values. Nothing validates them, as after an assignment, and some do not fit."""
+    drawn = {f"field_{n}": each for n, each in enumerate(draw(st.lists(fields(depth), min_size=1, max_size=3)))}
+    config = draw(st.sampled_from([{}] * 12 + CONFIGS))
+    kind = pydantic.create_model(f"Model{next(_numbers)}", __config__=config, **{n: (h, ...) for n, (h, _) in drawn.items()})
+    wider = pydantic.create_model(f"Wider{next(_numbers)}", __base__=kind, more=(int, 1))
+
+    @st.composite
+    def values(draw):
+        given = {name: draw(each) for name, (_, each) in drawn.items()}
+        mistake = draw(st.sampled_from([None] * 12 + ["type", "subclass", "extra", "missing"]))
+        if mistake == "type":
+            given["field_0"] = draw(draw(st.sampled_from(LEAVES))[1])
+        elif mistake == "extra":
+            given["more"] = 2
+        elif mistake == "missing":
+            del given["field_0"]
+        return (wider if mistake == "subclass" else kind).model_construct(**given)
+
+    return kind, values()
+
+
+def outcome(value, declared=None):
+    try:
+        return encode_value(value, declared=declared)
+    except EncodingError as error:
+        return str(error)
+
+
+@pytest.mark.slow
+@settings(max_examples=150)
+@given(st.data())
+def test_a_plan_writes_and_refuses_what_pydantic_would(data):
+    kind, values = data.draw(classes())
+    for value in data.draw(st.lists(values, min_size=4, max_size=4)):
+        planned = outcome(value, value_type(kind))
+        with mock.patch.object(models, "_plan", return_value=None):
+            assert planned == outcome(value, value_type(kind))
+
+
+class Line(pydantic.BaseModel):
+    price: Decimal
+    colour: Colour = Colour.RED
+    note: str | None = None
+
+
+class Order(pydantic.BaseModel):
+    at: dt.datetime
+    lines: list[Line]
+    gifts: dict[str, Line] = {}
+
+
+class Counted(pydantic.BaseModel):
+    count: int = pydantic.Field(gt=0)
+
+
+class Chain(pydantic.BaseModel):
+    following: "Chain | None" = None
+
+
+def test_a_model_of_plain_fields_is_written_without_pydantic():
+    order = Order(at="2026-01-01T09:00:00+01:00", lines=[Line(price="9.90")])
+    wanted = order.model_dump_json().encode()
+    with mock.patch.object(models, "read", side_effect=AssertionError), mock.patch.object(models, "_WAYS", None):
+        assert encode_value(order) == wanted
+
+
+def test_a_field_that_was_changed_after_validation_is_still_refused():
+    order, counted = Order(at="2026-01-01T09:00:00Z", lines=[Line(price=1)]), Counted(count=1)
+    order.lines[0].price, counted.count = "free", 0
+    for value in (order, counted):
+        with pytest.raises(EncodingError, match="cannot be recorded"):
+            encode_value(value)
+
+
+def test_a_model_that_holds_itself_is_refused():
+    chain = Chain(following=Chain())
+    assert encode_value(chain) == b'{"following":{"following":null}}'
+    chain.following.following = chain
+    with pytest.raises(EncodingError):
+        encode_value(chain)
+
+
+def test_text_that_looks_like_a_time_with_a_zone_stays_text():
+    kind = pydantic.create_model("Notes", notes=(list[str], ...))
+    value = kind(notes=["\\u005b", "2026-01-01T00:00:00[UTC]"])
+    assert value_type(kind).decode(encode_value(value)) == value
+
+
+def test_a_nan_in_a_deque_is_refused():
+    with pytest.raises(EncodingError, match=r"value\[1\] is not a finite number"):
+        value_type(collections.deque[float]).encode(collections.deque([1.0, math.nan]))
+
+
+ITEMS = st.recursive(
+    st.integers(0, 2) | st.sampled_from(["a", None, {1}, Colour.RED, dt.datetime(2026, 1, 1, tzinfo=ZoneInfo("Europe/Zurich"))]),
+    lambda s: st.lists(s, max_size=3) | st.tuples(s) | st.dictionaries(st.sampled_from(["a", "b", "1", 1]), s),
+    max_leaves=6,
+)
+
+
+@given(st.lists(ITEMS, max_size=4), st.integers(0, 30))
+def test_a_list_is_judged_alike_item_by_item_and_type_by_type(items, room):
+    one_by_one = forms.room_after(items, room)
+    with mock.patch.object(forms, "_FEW", 0):
+        assert forms.room_after(items, room) == one_by_one
+
+
+def test_a_result_is_read_once_and_is_a_copy():
+    kept = Order(at="2026-01-01T09:00:00Z", lines=[])
+
+    @durable.function("plans-fetch")
+    async def fetch() -> Order:
+        return kept
+
+    @durable.workflow("plans-once")
+    async def once(ctx: durable.Context) -> bool:
+        got = await ctx.call(fetch)
+        return got == kept and got.lines is not kept.lines
+
+    with mock.patch.object(models, "_encode", wraps=models._encode) as encode, durable.open("memory:") as runtime:
+        assert runtime.submit(once).result()
+    assert encode.call_count == 2  # one to write it, and one to hand its JSON to pydantic
