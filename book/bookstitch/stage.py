@@ -94,8 +94,7 @@ class Stage:
 
     def __init__(self, figure: str, seed: int = 1, trail: str = "", until_ms: int = 0) -> None:
         actions = parsed(trail, until_ms)
-        module, _, name = figure.rpartition(".")
-        self.figure: Figure = getattr(importlib.import_module(module), name)(seed)
+        self.figure: Figure = imported(figure)(seed)
         self.now_ms = 0
         self.trail: list[str] = []
         for at_ms, what in actions:
@@ -139,6 +138,11 @@ class Stage:
         }
 
 
+def imported(dotted: str) -> Any:
+    module, _, name = dotted.rpartition(".")
+    return getattr(importlib.import_module(module), name)
+
+
 def parsed(trail: str, until_ms: int = 0) -> list[tuple[int, str]]:
     """The actions of a trail. Raises `ValueError` if it is malformed, goes back in time, or is too long.
 
@@ -169,11 +173,14 @@ def answer(message: str) -> str:
     do      ``what``                                    presses a button
     next                                                lets time pass until there is something new to say
     check   ``exercise``, ``code``                      runs a reader's code; no figure is involved
+    judge   ``judge``, ``exercise``, ``files``          has the function ``judge`` check a reader's files
     ======  ==========================================  =====================================================
     """
     told = json.loads(message)
     if told["op"] == "check":
         return json.dumps(judged(told["exercise"], told["code"])._asdict())
+    if told["op"] == "judge":
+        return json.dumps(imported(told["judge"])(told["exercise"], told["files"]))
     name = told["stage"]
     match told["op"]:
         case "open":

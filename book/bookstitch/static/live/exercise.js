@@ -1,4 +1,6 @@
 // Exercises. The reader's code goes to the page's Python as text, and the verdict comes back as text.
+// An extension may give an exercise named files (`data-file`), which all pages of the book share, and a function that judges them
+// (`data-judge`). That function gets the exercise's name and the files, and may add a picture, as HTML, to its verdict.
 (() => {
   if (!livePython) return;                             // a page from a file: task, code and solution can be read
   const { ask, end, progress, make } = livePython;
@@ -9,71 +11,87 @@
   const coloured = (code) => code.split(TOKEN).flatMap((part, at) =>
     !part ? [] : at % CLASSES.length ? make("span", { class: CLASSES[at % CLASSES.length] }, part) : part);
 
-  class Exercise {
-    constructor(box) {
-      const given = box.querySelector(".exercise-given"), title = box.querySelector(".live-title").textContent;
-      this.name = given.dataset.exercise;
+  const book = new URL("../../", document.currentScript.src).pathname;
+
+  function button(label, look, press) {
+    const made = make("button", { type: "button", class: look }, label);
+    made.addEventListener("click", press);
+    return made;
+  }
+
+  class Editor {
+    constructor(exercise, given, title, keys) {
+      this.exercise = exercise;
+      this.file = given.dataset.file;
       this.given = given.querySelector("pre").textContent.trimEnd();
-      this.place = `${location.pathname}#${box.id}`;   // where the browser keeps the reader's code
-      this.said = box.querySelector(".exercise-said");
-      this.recorded = [...this.said.childNodes];       // the build's verdict on the given code
+      this.place = this.file ? `${book}${this.file}` : `${location.pathname}#${exercise.box.id}`;   // where the browser keeps the code
       this.lines = make("div", { class: "exercise-lines", "aria-hidden": "true" });
-      const keys = make("small", { id: `${box.id}-keys` }, "Ctrl+Enter checks. Tab indents: to leave the code, press Escape, then Tab.");
-      this.code = make("textarea", { "aria-label": `Code: ${title}`, "aria-describedby": keys.id, wrap: "off", rows: 1,
+      this.code = make("textarea", { "aria-label": `Code: ${this.file ?? title}`, "aria-describedby": keys.id, wrap: "off", rows: 1,
         spellcheck: "false", autocapitalize: "off", autocomplete: "off", autocorrect: "off" });
-      this.check = this.button("Check", "primary", () => this.run());
-      this.stop = this.button("Stop", "danger", () => { this.check.focus(); end(); });
-      this.again = this.button("Start again", "quiet", () => { this.write(this.given); this.code.focus(); });
-      this.note = make("small", { role: "status" }, `Loads Python into this page: ${given.dataset.size}, once`);
-      this.bar = make("div", { class: "live-bar" }, this.check, this.stop, this.again, this.note);
-      this.stop.hidden = true;
-      this.said.setAttribute("role", "status");
       this.colours = make("div", { class: "exercise-colours highlight", "aria-hidden": "true" });   // behind the transparent text
-      given.replaceWith(make("div", { class: "exercise-code" }, this.lines, this.colours, this.code), keys, this.bar);
+      this.again = button(this.file ? "Use the book's code" : "Start again", "quiet", () => this.reset());
+      this.whose = make("small", {});
+      const sheet = make("div", { class: "exercise-code" }, this.lines, this.colours, this.code);
+      given.replaceWith(this.file ? make("div", { class: "exercise-file" }, this.heading(), sheet) : sheet);
       this.code.addEventListener("scroll", () => { this.colours.scrollLeft = this.code.scrollLeft; });
-      this.code.addEventListener("input", () => this.changed());
+      this.code.addEventListener("input", () => this.edited());
       this.code.addEventListener("keydown", (event) => this.key(event));
-      this.write(this.kept() ?? this.given);
+      if (!this.file) return;
+      addEventListener("storage", ({ key }) => { if (key === this.place) this.load(); });        // it was edited in another tab
+      addEventListener("pageshow", ({ persisted }) => { if (persisted && !this.unsaved) this.load(); });   // or on a later page
     }
 
-    button(label, look, press) {
-      const made = make("button", { type: "button", class: look }, label);
-      made.addEventListener("click", press);
-      return made;
+    heading() {
+      const download = button("Download", "quiet", () => this.download());
+      return make("div", { class: "live-bar" }, make("code", {}, this.file), this.whose, download, this.again);
     }
 
     // --- the reader's code survives a reload, if the browser allows local storage
     kept() { try { return localStorage.getItem(this.place); } catch { return null; } }
-    keep(code) {
-      try { if (code === this.given) localStorage.removeItem(this.place); else localStorage.setItem(this.place, code); } catch { /* unsaved */ }
+    keep(code) {                                       // a file is kept even if it is the given one, since other pages give others
+      try {
+        if (code === this.given && !this.file) localStorage.removeItem(this.place); else localStorage.setItem(this.place, code);
+        this.unsaved = false;
+      } catch { this.unsaved = true; }
+    }
+
+    load() { this.write(this.kept() ?? this.given); this.draw(); }
+    edited() { this.keep(this.code.value); this.draw(); }
+
+    reset() {
+      if (this.file && !confirm(`Replace your ${this.file} with the book's, in every stage? To keep yours, download it first.`)) return;
+      this.write(this.given);
+      this.edited();
+      this.code.focus();
+    }
+
+    download() {
+      const address = URL.createObjectURL(new Blob([`${this.code.value.trimEnd()}\n`], { type: "text/x-python" }));
+      make("a", { href: address, download: this.file }).click();
+      setTimeout(() => URL.revokeObjectURL(address), SLOW_MS);
     }
 
     write(code) {
       this.code.value = code;
       this.code.setSelectionRange(0, 0);               // otherwise the focus scrolls to the end
-      this.changed();
     }
 
-    clear(...kept) {                                   // a verdict never stays beside other code than it was given for
-      this.said.className = "exercise-said";
-      this.said.replaceChildren(...kept);
-    }
-
-    changed() {
+    draw() {
       const code = this.code.value, count = code.split("\n").length;
       this.code.rows = count;
       this.lines.textContent = Array.from({ length: count }, (_, at) => at + 1).join("\n");
       this.colours.replaceChildren(...coloured(code));
-      this.clear(...(code === this.given ? this.recorded : []));
       this.again.hidden = code === this.given;
-      this.keep(code);
+      this.whose.textContent = this.unsaved ? "This browser won't keep it: download it before you leave."
+        : code === this.given ? "as the book has it so far" : "yours, kept in this browser";
+      this.exercise.changed();
     }
 
     // --- keys: Tab is for the code, unless Escape was pressed before it
     key(event) {
       const { key, shiftKey } = event, leaves = this.leaves;
       this.leaves = key === "Escape" || (key === "Shift" && leaves);
-      if (key === "Enter" && (event.ctrlKey || event.metaKey)) this.run();
+      if (key === "Enter" && (event.ctrlKey || event.metaKey)) this.exercise.run();
       else if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing) return;
       else if (key === "Tab" && !leaves) this.indent(shiftKey);
       else if (key === "Enter") this.type(`\n${this.line().match(/^ */)[0]}${/:\s*(#.*)?$/.test(this.line()) ? INDENT : ""}`);
@@ -98,7 +116,46 @@
     type(text) {                                       // as if typed, so that the browser can undo it
       if (text ? document.execCommand("insertText", false, text) : document.execCommand("delete")) return;
       this.code.setRangeText(text, this.code.selectionStart, this.code.selectionEnd, "end");
-      this.changed();
+      this.edited();
+    }
+  }
+
+  class Exercise {
+    constructor(box) {
+      const given = [...box.querySelectorAll(".exercise-given")], title = box.querySelector(".live-title").textContent;
+      const { exercise, judge, size } = given[0].dataset;
+      Object.assign(this, { box, name: exercise, judge });
+      this.said = box.querySelector(".exercise-said");
+      this.recorded = [...this.said.childNodes];       // the build's verdict on the given code
+      const keys = make("small", { id: `${box.id}-keys` }, "Ctrl+Enter checks. Tab indents: to leave the code, press Escape, then Tab.");
+      this.editors = given.map((each) => new Editor(this, each, title, keys));
+      this.check = button("Check", "primary", () => this.run());
+      this.stop = button("Stop", "danger", () => { this.check.focus(); end(); });
+      this.note = make("small", { role: "status" }, `Loads Python into this page: ${size}, once`);
+      const again = this.editors.filter((each) => !each.file).map((each) => each.again);
+      this.bar = make("div", { class: "live-bar" }, this.check, this.stop, ...again, this.note);
+      this.stop.hidden = true;
+      this.said.setAttribute("role", "status");
+      this.said.before(keys, this.bar);
+      for (const editor of this.editors) editor.load();
+    }
+
+    clear(...kept) {                                   // a verdict never stays beside other code than it was given for
+      this.said.className = "exercise-said";
+      this.said.replaceChildren(...kept);
+    }
+
+    changed() {
+      if (!this.judge) return this.clear(...(this.editors.every((each) => each.code.value === each.given) ? this.recorded : []));
+      if (!this.said.hasChildNodes() || this.said.className === "exercise-said") return;
+      this.said.className = "exercise-said";           // a long story is needed while the code is mended, so it stays, marked as old
+      this.said.querySelector("b").textContent = "Before your last change: ";
+    }
+
+    question() {
+      if (!this.judge) return { op: "check", exercise: this.name, code: this.editors[0].code.value };
+      const files = Object.fromEntries(this.editors.map((each) => [each.file, each.code.value]));
+      return { op: "judge", judge: this.judge, exercise: this.name, files };
     }
 
     // --- the check
@@ -107,7 +164,7 @@
       this.running = true;
       this.stop.hidden = false;
       this.clear();
-      const code = this.code.value, say = (words) => { this.note.textContent = words; };
+      const question = this.question(), say = (words) => { this.note.textContent = words; };
       let slow;
       const report = (words) => {                      // the wait counts from the last news, so loading Python is not blamed on the code
         say(words);
@@ -116,9 +173,10 @@
       };
       report("Running your code …");
       try {
-        const { ok } = await progress(this.bar, report, () => ask({ op: "check", exercise: this.name, code }));
-        say(code === this.code.value ? "" : "The code has changed meanwhile. Check it again.");
-        if (code === this.code.value) this.show(ok);
+        const { ok } = await progress(this.bar, report, () => ask(question));
+        const same = JSON.stringify(question) === JSON.stringify(this.question());
+        say(same ? "" : "The code has changed meanwhile. Check it again.");
+        if (same) this.show(ok);
       } catch (error) {
         say(error.ended ? "Stopped. The next check starts Python anew." : `This did not work: ${error.message}`);
         if (!error.ended) end();                       // code can break Python itself
@@ -129,11 +187,12 @@
       }
     }
 
-    show({ outcome, said, printed }) {
+    show({ outcome, said, printed, picture }) {
       const words = said.split("`").map((part, at) => at % 2 ? make("code", {}, part) : part);
       this.said.className = `exercise-said ${outcome}`;
       this.said.replaceChildren(make("p", {}, make("b", {}, outcome === "right" ? "Right. " : "Not yet. "), ...words));
       if (printed) this.said.append(make("pre", { tabindex: 0, "aria-label": "What the code printed" }, printed));
+      if (picture) this.said.insertAdjacentHTML("beforeend", picture);
     }
   }
 

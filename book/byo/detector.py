@@ -1,0 +1,73 @@
+"""Stage 10: a `Detector` must notice the dead, spare the slow, and not talk too much."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from functools import partial
+
+from byo.network import Fault, Network, Plot, explore, random_fault
+from byo.program import Program
+from byo.timeline import Passed
+
+NOTICE = 80  # ticks until everybody must know of a death, or of a return
+HICCUP = 10  # a pause of so many ticks is not a death
+PACKETS = 1  # for each node and tick, on average, while all is well
+RANDOM_PLOTS = 8
+
+
+class Detectors(Network):
+    names, ticks = "abcde", 170
+
+    def boot(self, name: str) -> None:
+        self.install(name, "Detector", self.names)
+
+    def watch(self) -> None:
+        if not self.faults and self.now == self.ticks - 1 and (rate := len(self.packets) / len(self.names) / self.ticks) > PACKETS:
+            self.fail(f"and the others have each sent {rate:.2f} packets a tick. The limit is {PACKETS}.")
+        if self.now % 2 == 0:
+            return
+        away = {each.who: each for each in self.faults if each.kind == "die" or (each.kind == "pause" and is_long(each))}
+        for name, _ in self.parts:
+            if name not in self.paused:
+                alive = believed_alive(self, name)
+                for other in self.names:
+                    if other != name and (other in away or other not in alive):
+                        self.compare(other, other in alive, away.get(other))
+
+    def compare(self, other: str, counts_as_alive: bool, absence: Fault | None) -> None:
+        """Compare what the acting node believes about another one with the truth."""
+        if not absence or self.now < absence.start:
+            if not counts_as_alive:
+                self.fail(f"counts {other} as dead. But {other} is alive, and would have said so, given a way and the time.")
+        elif absence.kind == "die":
+            if counts_as_alive and self.now > absence.start + NOTICE:
+                self.fail(f"still counts {other} as alive, {self.now - absence.start} ticks after its death.")
+        elif not counts_as_alive and self.now > absence.end + NOTICE:
+            self.fail(f"still counts {other} as dead, {self.now - absence.end} ticks after it woke up. It must be able to return.")
+
+
+def is_long(pause: Fault) -> bool:
+    return pause.end - pause.start > HICCUP
+
+
+def believed_alive(network: Network, name: str) -> set[str]:
+    alive = network.tell(name, "Detector", "alive")
+    if not isinstance(alive, set | frozenset | list | tuple):
+        network.fail(f"returns `{alive!r:.60}` from `alive`. It should be a set of names.")
+    return {each for each in alive if isinstance(each, str)}
+
+
+def plots() -> Iterator[Plot]:
+    yield Plot()
+    for fault in (Fault("pause", "c", 9, 9 + HICCUP), Fault("die", "c", 9), Fault("cut", "ab", 9, 170), Fault("pause", "c", 5, 85)):
+        yield Plot(faults=[fault])
+    for seed in range(RANDOM_PLOTS):
+        dice = random.Random(seed)
+        death = Fault("die", "e", dice.randrange(5, 80))
+        pause = random_fault(dice, "pause", "abcd", HICCUP)
+        yield Plot(faults=[pause, random_fault(dice, dice.choice(["cut", "slow", "lossy"]), "abcde", 60), death])
+
+
+def search(program: Program) -> Passed:
+    return explore(partial(Detectors, program), plots())

@@ -1,0 +1,158 @@
+"""A folder of submissions, as a table. Each submission is checked in a process of its own, which has a time limit.
+
+This is no sandbox. A submission runs with the rights of whoever grades it, and could do harm or forge its result.
+"""
+
+from __future__ import annotations
+
+import csv
+import json
+import multiprocessing
+import os
+import re
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import redirect_stderr, redirect_stdout, suppress
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import NamedTuple
+
+from byo.stages import CLUSTER, ENGINE, STAGES, progress
+from byo.timeline import clipped, printable
+from byo.workspace import Unreadable, read, starter
+
+PARTS = {"engine": (ENGINE,), "cluster": (CLUSTER,), "finale": (ENGINE, CLUSTER)}
+STAGE_COUNTS = {part: sum(stage.files == files for stage in STAGES.values()) for part, files in PARTS.items()}
+SIGNS = {ENGINE: re.compile(r"^def run\b", re.MULTILINE), CLUSTER: re.compile(r"^class (Ring|Detector|Replica)\b", re.MULTILINE)}
+MAGIC = re.compile(r"\s*%%check +(\S+) *(?=\r?\n)")
+SUFFIXES = (".py", ".ipynb")
+NOT_WORK = {"__pycache__", "__MACOSX", "byo", "venv"}  # the download for students has the checker in it
+
+
+class Grade(NamedTuple):
+    name: str
+    passed: dict[str, int]  # the number of stages, for each part
+    notes: list[str]  # why each part got no further
+
+
+def submissions(folder: Path) -> list[Path]:
+    """Return the folders, programs and notebooks in a folder."""
+    found = [path for path in folder.iterdir() if is_work(path.name) and (path.is_dir() or path.suffix.lower() in SUFFIXES)]
+    return sorted(found, key=lambda path: path.name.casefold())
+
+
+def is_work(name: str) -> bool:
+    return not name.startswith(".") and name not in NOT_WORK
+
+
+def files_of(submission: Path) -> Iterator[Path]:
+    if not submission.is_dir():
+        yield submission
+    for folder, inner, names in os.walk(submission):
+        inner[:] = sorted(filter(is_work, inner))
+        yield from (Path(folder, name) for name in sorted(names) if is_work(name) and name.lower().endswith(SUFFIXES))
+
+
+def programs(path: Path) -> Iterator[tuple[str, str]]:
+    """Yield the part's file name and the text of each program in a file. Students rename files, so the content counts too."""
+    text = read(path)
+    if path.suffix.lower() == ".py":
+        named = [name for name in SIGNS if name == path.name.lower()]
+        yield from ((name, text) for name in named or [name for name, sign in SIGNS.items() if sign.search(text)])
+        return
+    try:
+        cells = ["".join(cell["source"]) for cell in json.loads(text)["cells"] if cell["cell_type"] == "code"]
+    except (ValueError, LookupError, TypeError):
+        raise Unreadable(f"{path} is not a notebook") from None
+    for cell in cells:
+        if (magic := MAGIC.match(cell)) and magic[1] in SIGNS and SIGNS[magic[1]].search(cell):
+            yield magic[1], cell[magic.end() :]
+
+
+def sources_of(submission: Path, notes: list[str]) -> dict[str, str]:
+    """Return a submission's engine and cluster. An untouched starting file is no work, and two versions are not guessed between."""
+    versions: dict[str, dict[str, tuple[Path, str]]] = {ENGINE: {}, CLUSTER: {}}
+    for path in files_of(submission):
+        try:
+            for name, text in programs(path):
+                if (plain := "\n".join(text.strip().splitlines())) != starter(name).strip():
+                    versions[name].setdefault(plain, (path, text))
+        except Unreadable as error:
+            notes.append(f"{str(error).replace(str(path), path.name)}.")
+    sources = {}
+    for name, found in versions.items():
+        chosen = [each for each in found.values() if each[0].name.lower() == name] or list(found.values())
+        if len(chosen) == 1:
+            sources[name] = chosen[0][1]
+        elif chosen:
+            where = ", ".join(path.relative_to(submission.parent).as_posix() for path, _ in chosen)
+            notes.append(f"There are {len(chosen)} versions of {name}, and none was graded: {where}.")
+    return sources
+
+
+def grade(submission: Path, limit_s: float) -> Grade:
+    result = Grade(submission.name, dict.fromkeys(PARTS, 0), [])
+    sources = sources_of(submission, result.notes)
+    for part, files in PARTS.items():
+        both_parts = result.passed["engine"] == STAGE_COUNTS["engine"] and result.passed["cluster"] == STAGE_COUNTS["cluster"]
+        if all(name in sources for name in files) and (part != "finale" or both_parts):
+            for passed, said in verdicts(part, sources, limit_s):
+                result.passed[part] += passed
+                result.notes.extend([] if passed else [said])
+    if not sources and not result.notes:
+        result.notes.append("No engine or cluster was found, apart from any starting files.")
+    return result
+
+
+def verdicts(part: str, sources: dict[str, str], limit_s: float) -> Iterator[tuple[bool, str]]:
+    """Check one part in a new process, and yield each verdict as it comes. So a part that hangs keeps the stages before."""
+    context = multiprocessing.get_context("spawn")
+    receiver, sender = context.Pipe(duplex=False)
+    process = context.Process(target=report, args=(part, sources, sender), daemon=True)
+    process.start()
+    sender.close()
+    deadline = time.monotonic() + limit_s
+    try:
+        for _ in range(STAGE_COUNTS[part]):
+            if not receiver.poll(max(0, deadline - time.monotonic())):
+                yield False, f"The {part} was stopped after {limit_s:g} s."
+                return
+            passed, said = receiver.recv()
+            yield passed, said
+            if not passed:
+                return
+    except (EOFError, OSError):
+        yield False, f"The process that checked the {part} ended without a verdict."
+    finally:
+        process.kill()
+        process.join()
+        receiver.close()
+
+
+def report(part: str, sources: dict[str, str], sender: Connection) -> None:
+    with Path(os.devnull).open("w", encoding="utf8") as void, redirect_stdout(void), redirect_stderr(void), suppress(BaseException):
+        for verdict in progress(PARTS[part], sources):
+            sender.send((verdict.passed, verdict.said))
+
+
+def table(grades: Iterable[Grade], width: int) -> Iterator[str]:
+    """Yield the lines of a table whose first column is ``width`` characters wide. Each note is cut to its beginning."""
+    yield f"{'submission':{width}}  {'  '.join(f'{part:7}' for part in PARTS)}  notes"
+    for name, passed, notes in grades:
+        counts = "  ".join(f"{f'{passed[part]}/{STAGE_COUNTS[part]}':7}" for part in PARTS)
+        brief = " ".join(f"{note.partition('. ')[0].rstrip('.')}." for note in notes)
+        yield f"{printable(name):{width}}  {counts}  {clipped(printable(brief), 200)}".rstrip()
+
+
+def save(grades: Iterable[Grade], path: Path) -> None:
+    """Write a CSV file with the whole stories. Its byte order mark tells Excel that it is UTF-8."""
+    with path.open("w", encoding="utf-8-sig", newline="") as file:
+        writer = csv.writer(file)
+        writer.writerow(["submission", *PARTS, "total", "notes"])
+        for name, passed, notes in grades:
+            writer.writerow([as_text(name), *passed.values(), sum(passed.values()), as_text(" ".join(notes))])
+
+
+def as_text(cell: str) -> str:
+    """Keep a spreadsheet from taking a cell for a formula."""
+    return "'" * cell.lstrip().startswith(("=", "+", "-", "@")) + printable(cell)

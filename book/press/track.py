@@ -1,0 +1,102 @@
+"""The directives of the part "Build your own". Each takes the number of a stage, and runs the checker `byo` during the build.
+
+    ```{accident} 2         what the checker says about the code that the stage starts from, and its picture;
+    :says: paid twice       the build stops unless that code fails this very stage, with these words
+    ```
+
+    ```{stage} 2            the editor, with the reader's own files or else the code that the stage starts from
+    ```
+
+    ```{solution} 2         how `book/solutions/stage_02.py` differs from that code; the build stops unless it passes
+    ```
+"""
+
+from __future__ import annotations
+
+import difflib
+from pathlib import Path
+from typing import Any, ClassVar
+
+from bookstitch.drawn import FromCode
+from bookstitch.exercise import MIDDLE, around, program
+from bookstitch.live import Running
+from bookstitch.markup import Markup, tag
+from bookstitch.state import page_of
+from byo import STAGES, Verdict, drawing, judge, workspace
+from docutils import nodes
+from docutils.parsers.rst import directives
+
+SOLUTIONS = Path(__file__).parents[1] / "solutions"
+
+
+def solved(stage: int, name: str) -> str:
+    """Return one of the reader's files as the book has it once a stage is passed."""
+    earlier = [number for number in STAGES if number <= stage and STAGES[number].files == (name,)]
+    return (SOLUTIONS / f"stage_{earlier[-1]:02}.py").read_text("utf8") if earlier else workspace.starter(name)
+
+
+def given(stage: int) -> dict[str, str]:
+    """Return the files that a stage starts from."""
+    return {name: solved(stage - 1, name) for name in STAGES[stage].files}
+
+
+def solution(stage: int) -> dict[str, str]:
+    return {name: solved(stage, name) for name in STAGES[stage].files}
+
+
+def shown(verdict: Verdict) -> list[nodes.Node]:
+    words = tag("p", Markup(drawing.words(verdict.said)))
+    box = tag("div", words, Markup(verdict.picture()), class_=f"book-verdict {'right' if verdict.passed else 'wrong'}")
+    return [nodes.raw("", box, format="html"), nodes.raw("", verdict.text(), format="text")]
+
+
+class OfAStage(FromCode):
+    def stage(self) -> int:
+        for path in SOLUTIONS.glob("*.py"):
+            self.env.note_dependency(str(path))
+        return int(self.arguments[0])
+
+
+class Accident(OfAStage):
+    option_spec: ClassVar[dict[str, Any] | None] = {"says": directives.unchanged_required}
+
+    def made(self) -> list[nodes.Node]:
+        stage = self.stage()
+        verdict = judge(stage, given(stage))
+        if verdict.passed or verdict.stage != stage or self.options["says"] not in verdict.said:
+            raise ValueError(f"the page tells another accident than the checker: {verdict.said}")
+        return shown(verdict)
+
+
+class Editor(OfAStage, Running):
+    required = ()
+
+    def made(self) -> list[nodes.Node]:
+        stage = self.stage()
+        self.begin()
+        self.options["name"] = "your-code"
+        box = nodes.container(classes=["exercise"], ids=[self.named(page_of(self.env).exercises)])
+        box += nodes.raw("", tag("p", f"Stage {stage}: your code", class_="live-title"), format="html")
+        for name, source in given(stage).items():
+            data = {"data_exercise": stage, "data_judge": "track.judge", "data_file": name, "data_size": self.size()}
+            folded = tag("details", tag("summary", f"{name}, as the book has it so far"), MIDDLE, class_="exercise-given", **data)
+            box += around(folded, program(source))
+        box += nodes.raw("", tag("div", class_="exercise-said"), format="html")
+        return [box]
+
+
+class Solution(OfAStage):
+    def made(self) -> list[nodes.Node]:
+        stage = self.stage()
+        before, after = given(stage), solution(stage)
+        verdict = judge(stage, after)
+        if not verdict.passed:
+            raise ValueError(f"the solution does not pass: {verdict.said}")
+        made: list[nodes.Node] = []
+        for name, source in after.items():
+            if source != before[name]:
+                lines = list(difflib.unified_diff(before[name].splitlines(), source.splitlines(), n=2, lineterm=""))[3:]
+                change = "\n".join(" ..." if line.startswith("@@") else line for line in lines)
+                made.append(nodes.literal_block(change, change, language="diff"))
+                made += around(tag("details", tag("summary", f"The whole of {name}"), MIDDLE), program(source))
+        return made + shown(verdict)

@@ -1,0 +1,96 @@
+"""A durable execution engine."""
+
+import json
+import types
+
+
+class Journal:
+    """A list of records on the disk, one line of JSON for each."""
+
+    def __init__(self, world):
+        self.world = world
+        self.records = [json.loads(line) for line in world.read().splitlines()]
+
+    def write(self, **record):
+        text = json.dumps(record).encode()
+        self.world.append(text + b"\n")
+        self.records.append(json.loads(text))  # exactly what a later process will read
+        return self.records[-1]
+
+    def find(self, **wanted):
+        return [record for record in self.records if wanted.items() <= record.items()]
+
+
+@types.coroutine
+def ask(*request):
+    """Pause the workflow, and hand a request to the engine. Whatever the engine sends back is the result."""
+    return (yield list(request))
+
+
+class Context:
+    """What a workflow can ask for."""
+
+    def call(self, name, *args):
+        return ask("call", name, *args)
+
+    def sleep(self, seconds):
+        return ask("sleep", seconds)
+
+    def receive(self, topic):
+        return ask("receive", topic)
+
+    async def gather(self, *branches):
+        return [await branch for branch in branches]
+
+
+class Engine:
+    def __init__(self, world, name):
+        self.world, self.name = world, name
+        self.journal = Journal(world)
+        self.steps = 0  # the number of requests so far
+
+    def call(self, step, name, *args):
+        key = f"{self.name}/{step}"
+        return self.world.call(name, args, key)
+
+    def sleep(self, step, seconds):
+        due = self.world.now() + seconds
+        while self.world.now() < due:
+            self.world.wait(due)
+
+    def receive(self, step, topic):
+        while True:
+            for id, about, body in self.world.inbox():
+                if about == topic:
+                    self.world.ack(id)
+                    return body
+            self.world.wait(None)
+
+    def perform(self, step, request):
+        """Carry out a request such as ["call", "charge", 42], with the method of that name."""
+        kind, *args = request
+        return {"value": getattr(self, kind)(step, *args)}
+
+    def answer(self, request):
+        step, self.steps = self.steps, self.steps + 1
+        recorded = self.journal.find(kind="answer", step=step)
+        record = recorded[0] if recorded else self.journal.write(kind="answer", step=step, **self.perform(step, request))
+        return record["value"]
+
+    def run(self, workflow):
+        task = workflow(Context())
+        resume, answer = task.send, None
+        while True:
+            try:
+                request = resume(answer)  # the workflow runs until it awaits something
+            except StopIteration as stop:
+                return stop.value  # it has returned
+            try:
+                resume, answer = task.send, self.answer(request)
+            except (ValueError, ConnectionError) as error:
+                resume, answer = task.throw, error  # its `await` raises the error
+
+
+def run(world, name, workflow):
+    """Run a workflow to its end, and return its result."""
+    return Engine(world, name).run(workflow)

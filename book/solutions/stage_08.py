@@ -1,0 +1,178 @@
+"""A durable execution engine."""
+
+import json
+import types
+import zlib
+
+ATTEMPTS = 3
+ERRORS = {"ValueError": ValueError, "ConnectionError": ConnectionError}
+
+
+class NotYet(Exception):
+    """A request cannot be answered now."""
+
+
+def frame(text):
+    """A record counts only if its checksum and its newline have reached the disk."""
+    return b"%08x %s\n" % (zlib.crc32(text), text)
+
+
+class Journal:
+    """A list of records on the disk, one line of JSON for each."""
+
+    def __init__(self, world):
+        self.world = world
+        self.records, good = [], 0
+        for line in world.read().splitlines(keepends=True):
+            if line != frame(line[9:-1]):
+                break
+            self.records.append(json.loads(line[9:]))
+            good += len(line)
+        world.truncate(good)  # or the next record would be glued to the torn one
+        world.sync()  # what a killed process wrote can be read, but may not be on the disk yet
+
+    def write(self, **record):
+        text = json.dumps(record).encode()
+        self.world.append(frame(text))
+        self.world.sync()
+        self.records.append(json.loads(text))  # exactly what a later process will read
+        return self.records[-1]
+
+    def find(self, **wanted):
+        return [record for record in self.records if wanted.items() <= record.items()]
+
+
+@types.coroutine
+def ask(*request):
+    """Pause the workflow, and hand a request to the engine. Whatever the engine sends back is the result."""
+    return (yield list(request))
+
+
+class Context:
+    """What a workflow can ask for."""
+
+    def call(self, name, *args):
+        return ask("call", name, *args)
+
+    def sleep(self, seconds):
+        return ask("sleep", seconds)
+
+    def receive(self, topic):
+        return ask("receive", topic)
+
+    def gather(self, *branches):
+        return ask("gather", *branches)
+
+
+class Engine:
+    def __init__(self, world, name):
+        self.world, self.name = world, name
+        self.journal = Journal(world)
+        self.steps = 0  # the number of requests so far
+        self.waiting = {}  # step: (request, task, what to do with the task's result)
+        self.alarms = []  # the times at which the waiting sleeps end
+
+    def call(self, step, name, *args):
+        key = f"{self.name}/{step}"
+        while len(failures := self.journal.find(kind="failure", step=step)) < ATTEMPTS:
+            try:
+                return self.world.call(name, args, key)
+            except ConnectionError as error:
+                self.journal.write(kind="failure", step=step, text=str(error))
+        raise ConnectionError(failures[-1]["text"])
+
+    def sleep(self, step, seconds):
+        due = self.journal.find(kind="intent", step=step)[0]["time"] + seconds
+        if self.world.now() < due:
+            self.alarms.append(due)
+            raise NotYet
+
+    def collect(self):
+        """Move the messages from the inbox into the journal."""
+        for id, topic, body in self.world.inbox():
+            if not self.journal.find(kind="mail", id=id):
+                self.journal.write(kind="mail", id=id, topic=topic, body=body)
+            self.world.ack(id)
+
+    def receive(self, step, topic):
+        receives = self.journal.find(kind="intent", request=["receive", topic])
+        nth = [intent["step"] for intent in receives].index(step)  # the nth receive gets the nth message
+        self.collect()
+        mail = self.journal.find(kind="mail", topic=topic)
+        if nth >= len(mail):
+            raise NotYet
+        return mail[nth]["body"]
+
+    def perform(self, step, request):
+        """Carry out a request such as ["call", "charge", 42], with the method of that name."""
+        kind, *args = request
+        try:
+            return {"value": getattr(self, kind)(step, *args)}
+        except (ValueError, ConnectionError) as error:
+            return {"error": type(error).__name__, "text": str(error)}
+
+    def begin(self, request):
+        """Give a request its number, and record it or compare it with the record."""
+        step, self.steps = self.steps, self.steps + 1
+        recorded = self.journal.find(kind="intent", step=step)
+        if not recorded:
+            self.journal.write(kind="intent", step=step, request=request, time=self.world.now())
+        elif recorded[0]["request"] != json.loads(json.dumps(request)):
+            raise RuntimeError(f"step {step} was {recorded[0]['request']}, and is now {request}")
+        return step
+
+    def end(self, result):
+        if self.journal.find(kind="intent", step=self.steps):
+            raise RuntimeError(f"the code ends at step {self.steps}, and the journal goes on")
+        return result
+
+    def next_answer(self):
+        """Wait until one of the requests can be answered, and record that answer."""
+        while True:
+            self.alarms = []
+            for step, (request, _, _) in self.waiting.items():
+                try:
+                    return self.journal.write(kind="answer", step=step, **self.perform(step, request))
+                except NotYet:
+                    pass
+            self.world.wait(min(self.alarms, default=None))
+
+    def advance(self, task, answer, then):
+        """Give a task its answer, and run it until it awaits something. If it returns, `then` gets its result."""
+        try:
+            request = task.throw(ERRORS[answer["error"]](answer["text"])) if "error" in answer else task.send(answer["value"])
+        except StopIteration as stop:
+            then(stop.value)
+            return
+        if request[0] == "gather":
+            self.fork(task, request[1:], then)
+        else:
+            self.waiting[self.begin(request)] = request, task, then
+
+    def fork(self, parent, branches, then):
+        """Start the branches. The last one to finish wakes the parent."""
+        results = {}
+
+        def join(at, value):
+            results[at] = value
+            if len(results) == len(branches):
+                self.advance(parent, {"value": [results[at] for at in sorted(results)]}, then)
+
+        if not branches:
+            self.advance(parent, {"value": []}, then)
+        for at, branch in enumerate(branches):
+            self.advance(branch, {"value": None}, lambda value, at=at: join(at, value))
+
+    def run(self, workflow):
+        result, recorded = [], self.journal.find(kind="answer")
+        self.advance(workflow(Context()), {"value": None}, result.append)
+        while self.waiting:
+            answer = recorded.pop(0) if recorded else self.next_answer()  # one at a time, in the recorded order
+            _, task, then = self.waiting.pop(answer["step"])
+            self.advance(task, answer, then)
+        return self.end(result[0])
+
+
+def run(world, name, workflow):
+    """Run a workflow to its end, and return its result."""
+    return Engine(world, name).run(workflow)

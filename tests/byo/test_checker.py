@@ -1,0 +1,146 @@
+"""The checker of "Build your own" passes right solutions, whatever their design, and says what is wrong with the others."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from functools import partial
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+from byo import STAGES, Verdict, judge, network, replicas, workspace
+from byo.program import Program
+from byo.timeline import Failed
+from mistakes import MISTAKES, edited, solution
+
+HERE = Path(__file__).parent
+PAGES = HERE.parents[1] / "book" / "chapters" / "build-your-own"
+OTHER = {name: (HERE / f"other_{name}").read_text("utf8") for name in ("engine.py", "cluster.py")}
+BOOK = {"engine.py": solution(8), "cluster.py": solution(12)}
+STAGES_WITH_CODE = range(1, 13)
+
+
+def verdict_on(stage: int, source: str) -> Verdict:
+    return judge(stage, {STAGES[stage].files[0]: source})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stage", STAGES_WITH_CODE)
+def test_a_stage_begins_with_the_accident_of_its_page_and_its_solution_passes(stage: int) -> None:
+    [page] = PAGES.glob(f"{stage:02}-*.md")
+    [says] = re.findall(r"^:says: (.+)$", page.read_text("utf8"), re.MULTILINE)
+    before = verdict_on(stage, workspace.starter(STAGES[stage].files[0]) if stage in (1, 9) else solution(stage - 1))
+    assert (before.stage, before.passed) == (stage, False)
+    assert says in before.said
+    after = verdict_on(stage, solution(stage))
+    assert (after.stage, after.passed) == (stage, True), after
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", MISTAKES)
+def test_a_mistake_is_caught_and_explained(name: str) -> None:
+    stage, words, edits = MISTAKES[name]
+    with pytest.raises(Failed) as caught:
+        STAGES[stage].search(Program("mine.py", edited(solution(stage), edits)))
+    assert words in caught.value.story
+    assert len(caught.value.story) <= 700
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stage", [8, 12])
+def test_another_design_passes(stage: int) -> None:
+    verdict = judge(stage, OTHER)
+    assert verdict.passed, verdict
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", [BOOK["cluster.py"], OTHER["cluster.py"]], ids=["book", "other"])
+def test_right_replicas_survive_more_plots_than_a_reader_waits_for(source: str) -> None:
+    replicated = partial(replicas.Replicas, Program("cluster.py", source), rivals=True)
+    assert network.explore(replicated, replicas.live_owner_plots(150)).runs > 150
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("engine", [BOOK, OTHER], ids=["book", "other"])
+@pytest.mark.parametrize("cluster", [BOOK, OTHER], ids=["book", "other"])
+def test_either_engine_survives_a_failover_on_either_cluster(engine: dict[str, str], cluster: dict[str, str]) -> None:
+    verdict = judge(13, {"engine.py": engine["engine.py"], "cluster.py": cluster["cluster.py"]})
+    assert verdict.passed, verdict
+    story = r"the bank took 42.*dies for good.*as dead, and takes over.*recognised as a repeat.*the order is finished"
+    assert re.search(story, verdict.text(full=True), re.DOTALL)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("files", "words"),
+    [
+        ({"engine.py": edited(solution(8), {"args, key)": "args)"})}, "paid twice"),
+        ({"engine.py": solution(6)}, "again"),  # it never syncs, so nothing is replicated
+        ({"cluster.py": solution(10)}, "lacks"),
+        ({"cluster.py": edited(solution(12), {"PATIENCE = 36": "PATIENCE = 999"})}, "stood still"),
+        ({"cluster.py": ""}, "no class `Ring`"),
+        ({"engine.py": ""}, "no `run("),
+    ],
+    ids=["no keys", "no sync", "no majority", "no detection", "no cluster", "no engine"],
+)
+def test_the_finale_needs_every_part(files: dict[str, str], words: str) -> None:
+    verdict = judge(13, BOOK | files)
+    assert not verdict.passed
+    assert words in verdict.said
+
+
+@pytest.mark.parametrize("stage", [1, 9])
+@pytest.mark.parametrize(
+    ("source", "words"),
+    [
+        ("x = 1\ndef f(:", "is not Python at line 2, `def f(:`"),
+        ("\ufeffx = 1\r\nx / 0\r\n", "line 2, `x / 0`, with ZeroDivisionError"),
+        ("\0", "is not Python"),
+        ("'\ud800'", "is not Python"),
+        ("", "finds no"),
+        ("while True: print('x')", "never leaves the loop at line 1"),
+        ("def f(): f()\nf()", "RecursionError"),
+        ("raise SystemExit(3)", "SystemExit: 3"),
+        ("input()", "nobody is there"),
+        ("import os", "imports `os`"),
+    ],
+    ids=lambda value: ascii(value)[:20],
+)
+def test_a_broken_file_gets_a_verdict(stage: int, source: str, words: str, capfd: pytest.CaptureFixture[str]) -> None:
+    verdict = verdict_on(stage, source)
+    assert not verdict.passed
+    assert words in verdict.said
+    assert capfd.readouterr() == ("", "")
+
+
+@pytest.mark.parametrize("stage", [1, 10])
+def test_what_a_reader_prints_and_sends_stays_text(stage: int) -> None:
+    odd = "<img src=x>\x1b[2J`\ud800"
+    source = solution(9) if stage == 10 else workspace.starter("engine.py")
+    verdict = verdict_on(stage, f"print({odd!a})\n" + source.replace('"ack"}', '"ack", "note": "<b>"}'))
+    assert "<img src=x>\\x1b[2J" in verdict.text()
+    drawn = ElementTree.fromstring(f"<div>{verdict._repr_html_()}</div>")
+    assert not drawn.findall(".//img") + drawn.findall(".//b")
+    assert "<img src=x>" in "".join(drawn.itertext())
+
+
+def test_the_picture_of_an_engine_shows_processes_writes_the_kill_and_the_bank_in_order() -> None:
+    drawn = ElementTree.fromstring(verdict_on(4, solution(3)).picture())
+    story = r"process 1 starts.*you wrote.*the bank took 42.*process 1 is killed.*process 2 starts.*charge\(45\)"
+    assert re.search(story, "".join(drawn.itertext()))
+
+
+@pytest.mark.slow
+def test_the_picture_of_a_cluster_has_every_packet() -> None:
+    verdict = verdict_on(12, solution(11))
+    titles = [title.text or "" for title in ElementTree.fromstring(verdict.picture()).iter("title")]
+    assert verdict.timeline and len(titles) == len(verdict.timeline.packets) == verdict.text(full=True).count(" -> ")
+    assert any("a -> b (lost)" in title for title in titles)
+
+
+def test_the_library_and_the_checker_do_not_load_each_other() -> None:
+    for one, other in (("durable", "byo"), ("byo", "durable")):
+        code = f"import sys, {one}; sys.exit({other!r} in sys.modules)"
+        subprocess.run([sys.executable, "-c", code], cwd=PAGES.parents[1], check=True)

@@ -1,0 +1,119 @@
+"""`python -m byo` as readers and teachers use it, with files as people save them."""
+
+from __future__ import annotations
+
+import csv
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import byo
+import pytest
+from byo import workspace
+from mistakes import solution
+
+pytestmark = pytest.mark.slow
+
+ENVIRONMENT = os.environ | {"PYTHONPATH": str(Path(byo.__file__).parents[1]), "PYTHONIOENCODING": "cp1252"}
+
+
+def python(folder: Path, *arguments: str) -> tuple[int, str]:
+    done = subprocess.run([sys.executable, "-m", *arguments], cwd=folder, env=ENVIRONMENT, capture_output=True, timeout=300)
+    return done.returncode, (done.stdout + done.stderr).decode("cp1252", "replace").replace("\r\n", "\n")
+
+
+def test_a_reader_starts_fails_mends_and_loses_nothing(tmp_path: Path) -> None:
+    status, said = python(tmp_path, "byo", "check")
+    assert status == 2 and "python -m byo start" in said
+    assert python(tmp_path, "byo", "start", "my engine")[0] == 0
+    folder = tmp_path / "my engine"
+    status, said = python(folder, "byo", "check")
+    assert status == 1 and said.startswith("Stage 1 (replay) goes wrong")
+
+    (folder / "engine.py").write_text(solution(1), "utf8")
+    assert "kept engine.py" in python(folder, "byo", "start")[1]
+    assert python(folder, "byo", "check", "1")[0] == 0
+    assert python(folder, "byo", "check", "9")[1].startswith("Stage 9 (the ring) goes wrong")
+    status, said = python(tmp_path, "pytest", "-x", "my engine")
+    assert status == 1 and "1 failed, 1 passed" in said
+    assert byo.judge(2, {"engine.py": solution(1)}).text().splitlines()[-1] in said
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf8"])
+@pytest.mark.parametrize("newline", ["\r\n", "\r"])
+def test_a_file_is_read_however_it_was_saved(tmp_path: Path, encoding: str, newline: str) -> None:
+    (tmp_path / "engine.py").write_text(f"# Zoë, 李\n{solution(1)}", encoding, newline=newline)
+    byo.check(1, tmp_path)
+
+
+def test_a_file_that_is_not_utf8_is_named(tmp_path: Path) -> None:
+    (tmp_path / "engine.py").write_text(f"{solution(1)}# Zoë\n", "cp1252")
+    assert python(tmp_path, "byo", "check") == (2, "byo: engine.py is not UTF-8. Save it again with that encoding.\n")
+
+
+@pytest.mark.parametrize(
+    ("source", "status", "words"),
+    [
+        (solution(8), 0, "One payment, one parcel."),
+        (Path(__file__).with_name("other_engine.py").read_text("utf8"), 0, "One payment, one parcel."),
+        (solution(1), 1, "That should have been one payment"),
+    ],
+    ids=["book", "other", "no keys"],
+)
+def test_an_engine_is_killed_for_real(tmp_path: Path, source: str, status: int, words: str) -> None:
+    (tmp_path / "engine.py").write_text(f"{source}\nprint('李', end='')\n", "utf-8-sig", newline="\r\n")
+    ended, said = python(tmp_path, "byo", "real")
+    assert (ended, said.count(" is killed\n")) == (status, 2), said
+    assert words in said
+
+
+def hand_in(folder: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text, "utf-8-sig", newline="\r\n")
+
+
+def test_a_folder_of_submissions_becomes_a_table(tmp_path: Path) -> None:
+    notebook = json.loads(workspace.notebook("engine.py"))
+    notebook["cells"][2]["source"] = f"%%check engine.py\n{solution(2)}"
+    workspace.start(tmp_path / "in" / "notebook")
+    workspace.start(tmp_path / "in" / "untouched")
+    files = {
+        "all/nested/Engine.PY": solution(8),
+        "all/nested/cluster.py": solution(12),
+        "all/engine copy.py": solution(1),
+        "=1+1, 李 (2).py": solution(1) + "print('noise')\n",
+        "notebook/part-1-engine.ipynb": json.dumps(notebook),
+        "broken.ipynb": "{",
+        "syntax/engine.py": "def run(:",
+        "loop/engine.py": "while True: pass",
+        "two/a.py": solution(1),
+        "two/b.py": solution(2),
+        "late.zip": "",
+        "__MACOSX/._engine.py": "",
+    }
+    hand_in(tmp_path / "in", files)
+    status, said = python(tmp_path, "byo", "grade", "in", "--csv", "grades.csv", "--limit", "250")
+    assert status == 0 and "no sandbox" in said and "late.zip" in said and "noise" not in said
+    with (tmp_path / "grades.csv").open(encoding="utf-8-sig", newline="") as file:
+        rows = {row["submission"]: row for row in csv.DictReader(file)}
+    expected = {
+        "'=1+1, 李 (2).py": ("1", "paid twice"),
+        "all": ("13", ""),
+        "broken.ipynb": ("0", "broken.ipynb is not a notebook"),
+        "loop": ("0", "never leaves the loop"),
+        "notebook": ("2", "Stage 3"),
+        "syntax": ("0", "is not Python at line 1"),
+        "two": ("0", "2 versions of engine.py"),
+        "untouched": ("0", "No engine or cluster"),
+    }
+    assert {name: row["total"] for name, row in rows.items()} == {name: total for name, (total, _) in expected.items()}
+    assert [name for name, (_, words) in expected.items() if words not in rows[name]["notes"]] == []
+
+
+def test_a_submission_that_no_guard_stops_is_stopped_by_the_limit(tmp_path: Path) -> None:
+    hand_in(tmp_path, {"a/engine.py": "all(iter(lambda: 1, 0))", "b/engine.py": "def run(:"})
+    status, said = python(tmp_path, "byo", "grade", ".", "--limit", "2")
+    assert status == 0 and "The engine was stopped after 2 s." in said and "\nb  " in said
