@@ -6,6 +6,7 @@ fails.
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
@@ -32,6 +33,11 @@ ENGINES = [pytest.param("memory", id="memory"), *DISK_ENGINES]
 
 def open_engine(engine: str, folder: Path) -> Store:
     return InMemoryStore.open() if engine == "memory" else open_store(f"{engine}:{folder}")
+
+
+def copy_open(folder: Path, to: Path) -> None:
+    """Copy a folder that is open, as a kill would leave it. On Windows nobody may read the engine's ``LOCK``, which is empty."""
+    shutil.copytree(folder, to, ignore=shutil.ignore_patterns("LOCK"))
 
 
 class FailingStore:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import signal
 from collections.abc import Callable, Coroutine
 from concurrent.futures import BrokenExecutor
 from contextlib import suppress
@@ -21,6 +20,7 @@ from types import CoroutineType
 from typing import Any, Protocol, cast
 
 from durable.errors import FunctionFailed
+from durable.system import STOPPED_CODES
 from durable.workflows.definition import _CURRENT, Call
 
 LIVES_ON_S = 1.0
@@ -39,9 +39,6 @@ SHUT_DOWN = (
     "can't register atexit after shutdown",
 )
 """The first words of the `RuntimeError` that Python raises when an ending program uses threads, loops or executors."""
-
-STOPPED_BY = {-getattr(signal, name) for name in ("SIGHUP", "SIGINT", "SIGTERM") if hasattr(signal, name)}
-"""Return codes of processes that were told to stop, probably together with this one."""
 
 
 class RunningBody(Protocol):
@@ -104,7 +101,7 @@ def _is_any(error: BaseException | None, test: Callable[[BaseException], bool]) 
 def _tells_of_an_end(error: BaseException) -> bool:
     if isinstance(error, KeyboardInterrupt | BrokenExecutor):
         return True
-    if isinstance(error, CalledProcessError) and error.returncode in STOPPED_BY:
+    if isinstance(error, CalledProcessError) and error.returncode in STOPPED_CODES:  # probably told to stop together with this one
         return True
     if isinstance(error, FunctionFailed) and error.error_type == "ProcessDied":
         return True

@@ -6,7 +6,6 @@ Read next: `durable.cli.cluster`.
 from __future__ import annotations
 
 import argparse
-import asyncio
 import sys
 from collections.abc import Awaitable, Callable
 from typing import Any, NoReturn, TypeVar
@@ -15,6 +14,7 @@ from durable.cli.output import UsageError, complain, counted, put_lines, usage
 from durable.desk.face import Face
 from durable.runtime.opening import connect
 from durable.storage.names import is_database, named_folder, without_password
+from durable.system import run
 
 T = TypeVar("T")
 CONFIG = "a durable.NodeConfig with further settings, such as observer and keep, e.g. shop:config"
@@ -114,4 +114,4 @@ def ask(url: str, question: Callable[[Face], Awaitable[T]]) -> T:
             return await question(client)
 
     with usage():
-        return asyncio.run(connected())
+        return run(connected(), for_database=True)

@@ -10,11 +10,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
 from typing import Any
 
 from durable.journal.entries import EntryType, Failure, JournalEntry
 from durable.notebook.waits import TIMEOUT
+from durable.system import utc_datetime
 
 KIND = {
     EntryType.CALL: "durable-run",
@@ -159,7 +159,7 @@ def plain(recorded: str | None) -> Any:
 
 def when(ms: int) -> str:
     """A moment, in UTC."""
-    return f"{datetime.fromtimestamp(ms / 1000, UTC):%Y-%m-%d %H:%M:%S}"
+    return f"{utc_datetime(ms):%Y-%m-%d %H:%M:%S}"
 
 
 def attempt(entry: JournalEntry) -> int:

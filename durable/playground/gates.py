@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from durable.playground.folders import temporary_folder
 from durable.playground.pipe import PATIENCE_S
+from durable.system import append
 
 if TYPE_CHECKING:
     from durable.playground.local import LocalCluster
@@ -70,14 +71,13 @@ class Gate:
         return await self._seen("went", times, node)
 
     def _note(self, what: str) -> None:
-        with (self._place / what).open("a") as lines:  # one short write at the end of a file: nothing comes in between
-            lines.write(f"{current_node()}\n")
+        append(self._place / what, f"{current_node()}\n".encode())
 
     async def _seen(self, what: str, times: int, node: str | None) -> list[str]:
         lines = self._place / what
         async with asyncio.timeout(PATIENCE_S):
             while True:
-                nodes = lines.read_text().splitlines() if lines.exists() else []
+                nodes = lines.read_text("utf-8").splitlines() if lines.exists() else []
                 seen = [name for name in nodes if node in (None, name)]
                 if len(seen) >= times:
                     return seen

@@ -14,7 +14,6 @@ import atexit
 import contextlib
 import logging
 import os
-import signal
 import sys
 from collections.abc import Callable
 from typing import Any, TypeAlias
@@ -23,6 +22,7 @@ import msgspec
 
 from durable.errors import ClusterError
 from durable.membership.member import Member, MemberStatus, NodeAddress, NodeId
+from durable.system import KILL, Process, set_paused, start_python
 from durable.world import begin_later
 
 log = logging.getLogger("durable")
@@ -39,8 +39,8 @@ _running: dict[int, None] = {}
 @atexit.register
 def _tidy() -> None:
     for process_id in list(_running):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(process_id, signal.SIGKILL)
+        with contextlib.suppress(OSError):  # it has ended
+            os.kill(process_id, KILL)
 
 
 class NodeProcess:
@@ -49,7 +49,7 @@ class NodeProcess:
     ``members`` is its last reported view, and ``owned`` its last reported partitions, with their epochs.
     """
 
-    def __init__(self, node_id: NodeId, process: asyncio.subprocess.Process, on_report: OnReport) -> None:
+    def __init__(self, node_id: NodeId, process: Process, on_report: OnReport) -> None:
         self.node_id = node_id
         self.address = NodeAddress("127.0.0.1", 0)
         self.boot = 0
@@ -70,8 +70,8 @@ class NodeProcess:
         """Start a process, and return once it listens. If it fails, raises `ClusterError` with its message."""
         pipe = asyncio.subprocess.PIPE
         begin = "import sys; sys.path[:] = eval(sys.argv[1]); from durable.playground.child import main; main()"
-        started = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-c", begin, repr(sys.path)),
+        started = await start_python(
+            *("-c", begin, repr(sys.path)),
             stdin=pipe,
             stdout=pipe,
             stderr=pipe,
@@ -102,13 +102,13 @@ class NodeProcess:
     def pause(self) -> None:
         """SIGSTOP."""
         if self.state == "running":
-            self._process.send_signal(signal.SIGSTOP)
+            set_paused(self._process, True)
             self.state = "paused"
 
     def resume(self) -> None:
         """SIGCONT."""
         if self.state == "paused":
-            self._process.send_signal(signal.SIGCONT)
+            set_paused(self._process, False)
             self.state = "running"
 
     async def kill(self) -> None:

@@ -28,11 +28,12 @@ import msgspec
 from durable.ipython import QuietLog
 from durable.journal import failures
 from durable.journal.entries import Failure
+from durable.system import Process, start_python, take_stdin
 
 PATIENCE_S = 50.0
 """How long a request may take by default."""
 LAST_WORDS_BYTES = 2_000
-_running: set[asyncio.subprocess.Process] = set()
+_running: set[Process] = set()
 
 
 class ProcessGone(Exception):
@@ -63,8 +64,8 @@ class ChildProcess:
         begin = f"import sys; sys.path[:] = {sys.path!r}; from {module} import main; main()"
         pipe = asyncio.subprocess.PIPE
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115  (`_end` closes it; a pipe that nobody reads would fill up)
-        self._process = await asyncio.create_subprocess_exec(  # in its own session, where the notebook's Ctrl-C does not reach
-            sys.executable, "-c", begin, stdin=pipe, stdout=pipe, stderr=self._stderr, limit=2**26, start_new_session=True
+        self._process = await start_python(  # in its own session, where the notebook's Ctrl-C does not reach
+            "-c", begin, stdin=pipe, stdout=pipe, stderr=self._stderr, limit=2**26, start_new_session=True
         )
         _running.add(self._process)
         try:
@@ -187,8 +188,7 @@ class Printed(io.TextIOBase):
 
 def connect_to_parent() -> tuple[Iterator[Any], Callable[[PipeReply], None]]:
     """Return the requests as they come in, and the function that replies."""
-    source, target, lock = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb"), threading.Lock()
-    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # a program that a function runs must not get at the pipe
+    source, target, lock = take_stdin(), os.fdopen(os.dup(1), "wb"), threading.Lock()
     os.dup2(2, 1)
     waiting: queue.SimpleQueue[bytes] = queue.SimpleQueue()
 

@@ -9,6 +9,7 @@ import asyncio
 import http.server
 import json
 import os
+import socketserver
 import urllib.request
 from collections.abc import Callable
 from typing import Any
@@ -68,7 +69,7 @@ def main() -> None:
         def log_message(self, *_: Any) -> None:
             pass
 
-    server = http.server.ThreadingHTTPServer((LOOPBACK, 0), Handler)
+    server = socketserver.ThreadingTCPServer((LOOPBACK, 0), Handler)  # an HTTPServer looks up its own name, which is slow on a Mac
     with answering(reply) as answer:
         (respond,) = next(requests)
         answer.value = server.server_address[1]

@@ -33,6 +33,7 @@ from durable.storage.engines import DEFAULT_SCHEME
 from durable.storage.folder import moved_notice
 from durable.storage.holding import is_held, locked
 from durable.storage.names import engine_and_path, named_folder
+from durable.system import WINDOWS
 from durable.transports.door import Door
 from durable.world import no_fork
 
@@ -100,7 +101,7 @@ class FolderPlace:
         if not card.port:
             raise Unreachable(f"{card} is opening or closing {self.folder}")
         key = bytes.fromhex(card.key)
-        if card.surroundings.network == Surroundings.here().network:
+        if WINDOWS or card.surroundings.network == Surroundings.here().network:
             return await self._door.dial(card.port, key, receiver)
         return await self._door.ask_for_call(key, receiver, lambda: self._card() == card and is_held(self.folder))
 

@@ -119,4 +119,4 @@ def _looks_like_a_url(text: str) -> bool:
 
 def _at_home(path: str) -> str:
     """Expand ``~`` to the home folder. ``~name`` is left alone: it more often names a folder than another user's home."""
-    return str(Path(path).expanduser()) if path.split("/", 1)[0] == "~" and not Path(path).exists() else path
+    return str(Path(path).expanduser()) if path.replace(os.sep, "/").split("/", 1)[0] == "~" and not Path(path).exists() else path

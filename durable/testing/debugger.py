@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import linecache
+import os
 import weakref
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
@@ -35,7 +36,7 @@ from durable.workflows.machine import WorkflowMachine
 from durable.workflows.replaying import replay
 
 SHOWN_CHARS_MAX = 200
-_NOT_THE_AUTHORS = tuple(str(Path(module.__file__ or "").parent) + "/" for module in (durable.workflows, asyncio))
+_NOT_THE_AUTHORS = tuple(str(Path(module.__file__ or "").parent) + os.sep for module in (durable.workflows, asyncio))
 
 
 class StoppedFrame:

@@ -33,6 +33,7 @@ import contextlib
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from durable.system import file_limit
 from durable.transports import descriptors
 from durable.transports.framing import Splitter, pack_frames
 from durable.transports.seal import Channel, Rejected
@@ -206,7 +207,7 @@ class Links:
         if len(self.clients) >= CLIENTS_MAX:
             why = f"a node serves at most {CLIENTS_MAX:,}. Use one client for each process"
         elif descriptors.is_reserved(descriptor):
-            why = f"it is near its limit of {descriptors.limit():,} open files. Raise the limit (ulimit -n), or use fewer clients"
+            why = f"it is near its limit of {file_limit():,} open files. Raise the limit (ulimit -n), or use fewer clients"
         else:
             return ""
         self._dropped["too many clients"] += 1

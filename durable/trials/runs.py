@@ -20,10 +20,11 @@ from durable.sim.beliefs import Beliefs
 from durable.sim.checks import LawBroken, Laws, Membership, NothingUnhandled, hold_in_the_end
 from durable.sim.faults import Fault, Storm
 from durable.sim.world import SimWorld
+from durable.system import die_with_parent
 from durable.trials.clients import Clients
 from durable.trials.journals import Journals
 from durable.trials.workloads import make_runner, partitions_in
-from durable.world import cpu_s, die_with_parent
+from durable.world import cpu_s
 
 BIRTH_LIMIT_S = 30.0
 PEACE_LIMIT_S = 300.0

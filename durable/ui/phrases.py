@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import datetime
 
 import msgspec
 from markupsafe import Markup
 
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, Status, WorkflowMetadata
 from durable.notebook.words import shorten
+from durable.system import utc_datetime
 from durable.ui.markup import el, join
 from durable.workflows.definition import SCHEDULE_WORKFLOW
 from durable.workflows.schedules import Schedule
@@ -36,7 +37,7 @@ def counted(count: int, thing: str) -> str:
 
 
 def moment(ms: int) -> datetime:
-    return datetime.fromtimestamp(min(max(ms, 0), _LAST_MS) / 1000, UTC)
+    return utc_datetime(min(max(ms, 0), _LAST_MS))
 
 
 def roughly(ms: float) -> str:

@@ -23,7 +23,7 @@ from fleets import DURABLE, PATIENCE_S, SECRET, Fleet, eventually, order
 import durable
 from durable.cluster import ClusterClient
 from durable.errors import TooManyClients
-from durable.transports.descriptors import raise_limit
+from durable.system import raise_file_limit
 
 pytestmark = [
     pytest.mark.slow,
@@ -79,7 +79,7 @@ def test_a_rolling_restart_with_a_crash_in_the_middle_does_every_order(fleet: Fl
 def test_orders_flow_with_a_thousand_clients_and_a_node_that_dies(fleet: Fleet, request: pytest.FixtureRequest) -> None:
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     request.addfinalizer(lambda: resource.setrlimit(resource.RLIMIT_NOFILE, limits))
-    if raise_limit() < 4_096:
+    if raise_file_limit() < 4_096:
         pytest.skip("a thousand clients need more descriptors than this machine allows")
 
     async def run() -> None:

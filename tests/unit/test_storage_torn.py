@@ -9,8 +9,9 @@ from pathlib import Path
 from random import Random
 from struct import Struct
 
+import needs
 import pytest
-from stores import LEVELDB, LOG_ENGINES, NO_LEVELDB, open_engine
+from stores import LEVELDB, LOG_ENGINES, NO_LEVELDB, copy_open, open_engine
 
 from durable.errors import StoreCorrupted
 from durable.storage import open_read_only
@@ -61,7 +62,7 @@ class Image:
         (self.log,) = [path.name for path in logs_of(folder / "live")]
         self.synced_bytes = (folder / "live" / self.log).stat().st_size
         fill(store, synced, rows)
-        shutil.copytree(folder / "live", self.folder)
+        copy_open(folder / "live", self.folder)
         store.abandon()
         self.content = (self.folder / self.log).read_bytes()
 
@@ -131,7 +132,7 @@ def test_only_the_last_records_before_the_mark_are_checked(
     for number in range(60):
         store.write([(b"%06d" % number, bytes(50_000))])
     store.sync()
-    shutil.copytree(tmp_path / "live", tmp_path / "image")
+    copy_open(tmp_path / "live", tmp_path / "image")
     store.close()
     checked = 0
 
@@ -188,6 +189,7 @@ def test_the_mark_is_synced_as_the_log_grows(engine: str, tmp_path: Path, monkey
     store.close()
 
 
+@needs.posix
 def test_a_new_folder_is_synced_in_the_one_above(engine: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fsync, synced = os.fsync, set()
 
@@ -220,7 +222,7 @@ def test_a_backup_over_a_newer_store_is_refused_or_whole(engine: str, state: str
         assert isinstance(store, DiskStore)
         fill(store, last - 6, last)
         store.sync()
-        shutil.copytree(image.folder, tmp_path / f"killed-{last}")
+        copy_open(image.folder, tmp_path / f"killed-{last}")
         store.close()
     shutil.copytree(backup, tmp_path / "killed-18", dirs_exist_ok=True)
     with pytest.raises(StoreCorrupted, match="a backup was copied over a newer store"):
