@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import needs
 import pytest
 from msgspec.structs import replace
 
@@ -40,7 +41,7 @@ class End:
         return self.run(asyncio.wait_for(self.heard.get(), 30))
 
 
-@pytest.fixture(params=["loopback", "socket", "simulated"])
+@pytest.fixture(params=["loopback", pytest.param("socket", marks=needs.linux), "simulated"])
 def ends(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[End]]:
     if request.param == "simulated":
         with SimWorld(0) as world:
@@ -75,7 +76,7 @@ def test_two_processes_host_in_turn_and_reach_each_other(ends: list[End], tmp_pa
         back.send(b"answer")
         assert (question, guest.next()) == (b"question", (link, b"answer"))
         if (tmp_path / "store").exists():
-            shutil.copytree(tmp_path / "store", tmp_path / "backup", dirs_exist_ok=True)
+            shutil.copytree(tmp_path / "store", tmp_path / "backup", dirs_exist_ok=True, ignore=shutil.ignore_patterns("LOCK"))
 
         host.run(host.place.leave("the heir"))
         assert (guest.next(), host.next()) == ((link, None), (back, None))
