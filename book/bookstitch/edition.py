@@ -74,7 +74,7 @@ def commit(root: Path) -> str:
 
 def git(root: Path, *arguments: str) -> str:
     """The output of a git command in the book's folder."""
-    done = subprocess.run(["git", *arguments], cwd=root, capture_output=True, text=True, check=True)
+    done = subprocess.run(["git", *arguments], cwd=root, capture_output=True, encoding="utf8", check=True)
     return done.stdout.strip()
 
 

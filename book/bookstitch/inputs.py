@@ -15,6 +15,7 @@ from __future__ import annotations
 import contextlib
 import glob
 import json
+import os
 import re
 import sys
 from collections.abc import Iterator
@@ -31,7 +32,12 @@ LEFT_BY_EDITORS = re.compile(r"\.(?!env$).*|.*~|#.*#")
 # These names count from the book's folder.
 OF_THE_BOOK = re.compile(r"(_config|_toc|myst|bookstitch)\.yml|bookstitch\.mjs|conf\.py|[^/]*\b(log|bib)|_(static|templates)/.*")
 UPWARDS = re.compile(r"""(?<=["'])\.\./[^"'\n]+|\.\./[^\s"']+""")
-SYSTEM = ("/proc/", "/sys/", "/dev/", "/etc/", "/usr/", "/run/", f"{sys.prefix}/", f"{sys.base_prefix}/", f"{Path.home()}/.")
+HOME = Path.home().as_posix()
+SYSTEM = (
+    *("/proc/", "/sys/", "/dev/", "/etc/", "/usr/", "/run/", f"{HOME}/."),
+    *("/System/", "/Library/", f"{HOME}/Library/Caches/", f"{HOME}/AppData/Roaming/"),
+    *(f"{Path(folder).as_posix()}/" for folder in (sys.prefix, sys.base_prefix, os.environ.get("SYSTEMROOT")) if folder),
+)
 
 
 def neighbours(settings: Settings) -> dict[str, str]:
@@ -102,7 +108,7 @@ def is_authors(settings: Settings, name: str) -> bool:
     """Whether a path may be the author's data. The system and caches are not, and the sources are in the key already."""
     if any(map(Path(name).is_relative_to, (settings.cache, *settings.sources))):
         return False
-    return name.startswith(f"{settings.root}/") or not f"{name}/".startswith(SYSTEM)
+    return Path(name).is_relative_to(settings.root) or not f"{Path(name).as_posix()}/".startswith(SYSTEM)
 
 
 def unchanged(settings: Settings, record: Path) -> bool:

@@ -61,12 +61,18 @@ def find_leak(text: str, root: Path | None = None, kinds: Sequence[str] = LEAKS)
 @cache
 def machine_paths(root: Path | None) -> re.Pattern[str]:
     """Matches paths below a temporary folder, the builder's home, this Python or the book, and the last two themselves."""
-    shared = {"/tmp", "/var/tmp", "/var/folders", "/dev/shm", tempfile.gettempdir(), str(Path.home())} - EVERYWHERE
+    temporary = Path(tempfile.gettempdir())
+    shared = {"/tmp", "/var/tmp", "/var/folders", "/dev/shm", *map(str, (temporary, temporary.resolve(), Path.home()))} - EVERYWHERE
     own = {sys.prefix, str(root or sys.prefix)} - EVERYWHERE
     below = r"[/\\][^\s'\"<>]*"
-    found = [re.escape(folder) + below for folder in sorted(shared)]
-    found += [rf"{re.escape(folder)}(?:{below}|(?![\w.-]))" for folder in sorted(own)]
+    found = [spellings(folder) + below for folder in sorted(shared)]
+    found += [rf"{spellings(folder)}(?:{below}|(?![\w.-]))" for folder in sorted(own)]
     return re.compile(rf"(?<![\w.])(?:{'|'.join(found)})")
+
+
+def spellings(folder: str) -> str:
+    """Return a pattern for a folder. A repr doubles the backslashes of Windows, and other programs turn them into slashes."""
+    return r"[/\\]+".join(map(re.escape, folder.split("\\")))
 
 
 def notebook_leaks(

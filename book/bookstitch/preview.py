@@ -47,7 +47,8 @@ def serve(root: Path, port: int) -> None:
         server = ThreadingHTTPServer(("127.0.0.1", port), functools.partial(Handler, status, directory=root / "_build" / "html"))
     except (OSError, OverflowError) as error:
         raise BookError([f"cannot listen on port {port}: {error}; choose another with --port"]) from error
-    multiprocessing.set_forkserver_preload(PRELOADED)
+    if sys.platform != "win32":
+        multiprocessing.set_forkserver_preload(PRELOADED)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with server, contextlib.suppress(KeyboardInterrupt):
         threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -87,7 +88,10 @@ def differing(before: dict[Path, int], after: dict[Path, int]) -> set[Path]:
 
 def build_apart(root: Path, changed: set[Path]) -> tuple[bool, str, set[Path]]:
     """Build in a new process. Returns whether it worked, the faults and warnings, and what the book uses outside its folder."""
-    context = multiprocessing.get_context("forkserver")
+    if sys.platform == "win32":
+        context = multiprocessing.get_context("spawn")
+    else:
+        context = multiprocessing.get_context("forkserver")
     receiver, sender = context.Pipe(duplex=False)
     process = context.Process(target=build, args=(root, changed, sender))
     with sender:

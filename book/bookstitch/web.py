@@ -42,15 +42,18 @@ KEY_CHARS = 16
 RESULT = re.compile(rf"[0-9a-f]{{{KEY_CHARS}}}")
 
 
-def fetch(web: Path) -> Path:
-    """The folder whose `vendor/` holds every file that `package.json` asks for; filled now if need be."""
+def fetch(web: Path, wheels_of: Path | None = None) -> Path:
+    """The folder whose `vendor/` holds every file that `package.json` asks for; filled now if need be.
+
+    ``wheels_of`` is another folder, whose `requirements.txt` and cache are used instead.
+    """
     wanted = wanted_files(read_json(web / "package.json"), web)
     locked = locked_packages(read_json(web / "package-lock.json"), web, list(wanted))
     lock_bytes = (web / "package-lock.json").read_bytes()
-    requirements = web / "requirements.txt"
+    requirements = (wheels_of or web) / "requirements.txt"
     lock_bytes += requirements.read_bytes() if requirements.exists() else b""
     key = hashlib.sha256(lock_bytes + json.dumps(wanted, sort_keys=True).encode()).hexdigest()[:KEY_CHARS]
-    ready = web / ".cache" / key
+    ready = requirements.parent / ".cache" / key
     if not ready.exists():
         with filling(ready) as work:
             for package, archive in zip(wanted, pack(web, work, locked, list(wanted)), strict=True):

@@ -21,7 +21,7 @@ NODE_1, NODE_2, NODE_3 = NodeId("node-1"), NodeId("node-2"), NodeId("node-3")
 
 
 def obvious() -> Any:
-    spec = spec_from_file_location("naive", Path(__file__).with_name("naive.py"))
+    spec = spec_from_file_location("naive", Path(__file__).parents[1] / "live" / "naive.py")
     assert spec is not None and spec.loader is not None
     spec.loader.exec_module(module := module_from_spec(spec))
     return module

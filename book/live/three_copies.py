@@ -1,6 +1,6 @@
 """A journal in three copies, and every message between them in somebody's hands.
 
-`Copying` is the scheme that chapter 6 begins with (`naive`, a link to its program). `Core` is the replication of production
+`Copying` is the scheme that chapter 6 begins with (`naive` is its program). `Core` is the replication of production
 (`durable.figures.replicas`). Both can be asked for the same things. In both node-2 owns the journal, as the first on the ring.
 """
 

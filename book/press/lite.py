@@ -96,7 +96,7 @@ def for_the_browser(notebook: Any) -> Any:
 
 def host_python(settings: Settings, folder: Path) -> list[str]:
     """Fill a folder with Pyodide and its wheels, and return the names of their packages."""
-    fetched = fetch(settings.root / "book" / "lite")
+    fetched = fetch(settings.root / "book" / "live", wheels_of=settings.root / "book" / "lite")
     for part in ("vendor/pyodide", "wheels"):
         shutil.copytree(fetched / part, folder, dirs_exist_ok=True)
     pack_library(settings.root, folder)

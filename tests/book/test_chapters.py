@@ -139,8 +139,8 @@ def test_the_order_that_survives_is_charged_once_and_the_column_twice() -> None:
         terminal.session(terminal.parse(lines), introduction.parent / options["folder"])
         for _, options, lines in directives(introduction, "terminal")
     )
-    assert column.partition("$ cat ledger.txt\n")[2].count("42.00") == 2
-    assert workflow.partition("$ cat ledger.txt\n")[2].count("42.00") == 1
+    assert column.partition("$ python ledger.py\n")[2].count("42.00") == 2
+    assert workflow.partition("$ python ledger.py\n")[2].count("42.00") == 1
 
 
 @pytest.mark.slow

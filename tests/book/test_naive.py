@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-NAIVE = Path(__file__).resolve().parents[2] / "book/examples/naive.py"
+NAIVE = Path(__file__).resolve().parents[2] / "book/live/naive.py"
 RUNS = 1000
 
 

@@ -53,6 +53,8 @@ def serve(root: Path, port: int) -> None:
     """Become Jupyter Book's own preview."""
     command = jupyter_book("start", *(["--port", str(port)] if port else []))
     os.chdir(root)
+    if sys.platform == "win32":  # where a process cannot become another
+        sys.exit(subprocess.call(command, env=environment()))
     os.execve(command[0], command, environment())
 
 

@@ -8,4 +8,4 @@ from pathlib import Path
 file = Path("key.txt")
 if not file.exists():
     file.write_bytes(subprocess.check_output([sys.executable, "-m", "durable", "seal", "--new-key"]))
-os.execve(sys.executable, [sys.executable, *sys.argv[1:]], {**os.environ, "DURABLE_KEYS": file.read_text()})
+sys.exit(subprocess.call([sys.executable, *sys.argv[1:]], env={**os.environ, "DURABLE_KEYS": file.read_text()}))

@@ -52,7 +52,8 @@ def picture(address, title, height):
         logging.disable(logging.NOTSET)
     page = re.sub(r'<link [^>]*>|<script .*?</script>| (href|action|method)="[^"]*"', "", page)
     page = page.replace("<form", '<form method="dialog"').replace(f"{Path(__file__).parent}/", "")  # such a form sends nothing
-    css = files("durable.ui").joinpath("static/ui.css").read_text() + ":root { font-size: 13px } main { padding-bottom: 1rem }"
+    css = files("durable.ui").joinpath("static/ui.css").read_text("utf8")
+    css += ":root { font-size: 13px } main { padding-bottom: 1rem }"
     page = page.replace("</head>", f"<style>{css}</style></head>")
     style = f"display:block;width:100%;height:{height}px;border:1px solid #8885;border-radius:8px"
     return Figure(f'<iframe title="{title}" style="{style}" srcdoc="{html.escape(page)}"></iframe>', title)

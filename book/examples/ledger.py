@@ -1,0 +1,5 @@
+"""Prints the bank's ledger."""
+
+from bank import LEDGER
+
+print(LEDGER.read_text(), end="")
