@@ -9,7 +9,6 @@ import atexit
 import functools
 import itertools
 import os
-import pwd
 import shutil
 import signal
 import subprocess
@@ -39,6 +38,10 @@ def absent() -> str | None:
         return "psycopg is not installed (extra `postgres`)"
     if programs() is None:
         return "PostgreSQL is not installed (Debian's package `postgresql`)"
+    if os.name == "nt":
+        return "these tests start their server with POSIX signals and users"
+    import pwd
+
     if os.geteuid() == 0 and USER not in {user.pw_name for user in pwd.getpwall()}:
         return f"PostgreSQL does not run as root, and there is no user `{USER}`"
     return None

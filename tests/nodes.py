@@ -17,9 +17,10 @@ from durable import NodeConfig, NodeRuntime, NodeStorage, WorkflowHandle, testin
 from durable.journal.entries import Status
 from durable.ports import Batch, Log, Store
 from durable.storage import InMemoryStore
+from durable.system import WINDOWS
 from durable.workflows.definition import REGISTRY
 
-PATIENCE_S = 20.0
+PATIENCE_S = 120.0 if WINDOWS else 20.0  # starting a process takes much longer there
 
 
 def asynchronous(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:

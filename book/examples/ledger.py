@@ -2,4 +2,4 @@
 
 from bank import LEDGER
 
-print(LEDGER.read_text(), end="")
+print(LEDGER.read_text() if LEDGER.exists() else "", end="")

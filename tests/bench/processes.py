@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
-import resource
 import signal
 import socket
 import subprocess
@@ -40,6 +39,8 @@ def free_port() -> int:
 
 def allow_many_files() -> None:
     """Ten thousand connections need ten thousand descriptors; the usual soft limit is a tenth of that."""
+    import resource  # not at the top: the tests import this module on Windows too
+
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = 65_536 if hard == resource.RLIM_INFINITY else min(hard, 65_536)
     if soft < wanted:

@@ -10,6 +10,7 @@ import threading
 from pathlib import Path
 from types import SimpleNamespace
 
+import needs
 import pytest
 
 pytest.importorskip("jupyter_book", reason="the extra `book` is not installed")
@@ -109,6 +110,7 @@ def test_a_command_that_takes_too_long_ends_with_all_that_it_started(programs: P
     assert not [thread for thread in threading.enumerate() if isinstance(thread, terminal.Reader)], "somebody holds the output"
 
 
+@needs.posix
 def test_a_process_that_hides_from_the_end_of_its_command_is_an_error(
     programs: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-import resource
 import socket
 import subprocess
 import sys
@@ -254,6 +253,7 @@ def peak_bytes(process_id: int) -> int:
 
 @contextlib.contextmanager
 def room_for_connections() -> Iterator[None]:
+    resource = pytest.importorskip("resource")
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = STRANGERS + HELD + 256
     if hard != resource.RLIM_INFINITY and hard < wanted:

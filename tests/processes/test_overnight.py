@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import resource
 import shutil
 import subprocess
 import sys
@@ -77,6 +76,7 @@ def test_a_rolling_restart_with_a_crash_in_the_middle_does_every_order(fleet: Fl
 
 
 def test_orders_flow_with_a_thousand_clients_and_a_node_that_dies(fleet: Fleet, request: pytest.FixtureRequest) -> None:
+    resource = pytest.importorskip("resource")
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     request.addfinalizer(lambda: resource.setrlimit(resource.RLIMIT_NOFILE, limits))
     if raise_file_limit() < 4_096:

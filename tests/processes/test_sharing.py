@@ -211,7 +211,7 @@ def test_containers_that_share_a_volume_share_the_folder(tmp_path: Path) -> None
             assert len(outside.list()) == 3
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+@pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="only root can become another user")
 def test_a_user_who_may_write_to_the_folder_but_not_to_its_files_is_a_guest() -> None:
     program = """
         import os, sys

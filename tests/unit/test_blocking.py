@@ -16,6 +16,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
+import needs
 import pytest
 from children import output_of
 
@@ -402,6 +403,7 @@ FORKED = """
 """
 
 
+@needs.posix
 def test_a_forked_process_is_a_guest_of_its_parent(tmp_path: Path) -> None:
     assert output_of(FORKED, tmp_path) == "1 2 True\n7 1 3\n"
 
@@ -481,10 +483,12 @@ INTERRUPTED = """
 """
 
 
+@needs.posix
 def test_ctrl_c_ends_a_start_a_call_and_a_close_and_the_store_is_whole(tmp_path: Path) -> None:
     assert output_of(INTERRUPTED, tmp_path) == "interrupted interrupted interrupted 1\n"
 
 
+@needs.posix
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # an event loop interrupted while it was made
 @pytest.mark.slow
 def test_ctrl_c_at_any_moment_leaves_nobody_waiting(tmp_path: Path) -> None:
@@ -536,6 +540,7 @@ def test_a_caller_runs_no_finalizer_in_which_python_would_ignore_ctrl_c() -> Non
     assert inspect.getfile(weakref.WeakSet) not in files
 
 
+@needs.posix
 def test_a_signal_that_another_thread_receives_interrupts_a_caller() -> None:
     """The system may give a signal to any thread, and Python runs the handler only when its main thread wakes up."""
     program = """

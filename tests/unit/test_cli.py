@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import needs
 import pytest
 
 import durable
@@ -244,6 +245,7 @@ def test_a_limit_that_is_none_is_a_wrong_command_line(store: str, capsys: pytest
     assert len(json_of(capsys, "list", "--store", store, "--limit", str(2**63 - 1))) == 3
 
 
+@needs.posix
 def test_a_reader_that_goes_away_is_no_error(store: str) -> None:
     command = f"{sys.executable} -m durable list --json --store {store} | head -c 1; exit ${{PIPESTATUS[0]}}"
     done = subprocess.run(["bash", "-c", command], capture_output=True, text=True)

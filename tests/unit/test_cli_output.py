@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
 
+import needs
 import pytest
 
 import durable
@@ -169,6 +170,7 @@ def test_retry_names_the_diverged_executions_and_says_when_nothing_matches(comma
     assert command("retry", "--status", "cancelled") == (0, "", "durable: no execution matches, so nothing was retried\n")
 
 
+@needs.posix
 def test_ctrl_c_ends_a_wait_without_a_traceback(orders: durable.Opening, store: Path) -> None:
     begin = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler); import durable.cli as c; exit(c.main())"
     arguments = [sys.executable, "-c", begin, "submit", "output-approval", "--wait", "--store", str(store)]

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import needs
 import pytest
 from databases import wait_for
 
@@ -39,6 +40,7 @@ def test_every_session_that_it_names_exists() -> None:
     assert set(re.findall(r"nox -s (\w+)", README)) <= sessions
 
 
+@needs.posix
 def test_the_example_is_interrupted_and_finishes_as_printed(tmp_path: Path) -> None:
     [program], [transcript] = blocks("python"), blocks("console")
     (tmp_path / "shop.py").write_text(program, "utf8")

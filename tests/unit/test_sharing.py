@@ -16,6 +16,7 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import msgspec
+import needs
 import pytest
 from children import output_of
 from hypothesis import given
@@ -152,6 +153,7 @@ async def test_without_a_host_the_caller_is_told_and_nothing_is_made(tmp_path: P
             durable.connect(wrong)
 
 
+@needs.posix
 @asynchronous
 async def test_a_guest_does_not_begin_an_empty_store_where_the_folder_was(tmp_path: Path) -> None:
     folder = tmp_path / "orders"
@@ -426,6 +428,7 @@ def test_serve_refuses_modules_without_workflows(
 # --- the file in the folder
 
 
+@needs.posix
 @asynchronous
 async def test_only_those_who_may_write_the_folder_may_read_the_key(tmp_path: Path) -> None:
     for folder_mode, card_mode in ((0o755, 0o600), (0o775, 0o660), (0o700, 0o600), (0o777, 0o666)):
@@ -495,6 +498,7 @@ def test_the_card_holds_no_arguments(command: str, shown: str, tmp_path: Path, m
     assert read_card(tmp_path).program == shown
 
 
+@needs.linux
 def test_a_guest_in_another_container_says_that_it_cannot_bind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def bind(*_: object) -> None:
         raise OSError(errno.EIO, "Input/output error")

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import needs
 import pytest
 from children import child, output_of
 from stores import LEVELDB, LOG_ENGINES, NO_LEVELDB, open_engine
@@ -39,6 +40,7 @@ def kept(store: Store) -> list[int]:
 # Locked
 
 
+@needs.linux
 def test_two_processes_on_one_folder_the_second_is_told_who_has_it(engine: str, tmp_path: Path) -> None:
     with child(HOLDER, f"{engine}:{tmp_path}") as holder:
         assert holder.line() == "open"
@@ -53,6 +55,7 @@ def test_two_processes_on_one_folder_the_second_is_told_who_has_it(engine: str, 
     store.close()
 
 
+@needs.linux
 def test_one_process_opening_a_folder_twice_is_told_so_and_keeps_its_lock(
     engine: str, tmp_path: Path
 ) -> None:
@@ -160,6 +163,7 @@ FULL = """
 """
 
 
+@needs.posix
 @pytest.mark.slow
 def test_a_full_disk_refuses_and_loses_nothing(engine: str, tmp_path: Path) -> None:
     acknowledged, _, message = output_of(FULL, f"{engine}:{tmp_path}").partition(" ")

@@ -10,6 +10,7 @@ import urllib.request
 from pathlib import Path
 
 import cloudpickle
+import needs
 import pytest
 
 import durable
@@ -97,6 +98,7 @@ def gone(pid: int) -> bool:
     return True
 
 
+@needs.linux
 def test_a_kill_is_a_sigkill_at_exactly_the_moment_asked_for(store, capsys):
     async def main():
         first = await notebook.start_worker(store, count)
@@ -250,6 +252,7 @@ asyncio.run(main())
 """
 
 
+@needs.linux
 @pytest.mark.parametrize("end", ["return", "raise SystemExit(1)", "os.kill(os.getpid(), 9)"])
 @pytest.mark.slow
 def test_nothing_is_left_behind_however_the_notebook_ends(end, tmp_path):
