@@ -1,7 +1,7 @@
 """Runs a program's `main` in a new process, forked from a server that has imported Sphinx and Jupyter already.
 
 Those imports are most of the time that a small build takes. Each process still starts with nothing of any book in it, and with
-the test's current environment.
+the test's current environment. On Windows each process starts afresh.
 """
 
 from __future__ import annotations
@@ -40,6 +40,11 @@ def server() -> subprocess.Popen[str]:
 
 def run(module: str, arguments: Sequence[str], folder: Path) -> tuple[int, str]:
     """Return the program's status, and everything that it printed."""
+    if not hasattr(os, "fork"):
+        command = [sys.executable, "-c", f"import sys, {module}; sys.exit({module}.main())", *arguments]
+        pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        done = subprocess.run(command, cwd=folder, encoding="utf8", errors="replace", timeout=TIMEOUT_S, check=False, **pipes)
+        return done.returncode, done.stdout
     process = server()
     assert process.stdin and process.stdout
     with tempfile.NamedTemporaryFile("r", encoding="utf8", errors="replace") as log:

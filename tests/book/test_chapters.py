@@ -124,6 +124,12 @@ def sessions() -> list[object]:
     ]
 
 
+@each_chapter
+def test_its_sessions_need_no_program_but_python(chapter: Path) -> None:
+    commands = [line for _, _, lines in directives(chapter, "terminal") for line in lines]
+    assert [line for line in commands if line and not line.startswith(("python ", "@"))] == []
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("chapter", "options", "lines"), sessions())
 def test_a_session_goes_as_its_page_says(chapter: Path, options: dict[str, str], lines: list[str]) -> None:

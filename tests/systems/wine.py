@@ -44,8 +44,7 @@ def install_python(folder: Path) -> None:
     subprocess.run(["micromamba", "create", "--quiet", "--yes", *channel, "--prefix", python, f"python={VERSION}"], check=True)
     shutil.rmtree(python / "lib", ignore_errors=True)  # micromamba puts pip there, and Wine would take it for Lib
     (python / "DLLs" / "_wmi.pyd").unlink()
-    lines = [on_drive(ROOT), on_drive(ROOT / "book"), "import _winapi; del _winapi.CopyFile2"]
-    (python / "Lib" / "site-packages" / "checkout.pth").write_text("\n".join(lines) + "\n")
+    (python / "Lib" / "site-packages" / "wine.pth").write_text("import _winapi; del _winapi.CopyFile2\n")
 
 
 def install_windows(folder: Path) -> None:
@@ -59,7 +58,9 @@ def install_windows(folder: Path) -> None:
 
 
 def install_wheels(folder: Path, extras: list[str]) -> None:
-    target = ["--target", folder / "python/Lib/site-packages", "--python-platform", "windows", "--python-version", VERSION]
+    packages = folder / "python" / "Lib" / "site-packages"
+    (packages / "checkout.pth").write_text(f"{on_drive(ROOT)}\n{on_drive(ROOT / 'book')}\n")
+    target = ["--target", packages, "--python-platform", "windows", "--python-version", VERSION]
     wanted = ["--requirements", ROOT / "pyproject.toml", *(f"--extra={extra}" for extra in extras), *FOR_TESTS, "ipykernel"]
     subprocess.run(["uv", "pip", "install", "--quiet", "--python", sys.executable, *target, *wanted], check=True)
 
