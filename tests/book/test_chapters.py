@@ -125,9 +125,9 @@ def sessions() -> list[object]:
 
 
 @each_chapter
-def test_its_sessions_need_no_program_but_python(chapter: Path) -> None:
+def test_its_sessions_need_no_program_of_the_system(chapter: Path) -> None:
     commands = [line for _, _, lines in directives(chapter, "terminal") for line in lines]
-    assert [line for line in commands if line and not line.startswith(("python ", "@"))] == []
+    assert [line for line in commands if line and not line.startswith(("python ", "durable ", "@"))] == []
 
 
 @pytest.mark.slow

@@ -58,8 +58,10 @@ def install_windows(folder: Path) -> None:
 
 
 def install_wheels(folder: Path, extras: list[str]) -> None:
+    """Install this checkout, and what it needs."""
     packages = folder / "python" / "Lib" / "site-packages"
     (packages / "checkout.pth").write_text(f"{on_drive(ROOT)}\n{on_drive(ROOT / 'book')}\n")
+    (folder / "python" / "durable.bat").write_text("@python -m durable %*\n")
     target = ["--target", packages, "--python-platform", "windows", "--python-version", VERSION]
     wanted = ["--requirements", ROOT / "pyproject.toml", *(f"--extra={extra}" for extra in extras), *FOR_TESTS, "ipykernel"]
     subprocess.run(["uv", "pip", "install", "--quiet", "--python", sys.executable, *target, *wanted], check=True)

@@ -18,6 +18,7 @@ from durable.storage import open_read_only
 from durable.storage.diskstore import MARK_BYTES, DiskStore
 from durable.storage.holding import SYNCED
 from durable.storage.torn import _masked, crc32c, logs_of, read_mark, records
+from durable.system import MACOS
 
 pytestmark = pytest.mark.slow
 
@@ -173,33 +174,28 @@ def test_a_later_log_does_not_outlive_the_end_of_an_earlier_one(
     assert image.opened(folder) == found
 
 
+def watch_syncs(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Return a list that gets the inode of each file that the library syncs."""
+    synced: list[int] = []
+    monkeypatch.setattr("fcntl.fcntl" if MACOS else "os.fsync", lambda descriptor, *_: synced.append(os.fstat(descriptor).st_ino))
+    return synced
+
+
 def test_the_mark_is_synced_as_the_log_grows(engine: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = open_engine(engine, tmp_path)
-    inode, fsync, synced = (tmp_path / SYNCED).stat().st_ino, os.fsync, []
-
-    def note(descriptor: int) -> None:
-        synced.append(os.fstat(descriptor).st_ino)
-        fsync(descriptor)
-
-    monkeypatch.setattr(os, "fsync", note)
+    inode, synced = (tmp_path / SYNCED).stat().st_ino, watch_syncs(monkeypatch)
     for _ in range(10):
         store.write([(b"k", bytes(MARK_BYTES // 4))])
         store.sync()
-    assert synced.count(inode) == 2
+    assert synced.count(inode) == (12 if MACOS else 2), "on a Mac, every sync ends with one of this file"
     store.close()
 
 
 @needs.posix
 def test_a_new_folder_is_synced_in_the_one_above(engine: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    fsync, synced = os.fsync, set()
-
-    def note(descriptor: int) -> None:
-        synced.add(os.fstat(descriptor).st_ino)
-        fsync(descriptor)
-
-    monkeypatch.setattr(os, "fsync", note)
+    synced = watch_syncs(monkeypatch)
     open_engine(engine, tmp_path / "a" / "b").close()
-    assert {tmp_path.stat().st_ino, (tmp_path / "a").stat().st_ino} <= synced
+    assert {tmp_path.stat().st_ino, (tmp_path / "a").stat().st_ino} <= set(synced)
 
 
 def test_a_log_that_somebody_deleted_is_missed(engine: str, tmp_path: Path) -> None:
