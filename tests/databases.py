@@ -106,6 +106,9 @@ class Server:
 
         return psycopg.connect(self.url, **options)
 
+    def promote(self) -> None:
+        assert self.connection.execute("select pg_promote()").fetchone() == (True,)
+
     def configure(self, name: str, value: str) -> None:
         """Change a setting of the running server."""
         self.connection.execute(f"alter system set {name} = '{value}'")

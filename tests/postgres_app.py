@@ -30,6 +30,16 @@ async def pg_echo(ctx: Context, value: Any) -> Any:
     return value
 
 
+@durable.function
+async def pg_same(value: Any) -> Any:
+    return value
+
+
+@durable.workflow
+async def pg_relays(ctx: Context, value: Any) -> Any:
+    return await ctx.call(pg_same, value)
+
+
 @durable.workflow
 async def pg_fails(ctx: Context, message: str) -> None:
     raise ValueError(message)

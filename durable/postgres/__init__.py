@@ -11,7 +11,7 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 1. `schema` and `columns`: the tables, and how the engine's keys and values become columns.
 2. `log`: one fenced transaction for all appends that arrive together.
 3. `near`: the rows that a worker keeps in memory for its current work.
-4. `session` and `share`: which workers are alive, and which partitions each of them runs.
+4. `admission`, `session` and `share`: which workers may start, which are alive, and which partitions each of them runs.
 5. `slips`, `reservations`, `reading` and `sqldesk`: how any process reaches an execution.
 6. `runtime` wires these together.
 7. `caller` and `connections`: requests in the application's own transaction.

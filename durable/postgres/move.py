@@ -218,6 +218,8 @@ class _Target:
         if gone is not None and not version:
             raise elsewhere
         if version != schema.MOVING and gone is None:
+            if 0 < version < schema.VERSION:
+                raise StoreError(f"{self._name} has version {version}. Nothing was changed; run `durable migrate URL` first.")
             schema.check(self._database, create=True)
         with self._transaction() as run:
             note = _note(run)

@@ -24,11 +24,12 @@ from datetime import timedelta
 from durable.errors import ClusterError
 from durable.journal import keys
 from durable.ports import Entropy
+from durable.postgres.admission import announce_workflows, check_privileges, check_workflows
 from durable.postgres.chores import Backoff
 from durable.postgres.columns import text
 from durable.postgres.line import Line, StatementRefused
 from durable.postgres.log import FENCED, PostgresLog
-from durable.postgres.schema import check_version
+from durable.postgres.schema import VERSION, check_version
 from durable.world import monotonic_s
 
 log = logging.getLogger("durable")
@@ -74,6 +75,23 @@ class Session:
         """The connection and the time of the last beat."""
         self._unlocked_since_s: dict[tuple[int, str], float] = {}
 
+    async def join(self) -> None:
+        """Register for the first time. Raises `StoreError` if this worker must not work here."""
+        await check_privileges(self._line)
+        if (version := await self._version()) < VERSION:
+            what = "the schema of %s has version %d. Run `durable migrate URL` once no earlier release of durable uses it."
+            log.warning(what, self._line.database, version)
+        if version >= 2:
+            await check_workflows(self._line, self.number, warn=False)  # before the others begin to make room
+        await self.beat()
+        if version >= 2:
+            await check_workflows(self._line, self.number, warn=True)  # another worker may have started at the same time
+
+    async def _version(self) -> int:
+        [(version,)] = await self._line.run("select version from durable.durable_version")
+        check_version(version, f"the schema of {self._line.database}")
+        return int(version)
+
     async def keep(self, bells: Mapping[str, asyncio.Event]) -> None:
         """Beat until the line is closed, and pass on notifications in between."""
         while True:
@@ -110,11 +128,12 @@ class Session:
         await self.leave(self._line)
         await asyncio.sleep(self._pause_s)
         self._pause_s = 0.0
-        [(version,)] = await self._line.run("select version from durable.durable_version")
-        check_version(version, f"the schema of {self._line.database}")
+        version = await self._version()
         self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._line.is_direct else -1)
         await self._lock()
         await self._line.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
+        if version >= 2:
+            await announce_workflows(self._line, self.number)
         self.fair = self.owned = 0
         self._log.begin(self.number)
 

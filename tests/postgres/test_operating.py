@@ -16,7 +16,6 @@ import durable
 from durable.cli import main
 
 require()
-from durable.postgres import schema
 
 
 @pytest.mark.parametrize(
@@ -80,22 +79,6 @@ def test_an_opening_that_must_not_host_is_a_client(db: Schema) -> None:
 def test_blocking_openings_of_one_url_share_a_worker(db: Schema) -> None:
     with durable.connect(db.url), durable.open(db.url), durable.open(db.url):
         assert db.one("select count(*) from durable.workers") == 1
-
-
-def test_an_upgrade_keeps_the_rows_and_older_processes_refuse_it(db: Schema, tmp_path: Path) -> None:
-    with durable.connect(db.url) as client:
-        client.submit("kept")
-    (tmp_path / "2.sql").write_text("alter table durable.requests add column added int default 2")
-    with pytest.MonkeyPatch.context() as newer:
-        newer.setattr(schema, "VERSION", 2)
-        newer.setattr(schema, "files", lambda _: tmp_path)
-        with pytest.raises(durable.StoreError, match="run `durable migrate"):
-            durable.open(db.url).start()
-        assert schema.migrate(db.url) == (1, 2)
-    assert db.sql("select workflow, added from durable.requests") == [("kept", 2)]
-    for use in (durable.open(db.url).start, durable.connect(db.url).start, lambda: schema.migrate(db.url)):
-        with pytest.raises(durable.StoreError, match=r"has version 2.*upgrade durable"):
-            use()
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])

@@ -1,0 +1,128 @@
+"""Creating and upgrading the schema, and which workers may use it."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+from children import output_of
+from databases import Schema, require
+from nodes import asynchronous
+
+import durable
+
+require()
+import postgres_app as app
+import psycopg
+
+from durable import postgres
+from durable.postgres import log, schema
+
+VERSION = "select version from durable.durable_version"
+
+
+@pytest.fixture
+def old() -> Schema:
+    """A schema of version 1."""
+    with pytest.MonkeyPatch.context() as earlier:
+        earlier.setattr(schema, "VERSION", 1)
+        return Schema()
+
+
+def as_role(db: Schema, grants: str = "select, insert, update, delete") -> str:
+    """Return the URL for a new role that does not own the schema."""
+    db.sql(f"create role {db.name} login; grant usage on schema {db.name} to {db.name}")
+    db.sql(f"grant {grants} on all tables in schema {db.name} to {db.name}")
+    return db.url.replace("app@", f"{db.name}@")
+
+
+@asynchronous
+async def test_version_1_works_until_its_owner_upgrades_it_under_running_workers(old: Schema, caplog: Any) -> None:
+    url = as_role(old)
+    old.sql("create view durable.report as select input from durable.workflows")
+    app.RAN.clear()
+    async with durable.open(url) as worker, durable.connect(url, patience=90) as client:
+        assert "durable migrate" in caplog.text
+        postgres.submit(old.server.connection, app.pg_collects, workflow_id="waits", schema=old.name)
+        await client.handle("waits").send("mail", 1)
+        with pytest.raises(durable.StoreError, match=r"must be owner|permission denied"):
+            postgres.migrate(url)
+        assert old.one(VERSION) == 1
+        session, busy = old.sql("select session from durable.workers"), await worker.submit(app.pg_steps, 300)
+        assert await asyncio.to_thread(postgres.migrate, old.url) == (1, 2)
+        await client.handle("waits").send("mail", "end")
+        assert (await busy, await client.handle("waits")) == (sum(range(300)), [1])
+        assert old.sql("select session from durable.workers") == session and set(app.RAN.values()) == {1}
+    async with durable.open(url) as worker:
+        assert await (await worker.submit(app.pg_echo, 1)) == 1
+
+
+def test_an_upgrade_gives_way_to_a_backup(old: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(schema, "LOCK_S", 0.01)
+    with old.server.connect() as backup:
+        backup.execute(f"select from {old.name}.logs")
+        with pytest.raises(durable.StoreError, match="a long transaction"):
+            postgres.migrate(old.url)
+    assert old.one(VERSION) == 1
+
+
+def test_a_newer_schema_is_refused(db: Schema) -> None:
+    db.sql("update durable.durable_version set version = version + 1")
+    for use in (durable.open(db.url).start, durable.connect(db.url).start, lambda: postgres.migrate(db.url)):
+        with pytest.raises(durable.StoreError, match=r"has version 3.*upgrade durable"):
+            use()
+
+
+def test_a_database_that_publishes_all_its_tables_works(db: Schema) -> None:
+    db.sql(f"create database {db.name}")
+    url = db.server.url.replace("/postgres?", f"/{db.name}?")
+    with psycopg.connect(url) as connection:
+        connection.execute("create publication changes for all tables")
+    with durable.open(url) as worker:
+        assert worker.submit(app.pg_steps, 3).result() == 3
+        assert len(worker.purge()) == 1
+
+
+def test_an_open_snapshot_does_not_make_commits_dearer(db: Schema) -> None:
+    session = db.register()
+
+    def pages_of_last(first: int, last: int) -> int:
+        for number in range(first, last):
+            db.sql(log.APPEND, session, number, [], *[None] * 6)
+        plan = db.one(f"explain (analyze, buffers, format json) {log.APPEND}", session, last, [], *[None] * 6)
+        return int(plan[0]["Plan"]["Shared Hit Blocks"])
+
+    with db.server.connect() as backup:
+        backup.execute("set transaction isolation level repeatable read; select 1")
+        assert pages_of_last(1, 10) + 8 > pages_of_last(11, 3_000)
+
+
+def test_a_worker_names_the_privileges_that_it_lacks(db: Schema) -> None:
+    url = as_role(db)
+    db.sql(f"revoke delete on durable.rows from {db.name}")
+    with pytest.raises(durable.StoreError, match=r"lacks delete on rows\..*grant select"):
+        durable.open(url).start()
+
+
+def test_a_worker_with_other_workflows_is_refused_or_warned(db: Schema, spawn: Any) -> None:
+    program = """
+        import logging, sys, durable
+        logging.basicConfig(stream=sys.stdout)
+
+        async def body(ctx) -> None: ...
+
+        for name in ("render", "pg_steps"):
+            durable.workflow(name)(body)
+            try:
+                durable.open(sys.argv[1]).start().close()
+                print("accepted")
+            except durable.StoreError as error:
+                print(error)
+    """
+    other = spawn(db.url + "&lease=3600")
+    refusal, warning, accepted = output_of(program, db.url).splitlines()
+    assert "its own schema" in refusal and "'render'" in warning and accepted == "accepted"
+    other.kill()
+    other.wait()
+    assert "its own schema" not in output_of(program, db.url), "a dead worker does not count"
