@@ -6,8 +6,10 @@ Read next: `durable.cli.cluster`.
 from __future__ import annotations
 
 import argparse
+import re
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 
 from durable.cli.output import UsageError, complain, counted, put_lines, usage
@@ -27,8 +29,27 @@ _WORKERS = """
 class DiscreetParser(argparse.ArgumentParser):
     """argparse quotes a misplaced argument in its error, and that may be a URL with a password."""
 
+    _arguments: Sequence[str] = ()
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        self._arguments = sys.argv[1:] if args is None else args
+        return super().parse_known_args(args, namespace)
+
     def error(self, message: str) -> NoReturn:
-        super().error(" ".join(map(without_password, message.split(" "))))
+        super().error(discreet(message, self._arguments))
+
+
+def discreet(message: str, arguments: Sequence[str]) -> str:
+    """Return a message without the passwords of any addresses among the arguments, wherever they were given."""
+    for argument in arguments:
+        given = argument.partition("=")[2] if argument.startswith("-") else argument
+        if is_database(given) or re.match(r"\S*://\S*@", given):
+            shown = without_password(given)
+            for whole in (given, str(Path(given))):
+                message = message.replace(whole, shown)
+            for end in range(len("postgres://"), min(len(given), 1_000) + 1):  # a message may quote only the beginning
+                message = message.replace(repr(given[:end]), repr(shown))
+    return message
 
 
 def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> None:

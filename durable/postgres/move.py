@@ -16,7 +16,7 @@ The next run continues after the last key. If the folder has been run meanwhile,
 
 A closed schema has a version that every process refuses, and no partitions for a worker that has already passed that check.
 
-Read next: `durable.postgres.database`.
+Read next: `durable.postgres.connection_string`.
 """
 
 from __future__ import annotations

@@ -13,7 +13,11 @@ a scheme, and two slashes      ``postgresql://host/orders``, ``file:///var/data`
 a scheme, and nothing          ``redis:``
 almost the name of an engine   ``Memory:``, ``rockdb:orders``, ``:memory:``
 a drive, but not on Windows    ``C:\\orders``
+a variable, not its value      ``${DATABASE_URL}``
 =============================  ===================================================================================
+
+Whatever resembles the address of a PostgreSQL database counts as one, however it is spelled or damaged (`is_database`). Then
+`durable.postgres` either understands it or refuses it.
 
 Read next: `durable.storage.folder`.
 """
@@ -33,11 +37,44 @@ _SCHEME = re.compile(r"(?P<scheme>:?[a-zA-Z][a-zA-Z0-9+.-]*):(?P<rest>.*)", re.D
 _URL = re.compile(r"(?P<scheme>[^/]*//)(?P<user>[^@/?]*@)?(?P<place>[^@?]*)(?:\?(?P<query>[^@]*))?")
 split_url = _URL.fullmatch
 """Returns None if a stray ``@`` leaves it unclear where a password ends."""
+_PASTED = re.compile(
+    r"""(?sx) [\s\ufeff]* (?: (?:export|set|psql) \s+ )?
+    (?: [A-Z][A-Z0-9_]* \s* [=:] \s* (?= ["'`] | [\w:+]+:// | host= ) | [\w.]+ \s* = \s* (?= ["'`]? [\w:+]+:// ) )?
+    (?P<quote> ["'`]? ) \s* (?:(?i:jdbc):)? (?P<address> .*? ) \s* (?P=quote) \s*"""
+)
+_DATABASE = re.compile(
+    r"""(?ix)
+      (?<![a-z]) (?: postgres(?:ql)? | postgis | pgsql | psql ) (?:\+\w+)? :[/\\]  # a URL, perhaps damaged
+    | ^ postgres(?:ql)? // | jdbc:postgres
+    | (?: ^ | [\s;&?"'=] ) (?: host | hostaddr | dbname | service | password | pwd ) \s* =  # libpq's keywords, or those of .NET
+    | ^ (?://)? [^/\s:@]+ : \S* @ [\w.-]+ (?: :\d | / )  # a URL without its scheme
+    | ^ [\w.@-]+ : (?:5432|6432|6543) /
+    """
+)
+_PLACE = r"(?:(?:\[[^\]]*\]|[\w.%-]*)(?::\d*)?(?:,|(?=/|$)))+(?:/[^=;]*)?"
+"""Hosts with their ports, and a path. Anything else in that part of a URL may be a misplaced password."""
+_HARMLESS = r"((?:host|port|dbname|schema)=[\w.,:/%-]*)"
+
+
+def unwrapped(name: str) -> str:
+    """Remove what is often copied together with an address.
+
+    >>> unwrapped(' DATABASE_URL="jdbc:postgresql://db/shop" ')
+    'postgresql://db/shop'
+    """
+    found = _PASTED.fullmatch(name)
+    return found["address"] if found else name
 
 
 def is_database(name: object) -> TypeGuard[str]:
-    """Whether this is the URL of a PostgreSQL database, for `durable.postgres`. An existing folder of that name comes first."""
-    return isinstance(name, str) and name.startswith(("postgresql://", "postgres://")) and not os.path.exists(name)  # noqa: PTH110
+    """Whether this is meant as the address of a PostgreSQL database. An existing folder of that name comes first."""
+    return isinstance(name, str) and _resembles_database(name) and not os.path.exists(name)  # noqa: PTH110
+
+
+def _resembles_database(name: str) -> bool:
+    address = unwrapped(name)
+    is_foreign = re.match(r"(?i)(?![\w+]*(?:postg|pg?sql))[\w+-]+://", address)
+    return not (name.startswith(("./", ".\\")) or is_foreign) and any(map(_DATABASE.search, (name, address)))
 
 
 def without_password(name: str) -> str:
@@ -45,14 +82,18 @@ def without_password(name: str) -> str:
 
     >>> without_password("postgresql://app:secret@db/shop?schema=billing&sslpassword=secret")
     'postgresql://...@db/shop?schema=billing'
+    >>> without_password("host=db user=app password=secret")
+    'host=db ...'
     """
-    if "://" not in name:
+    if "://" not in name and not _resembles_database(name):
         return name
-    if (url := split_url(name)) is None:
-        return name.partition("://")[0] + "://..."
-    harmless = "&".join(re.findall(r"(?:^|&)((?:host|port|dbname|schema)=[^&?\s]*)", url["query"] or ""))
-    place = re.sub(r"(?is)password=.*", "password=...", url["place"])
-    return url["scheme"] + ("...@" if url["user"] else "") + place + ("?" + harmless if harmless else "")
+    address = re.sub(r"(?is)(password|pwd)\s*=.*", "", whole := unwrapped(name))  # a password may hold anything
+    if not (scheme := re.match(r"[\w+.-]+://", address)):
+        return " ".join([*re.findall(rf"(?:^|\s){_HARMLESS}(?=\s|$)", address), "..."])
+    if (url := split_url(whole)) is None or not re.fullmatch(_PLACE, url["place"]):
+        return scheme[0] + "..."
+    harmless = "&".join(re.findall(rf"(?:^|&){_HARMLESS}(?=&|$)", url["query"] or ""))
+    return scheme[0] + ("...@" if url["user"] else "") + url["place"] + ("?" + harmless if harmless else "")
 
 
 def engine_and_path(url_or_path: str | bytes | os.PathLike[str]) -> tuple[str, str]:
@@ -93,7 +134,13 @@ def _path(path: str | bytes | os.PathLike[str]) -> str:
     try:
         text.encode()
     except UnicodeEncodeError:
-        raise ValueError(f"{text!a} is not UTF-8, and the engines take no other path. Choose another folder.") from None
+        shown = without_password(text)
+        raise ValueError(f"{shown!a} is not UTF-8, and the engines take no other path. Choose another folder.") from None
+    if _resembles_database(text) and not os.path.exists(text):  # noqa: PTH110
+        raise ValueError(
+            f"{without_password(text)!r} looks like the address of a database, where the PATH of a folder is needed. Workers and "
+            "clients take such an address as a str. (Put './' before the name of a new folder that looks like one.)"
+        )
     if not isinstance(path, str):
         return text
     if not text or (_looks_like_a_url(text) and not Path(text).exists()):
@@ -107,7 +154,9 @@ def _path(path: str | bytes | os.PathLike[str]) -> str:
 
 
 def _looks_like_a_url(text: str) -> bool:
-    found = _SCHEME.fullmatch(text)
+    if re.fullmatch(r"\$\{\w+\}|\$[A-Z_]+|%[A-Z_]+%", text):  # a variable that nothing has expanded
+        return True
+    found = _SCHEME.fullmatch(unwrapped(text) if "://" in text else text)
     if found is None:
         return False
     scheme, rest = found["scheme"], found["rest"]

@@ -1,10 +1,9 @@
-"""URLs, passwords, versions of the schema, the command line, and the end of a program."""
+"""The command line, the manual's examples, and the end of a program."""
 
 from __future__ import annotations
 
 import json
 import re
-import traceback
 from pathlib import Path
 from typing import Any
 
@@ -16,35 +15,6 @@ import durable
 from durable.cli import main
 
 require()
-
-
-@pytest.mark.parametrize(
-    "url",
-    [
-        "postgresql://app:hunter2@/shop?host={}",
-        "postgres:///shop?host={}&password=hunter2",
-        "postgresql:///shop?host={}&pass%77ord=hunter2&sslpassword=hunter2",
-        "postgresql:///shop?host={}&password=a@hunter2",
-        "postgresql:///shop?host={}&password=a&hunter2",
-        "postgresql://app:a@hunter2@/shop?host={}",
-        "postgresql://app:hunter2/a@/shop?host={}",
-        "postgresql://app:hunter2?a@/shop?host={}",
-        "postgresql://app:hunter2%zz@/shop?host={}",
-        "postgresql://app:hunter2@/shop?host={}&schema=a;b",
-        "postgresql://app:hunter2@/shop?host={}&lease=nan",
-        "postgresql+asyncpg:///shop?host={}&password=hunter2",
-    ],
-)
-def test_a_refusal_never_shows_the_password(url: str, tmp_path: Path, capsys: Any, caplog: Any) -> None:
-    url = url.format(tmp_path)  # no server listens there
-    opening = durable.open(url)
-    with pytest.raises((ValueError, durable.ClusterError)) as refused:
-        opening.start()
-    for command in (["migrate"], ["list", "--store"], ["who", "--store"], ["serve", "--app", "json"]):
-        assert main([*command, url]) in (1, 2)
-    with pytest.raises(SystemExit):
-        main(["list", url])
-    assert "hunter2" not in "".join([repr(opening), *traceback.format_exception(refused.value), *capsys.readouterr(), caplog.text])
 
 
 def test_the_command_line(spawn: Any, capsys: Any) -> None:

@@ -12,11 +12,14 @@ import durable
 from durable.cli import main
 from durable.playground.local import LocalCluster
 from durable.storage import InMemoryStore, RocksDBStore, open_read_only, open_store
-from durable.storage.names import engine_and_path, folder_of, named_folder
+from durable.storage.names import engine_and_path, folder_of, is_database, named_folder, without_password
 
 FOREIGN = [
     "mysql://host/orders",
-    "postgresql+asyncpg://me:word@host:5432/orders",
+    "mysql+asyncmy://me:word@host:3306/orders",
+    '"redis://me:word@host/0"',
+    "jdbc:mysql://host/orders?password=word@",
+    "${DATABASE_URL}",
     "mysql+x://host",
     "nosuchengine:///orders.db",
     "redis://",
@@ -89,6 +92,11 @@ def test_a_folder_that_exists_is_opened_whatever_its_name_looks_like(name: str) 
     assert isinstance(store, RocksDBStore)
     store.close()
     assert (Path(name) / "CURRENT").exists()
+
+
+@pytest.mark.parametrize("name", ["data/host=web1", "./host=web1", "user=ann", "postgres", "postgres/orders", "ann@home", "'a'"])
+def test_a_name_that_is_only_a_little_like_a_database_is_a_folder(name: str) -> None:
+    assert not is_database(name) and folder_of(name) == Path(name) and without_password(name) == name
 
 
 def test_a_path_object_is_a_path(here: Path) -> None:
