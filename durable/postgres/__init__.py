@@ -18,7 +18,8 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 8. `transactions`, `pool`, `orm_sqlalchemy` and `orm_django`: steps that commit together with their result.
 9. `move`: from a folder to a schema.
 
-`connection_string`, `database`, `line` and `chores` are the plumbing: addresses, connections that reconnect, and background tasks.
+`connection_string`, `database`, `line`, `poolers` and `chores` are the plumbing: addresses, connections that reconnect, and
+background tasks.
 
 Read next: `durable.postgres.schema`.
 """

@@ -4,7 +4,7 @@ Each statement is a transaction of its own, which must not depend on the default
 sets what it needs once. Behind a pooler, the settings travel in the same message as each statement, and end with its transaction.
 Either way, a statement takes one round trip.
 
-Read next: `durable.postgres.chores`.
+Read next: `durable.postgres.poolers`.
 """
 
 from __future__ import annotations
@@ -67,7 +67,9 @@ class Line:
         self.connections = 0
         """How many connections it has made."""
         self.is_direct = False
-        """Whether the latest connection has a session of its own, in which it may listen and hold a lock."""
+        """Whether the latest connection goes through no pooler."""
+        self.pooler_keeps_sessions = False
+        """Whether its pooler, if any, is known to be in session mode."""
         self._patience_s = patience_s
         self._of_client = of_client
         self._connection: AsyncConnection | None = None
@@ -90,6 +92,11 @@ class Line:
     def failing_s(self) -> float:
         """How long attempts have been failing, in seconds."""
         return 0.0 if self._failing_since_s is None else monotonic_s() - self._failing_since_s
+
+    @property
+    def has_session(self) -> bool:
+        """Whether the latest connection has a session of its own, in which it may listen and hold a lock."""
+        return self.is_direct or self.pooler_keeps_sessions
 
     async def open(self) -> AsyncConnection:
         """Connect, unless already connected. Tries once, and raises `Unreachable`."""
@@ -135,10 +142,8 @@ class Line:
                 pause_s = min(2 * pause_s, max(PAUSE_MAX_S, min(self.failing_s / 20, self.database.lease_s / 4, 5.0)))
 
     def _gives_up(self, error: psycopg.Error, began_s: float) -> bool:
-        if self._patience_s is None:
-            return False
-        is_lost = error.sqlstate is None or error.sqlstate.startswith(("08", "57P"))
-        return isinstance(error, errors.QueryCanceled) or (not is_lost and monotonic_s() - began_s > self._patience_s)
+        patience_s = self._patience_s
+        return patience_s is not None and (isinstance(error, errors.QueryCanceled) or monotonic_s() - began_s > patience_s)
 
     async def _try(self, statement: str, arguments: Arguments, deadline_s: float) -> list[Any]:
         connection = None
@@ -172,9 +177,9 @@ class Line:
             log.warning("waiting for %s: %s", self.database, why)
 
     async def claim(self, lock: int, channel: str) -> bool:
-        """On a direct connection, try once to exchange the session's lock and channel for these. Returns whether it is locked."""
+        """If it has a session, try once to exchange that session's lock and channel for these. Returns whether it is locked."""
         async with self._turn:
-            if self._connection is not None and self.is_direct:
+            if self._connection is not None and self.has_session:
                 with suppress(psycopg.Error), deadline(self._connection, self.database.deadline_s):  # the next statement reconnects
                     await self._connection.execute(f"select pg_advisory_unlock_all(); unlisten *; listen {channel}")
                     [(locked,)] = await (await self._connection.execute("select pg_try_advisory_lock(%s)", [lock])).fetchall()

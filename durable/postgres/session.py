@@ -4,8 +4,8 @@ Every worker renews its own lease and judges the others, by the database's clock
 
 - Its lease has run out: it is frozen or cut off, or its machine is gone.
 - Its advisory lock has been free for `GRACE_S`, without a renewal. The operating system closes the connections of a killed process
-  at once, so nobody has to wait for that lease. A worker behind a pooler can neither hold a lock nor listen. It registers with a
-  negative number, which tells the others to go by its lease alone.
+  at once, so nobody has to wait for that lease. A worker whose pooler shares sessions can neither hold a lock nor listen. It
+  registers with a negative number, which tells the others to go by its lease alone.
 
 A wrong verdict costs only repeated work. Deleting the row is the fence (`durable.postgres.log`), and a worker that finds its row
 gone registers again. An outage makes everybody look dead, so a worker that has lost contact judges nobody for one lease, and a
@@ -29,6 +29,7 @@ from durable.postgres.chores import Backoff
 from durable.postgres.columns import text
 from durable.postgres.line import Line, StatementRefused
 from durable.postgres.log import FENCED, PostgresLog
+from durable.postgres.poolers import keeps_sessions
 from durable.postgres.schema import VERSION, check_version
 from durable.world import monotonic_s
 
@@ -78,6 +79,7 @@ class Session:
     async def join(self) -> None:
         """Register for the first time. Raises `StoreError` if this worker must not work here."""
         await check_privileges(self._line)
+        self._line.pooler_keeps_sessions = not self._line.is_direct and await keeps_sessions(self._line)
         if (version := await self._version()) < VERSION:
             what = "the schema of %s has version %d. Run `durable migrate URL` once no earlier release of durable uses it."
             log.warning(what, self._line.database, version)
@@ -129,7 +131,7 @@ class Session:
         await asyncio.sleep(self._pause_s)
         self._pause_s = 0.0
         version = await self._version()
-        self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._line.is_direct else -1)
+        self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._line.has_session else -1)
         await self._lock()
         await self._line.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
         if version >= 2:
@@ -138,7 +140,7 @@ class Session:
         self._log.begin(self.number)
 
     async def _lock(self) -> None:
-        """Listen and take the lock, if the connection is direct."""
+        """Listen and take the lock, if the connection has a session of its own."""
         locked = self.number > 0 and await self._line.claim(self.number, f"durable_{self.number}")
         self._locked_on = self._line.connections if locked else 0
         self._renewed_s = 0.0

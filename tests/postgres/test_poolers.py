@@ -15,6 +15,9 @@ require()
 import postgres_app as app
 
 from durable import postgres
+from durable.postgres import poolers
+from durable.postgres.database import Database
+from durable.postgres.line import Line
 
 STATE = """
     select array(select name || '=' || setting from pg_settings where name !~ 'application_name|plpgsql'),
@@ -59,3 +62,33 @@ async def test_two_workers_behind_a_pooler_keep_their_sessions(db: Schema, poole
         assert (await client.totals()).all == len(await client.list()) == len(await client.latest()) == 8
         assert len(await client.purge()) == 8
         assert db.sql("select session from durable.workers order by 1") == sessions
+
+
+@pytest.mark.parametrize(("mode", "lease"), [("transaction", 2), ("session", 3_600)])
+def test_a_worker_that_is_killed_behind_a_pooler_is_replaced(db: Schema, pooler: Any, spawn: Any, mode: str, lease: int) -> None:
+    url = pooler(f"pool_mode = {mode}").before(db.url)
+    spawn(f"{url}&lease={lease}").kill()
+    with durable.open(db.url) as heir:
+        assert heir.submit(app.pg_steps, 3).result(90) == 3
+
+
+@pytest.mark.parametrize(
+    ("settings", "verdict"),
+    [
+        (["pool_mode = session"], True),
+        (["pool_mode = transaction"], False),
+        (["pool_mode = transaction", "server_reset_query_always = 1"], False),
+        (["pool_mode = transaction", "server_lifetime = 0"], False),
+        (["pool_mode = statement"], False),
+    ],
+)
+@asynchronous
+async def test_session_mode_is_recognised_across_two_poolers(pooler: Any, settings: list[str], verdict: bool) -> None:
+    """A load balancer may give each connection another pooler, and then no two of them ever meet in one session."""
+    line = Line(Database(pooler(*settings).url))
+    await line.open()
+    line.database = Database(pooler(*settings).url)
+    try:
+        assert await poolers.keeps_sessions(line) is verdict
+    finally:
+        await line.close()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ from databases import Schema, require
 from nodes import asynchronous
 
 import durable
+from durable.cli import main
 
 require()
 import postgres_app as app
@@ -56,6 +58,11 @@ async def test_version_1_works_until_its_owner_upgrades_it_under_running_workers
         assert old.sql("select session from durable.workers") == session and set(app.RAN.values()) == {1}
     async with durable.open(url) as worker:
         assert await (await worker.submit(app.pg_echo, 1)) == 1
+
+
+def test_a_folder_is_not_moved_into_version_1(old: Schema, tmp_path: Path, capsys: Any) -> None:
+    durable.open(tmp_path).start().close()
+    assert main(["move", str(tmp_path), old.url]) == 1 and "durable migrate" in capsys.readouterr().err
 
 
 def test_an_upgrade_gives_way_to_a_backup(old: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
