@@ -17,6 +17,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import django
+import psycopg
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.db import IntegrityError, connection, connections, models, transaction
@@ -28,7 +29,7 @@ FOLDER = Path(os.environ["FOLDER"])
 QUERY = {name: value for name, [value] in parse_qs(urlsplit(os.environ["DATABASE"]).query).items()}
 SCHEMA = QUERY["schema"]
 DEFAULT = {"ENGINE": "django.db.backends.postgresql", "HOST": QUERY["host"], "PORT": 5432, "USER": "app", "NAME": "postgres"}
-DEFAULT["OPTIONS"] = {"options": f"-csearch_path={SCHEMA}"}
+DEFAULT["OPTIONS"] = {} if "POOLED" in os.environ else {"options": f"-csearch_path={SCHEMA}"}  # PgBouncer refuses options
 settings.configure(
     DATABASES={
         "default": DEFAULT,
@@ -67,12 +68,19 @@ def run_sql(alias: str, statement: str) -> Any:
         return cursor.fetchone()[0] if cursor.description else None
 
 
+def counts() -> int:
+    return run_sql("default", f"select count(*) from {SCHEMA}.entries")
+
+
 def writes() -> None:
     add("a")
 
 
 def fails() -> None:
+    connection.connect()
     add("a")
+    with suppress(psycopg.ProgrammingError):
+        connection.connection.commit()
     with transaction.atomic(durable=True):
         add("b")
     transaction.commit()
@@ -124,9 +132,12 @@ def submits() -> None:
     raise KeyError
 
 
-def has_a_role() -> str:
+def has_roles() -> list[str]:
+    with suppress(KeyError), transaction.atomic():
+        Entry.objects.using("clerk").create(name="undone")
+        raise KeyError
     Entry.objects.using("clerk").create(name="a")
-    return run_sql("clerk", "select current_user").removeprefix(SCHEMA)
+    return [run_sql(alias, "select current_user").removeprefix(SCHEMA) for alias in ("clerk", "default", "clerk")]
 
 
 def reads_elsewhere() -> list[Any]:

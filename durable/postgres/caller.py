@@ -23,7 +23,7 @@ import math
 import time
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Concatenate, ParamSpec, TypeVar, cast
+from typing import Any, TypeVar, cast
 
 from durable.desk.arguments import check_id, check_name, checked_seconds
 from durable.desk.face import delayed, submission
@@ -42,8 +42,8 @@ from durable.postgres.slips import INSERT, Slip, columns
 from durable.workflows.definition import Workflow
 from durable.world import SystemEntropy
 
-P = ParamSpec("P")
 T = TypeVar("T")
+Verb = TypeVar("Verb", bound=Callable[..., Coroutine[Any, Any, Any]])
 Script = Generator[tuple[str, Sequence[Any]] | float, Any, T]
 """Yields a statement with its arguments, or a pause in seconds."""
 
@@ -96,16 +96,16 @@ def result(connection: Any, workflow_id: str, timeout: float | timedelta | None 
     return _play(runner(connection, "result"), schema, _result(workflow_id, timeout, schema))
 
 
-def _must_be_awaited(verb: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[..., Coroutine[Any, Any, T]]:
-    """Check the connection when the verb is called, and not only when it is awaited."""
+def _must_be_awaited(verb: Verb) -> Verb:
+    """Check the connection as soon as the verb is called, and make its commit depend on the await."""
 
     @functools.wraps(verb)
-    def checked(connection: Any, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
+    def checked(connection: Any, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
         async_runner(connection, verb.__name__.removesuffix("_async"))
         demand_await(connection, request := verb(connection, *args, **kwargs))
         return request
 
-    return checked
+    return cast(Verb, checked)
 
 
 @_must_be_awaited

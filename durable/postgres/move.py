@@ -23,7 +23,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -34,7 +34,7 @@ from msgspec.structs import replace
 
 from durable.errors import StoreError
 from durable.journal import keys
-from durable.journal.codec import pack
+from durable.journal.codec import CorruptRow, pack
 from durable.ports import Store
 from durable.postgres import columns, schema
 from durable.postgres.database import BOUNDED, Database
@@ -167,8 +167,9 @@ def _converted(batch: dict[bytes, bytes]) -> dict[bytes, bytes]:
     rows = dict(batch)
     for key in batch:
         if key[2:3] == keys.PURGE and b"\0" not in key[3:]:
-            at_ms, purged = PURGE_ROW.unpack(rows.pop(key))
-            rows |= {keys.purge(key[1], key[3:].decode(), each): pack((at_ms, [each])) for each in purged}
+            with suppress(CorruptRow):  # the folder ignores such a row too
+                at_ms, purged = PURGE_ROW.unpack(rows.pop(key))
+                rows |= {keys.purge(key[1], key[3:].decode(), each): pack((at_ms, [each])) for each in purged}
     return rows
 
 

@@ -18,6 +18,7 @@ import asyncio
 import contextvars
 import functools
 import re
+import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any, NamedTuple
@@ -29,6 +30,7 @@ from django.db import connections
 from django.db.transaction import TransactionManagementError
 from django.utils.asyncio import async_unsafe
 from psycopg.adapt import AdaptersMap
+from psycopg.pq import TransactionStatus
 
 from durable.errors import NotAllowedHere
 from durable.postgres.database import AsyncConnection, Database
@@ -40,6 +42,7 @@ _COMPARE = f"select case when {_PLACE} = %s then pg_has_role(session_user, %s, '
 _ADOPT = """
     select current_setting('role'), set_config('search_path', %(path)s, true), set_config('TimeZone', %(zone)s, true),
            case when current_user <> %(role)s then set_config('role', %(role)s, true) end"""
+_RESTORE = "select set_config('role', %s, true)"
 _WRITES = re.compile(
     r"(?is)(?:\s|\(|/\*.*?\*/|--[^\n]*)*+(?!select|with|values|show|explain|pragma|set|begin|savepoint|release|rollback)"
     r"|\s*with\b.*\b(?:insert|update|delete|merge)\b"
@@ -49,14 +52,23 @@ _WRITES = re.compile(
 class _Profile(NamedTuple):
     """How Django sets up the connections of an alias."""
 
+    place: str
     settings: dict[str, str]
     """The arguments of `_ADOPT`."""
     adapters: AdaptersMap
     cursor_factory: Any
 
 
-_PROFILES: WeakKeyDictionary[Database, dict[str, _Profile]] = WeakKeyDictionary()
+_PROFILES: dict[str, _Profile] = {}
+"""What the latest ordinary connection of each alias has shown."""
+_JOINED: WeakKeyDictionary[Database, dict[str, _Profile]] = WeakKeyDictionary()
 """The aliases that are known to name each database."""
+
+
+def _compare(connection: psycopg.Connection[Any], profile: _Profile) -> bool | None:
+    """Return whether a connection may assume the profile's role, or None if it is to another database."""
+    may_assume: bool | None = connection.execute(_COMPARE, [profile.place, profile.settings["role"]]).fetchall()[0][0]
+    return may_assume
 
 
 class _Step:
@@ -68,6 +80,10 @@ class _Step:
         self.loop = loop
         """The loop that ``db`` belongs to, if it is async."""
         self.stand_ins: dict[str, Any] = {}
+        self.lock = threading.Lock()
+        """Held while a stand-in connects or changes settings."""
+        self.settings: dict[str, str] | None = None
+        """Those of the alias that made the last query, unless a rollback may have undone them."""
         self.role: str | None = None
         """The role to return to, if an alias has changed it."""
         self.is_over = False
@@ -83,6 +99,11 @@ class _Step:
         finally:
             self.is_over = True
             _STEP.reset(token)
+
+    def adopt(self, connection: psycopg.Connection[Any], settings: dict[str, str]) -> None:
+        if settings != self.settings and connection.info.transaction_status != TransactionStatus.INERROR:
+            [(role, _, _, new_role)] = connection.execute(_ADOPT, settings).fetchall()
+            self.settings, self.role = settings, self.role or (new_role and role)
 
     def hooks(self) -> list[Callable[[], Any]]:
         """Return what ``on_commit`` was given. Raises `NotAllowedHere` if Django would roll back instead."""
@@ -100,7 +121,6 @@ class _Step:
 
 
 _STEP: contextvars.ContextVar[_Step | None] = contextvars.ContextVar("durable_step", default=None)
-_RESTORE = "select set_config('role', %s, true)"
 
 
 @contextmanager
@@ -172,63 +192,75 @@ def _refuse_writes(execute: Callable[..., Any], sql: object, params: object, man
 class _StandIn:
     """Mixed into the ``DatabaseWrapper`` of a PostgreSQL backend."""
 
-    alias: str
-    atomic_blocks: list[Any]
-    execute_wrappers: list[Any]
-    run_on_commit: list[Any]
-
     def __init__(self: Any, settings_dict: dict[str, Any], alias: str, step: _Step) -> None:
         super().__init__(settings_dict, alias)  # type: ignore[call-arg]
         self.step = step
+        self.profile = None
+        """Set once the alias has joined the step."""
         self.own = None
-        """An ordinary connection of the alias, if that cannot join the step."""
+        """An ordinary connection of the alias. It stays open if the alias cannot join."""
         self.hooks_kept = 0
         """How many of ``run_on_commit`` a rollback leaves."""
         self.in_atomic_block = True
         self.inc_thread_sharing()
 
     @async_unsafe  # type: ignore[untyped-decorator]
-    def connect(self: Any) -> None:
-        step = self.step
-        shared = _SharedConnection(step)
-        known = _PROFILES.setdefault(step.database, {})
-        if self.alias not in known and (profile := contextvars.Context().run(self._look, shared)) is not None:
-            known[self.alias] = profile
-        if self.own is None:
-            profile = known[self.alias]
-            [(role, _, _, new_role)] = shared.execute(_ADOPT, profile.settings).fetchall()
-            step.role = step.role or (new_role and role)
-            shared.own_adapters, shared.cursor_factory = AdaptersMap(profile.adapters), profile.cursor_factory
-            self.connection = shared
+    def ensure_connection(self: Any) -> None:
+        with self.step.lock, self.wrap_database_errors:
+            if self.connection is None:
+                self._connect()
+            if self.profile is not None:
+                self.step.adopt(self.connection, self.profile.settings)
+
+    connect = ensure_connection
+
+    def _connect(self: Any) -> None:
+        connection = _SharedConnection(self.step)
+        self.profile = self._joinable(connection)
+        if self.profile is not None:
+            connection.own_adapters, connection.cursor_factory = AdaptersMap(self.profile.adapters), self.profile.cursor_factory
         else:
             self.own.set_autocommit(False)
-            self.connection = self.own.connection
-            self.connection.execute("set transaction read only")  # for the writes that do not look like writes
+            connection = self.own.connection
+            connection.execute("set transaction read only")  # for the writes that do not look like writes
             self.execute_wrappers.insert(0, _refuse_writes)
-        self.connection.execute("savepoint django")
+        connection.execute(f"savepoint django_{id(self)}")
+        self.connection = connection
 
-    def _look(self: Any, shared: _SharedConnection) -> _Profile | None:
-        """Connect as Django would. Return the alias's profile if it can join the step, and otherwise keep the connection."""
+    def _joinable(self: Any, shared: _SharedConnection) -> _Profile | None:
+        """Return the alias's profile if it can join the step. Otherwise, leave an ordinary connection in ``own``."""
+        joined = _JOINED.setdefault(self.step.database, {})
+        if self.alias in joined:
+            return joined[self.alias]
+        # Behind a full pooler, the ordinary connection may have got its turn only when the step had lost its own.
+        profile = _PROFILES.get(self.alias)
+        if profile is None or not _compare(shared, profile):
+            profile = _PROFILES[self.alias] = contextvars.Context().run(self._connect_own)
+            if not (may_join := _compare(shared, profile)):
+                self.why_apart = "is another database" if may_join is None else "has a role that it cannot assume"
+                return None
+            self.own.close()
+        return joined.setdefault(self.alias, profile)
+
+    def _connect_own(self: Any) -> _Profile:
         self.own = own = connections.create_connection(self.alias)
         own.inc_thread_sharing()
         with own.cursor() as cursor:
             cursor.execute(_PROFILE)
             place, role, path, zone = cursor.fetchone()
-        [(may_join,)] = shared.execute(_COMPARE, [place, role]).fetchall()
-        if not may_join:
-            self.why_apart = "is another database" if may_join is None else f"has the role {role!r}, which it cannot assume"
-            return None
-        profile = _Profile({"role": role, "path": path, "zone": zone}, own.connection.adapters, own.connection.cursor_factory)
-        self.own = own.close()
-        return profile
+        return _Profile(place, {"role": role, "path": path, "zone": zone}, own.connection.adapters, own.connection.cursor_factory)
+
+    def savepoint_rollback(self: Any, sid: str) -> None:
+        super().savepoint_rollback(sid)  # type: ignore[misc]
+        self.step.settings = None
 
     def commit(self: Any) -> None:
-        self._at_top("release django; savepoint django")
+        self._at_top("release {0}; savepoint {0}")
         self.hooks_kept = len(self.run_on_commit)
 
     def rollback(self: Any) -> None:
-        self._at_top("rollback to django")
-        self.needs_rollback = False
+        self._at_top("rollback to {0}")
+        self.needs_rollback, self.step.settings = False, None
         del self.run_on_commit[self.hooks_kept :]
 
     def set_autocommit(self, autocommit: bool, force_begin_transaction_with_broken_autocommit: bool = False) -> None:
@@ -239,7 +271,7 @@ class _StandIn:
             raise TransactionManagementError("This is forbidden when an 'atomic' block is active.")
         self.ensure_connection()
         with self.wrap_database_errors:
-            self.connection.execute(statement)
+            self.connection.execute(statement.format(f"django_{id(self)}"))
 
     def close(self) -> None:
         """Do nothing, because the connection is the step's."""
@@ -255,6 +287,7 @@ class _SharedConnection(psycopg.Connection[Any]):
         pgconn.notice_handler, pgconn.notify_handler = handlers
         self.lock = _Turn(step)  # type: ignore[assignment]
         self.prepare_threshold = None
+        self._num_transactions = 1  # so that it refuses to commit, as the step's own does
         self.own_adapters = AdaptersMap(psycopg.adapters)
 
     @property

@@ -80,7 +80,11 @@ class Pool:
         self._is_watched = self._closed = False
 
     def _check(self) -> None:
-        schema.check(self.database, create=True)
+        with schema.connected(self.database) as connection:
+            version = schema.version_of(self.database, connection)
+        # A folder keeps running if its move is interrupted.
+        if not (schema.OLDEST <= version <= schema.VERSION or version == schema.MOVING):
+            schema.check(self.database, create=True)
         self.is_checked = True
 
     @asynccontextmanager

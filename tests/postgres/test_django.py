@@ -6,13 +6,14 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
-from databases import Schema, require, wait_for
+from children import output_of
+from databases import Pooler, Schema, require, wait_for
 
 import durable
 
@@ -23,8 +24,9 @@ both_kinds = pytest.mark.parametrize("kind", ["blocking", "on_loop"])
 class Shop:
     """A schema, a worker that runs the Django project, and a client."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, pooler: Pooler | None = None) -> None:
         self.db, self.folder = Schema(), folder
+        self.told = {"DATABASE": pooler.before(self.db.url), "POOLED": "1"} if pooler else {"DATABASE": self.db.url}
         clerk = f"{self.db.name}_clerk"
         self.db.sql(f"""
             create table durable.entries (id int generated always as identity, name text unique, details jsonb, at timestamptz);
@@ -33,9 +35,9 @@ class Shop:
         self.start()
 
     def start(self) -> None:
-        command = [sys.executable, "-m", "durable", "worker", "--store", self.db.url, "--app", "postgres_django"]
-        told = {"PYTHONPATH": str(Path(__file__).parents[1]), "DATABASE": self.db.url, "FOLDER": str(self.folder)}
-        self.worker = subprocess.Popen(command, env=os.environ | told)
+        command = [sys.executable, "-m", "durable", "worker", "--store", self.told["DATABASE"], "--app", "postgres_django"]
+        told = {"PYTHONPATH": str(Path(__file__).parents[1]), "FOLDER": str(self.folder)}
+        self.worker = subprocess.Popen(command, env=os.environ | self.told | told)
 
     def submit(self, *what: str) -> Any:
         return self.client.submit("calls", what)
@@ -77,7 +79,7 @@ def shop(shared: Shop) -> Shop:
         ("conflicts", 1, ["a"], ["ran", "ran", "hook"]),
         ("converts", True, ["a"], []),
         ("submits", "KeyError", [], []),
-        ("has_a_role", "_clerk", ["a"], []),
+        ("has_roles", ["_clerk", "app", "_clerk"], ["a"], []),
         ("reads_elsewhere", ["template1", 7], [], []),
         ("writes_elsewhere", "NotAllowedHere", [], []),
         ("writes_to_a_file", "NotAllowedHere", [], []),
@@ -110,3 +112,27 @@ def test_a_write_happens_once_when_workers_are_killed_before_and_after_the_commi
         assert (shop.worker.wait(90), shop.entries()) == (-signal.SIGKILL, entries)
         shop.start()
     assert (handle.result(90), shop.entries(), shop.notes()) == (None, ["run 2"], ["ran", "ran"])
+
+
+def test_django_joins_through_a_pooler_that_has_no_session_to_spare(tmp_path: Path, pooler: Callable[..., Pooler]) -> None:
+    with closing(Shop(tmp_path, pooler("default_pool_size = 1"))) as shop:
+        assert [shop.submit(kind, "counts").result(90) for kind in ("blocking", "on_loop")] == [0, 0]
+
+
+def test_it_is_logged_if_django_is_first_imported_inside_a_step(db: Schema) -> None:
+    program = """
+        import logging, sys, durable
+        logging.basicConfig(stream=sys.stdout)
+
+        @durable.transaction
+        def late(db):
+            import django.db
+
+        @durable.workflow
+        async def imports(ctx):
+            await ctx.call(late)
+
+        with durable.open(sys.argv[1]) as worker:
+            worker.submit(imports).result()
+    """
+    assert "Django was first imported while late ran" in output_of(program, db.url)

@@ -145,8 +145,16 @@ def test_a_move_that_is_killed_again_and_again_completes_and_no_function_runs_ag
 def test_a_folder_that_has_run_since_the_kill_is_copied_afresh(folder: Path, target: Schema, pooler: Callable[..., Pooler]) -> None:
     url = pooler().before(target.url)
     kill_move("call _clocks 1", folder, url)
+
+    @durable.transaction(database=url)
+    def books(connection: Any) -> None: ...
+
+    @durable.workflow
+    async def pg_books(ctx: Context) -> None:
+        await ctx.call(books)
+
     with durable.open(folder) as orders:
-        orders.submit(app.pg_steps, 3, "meanwhile").result()
+        orders.submit(pg_books).result()
         orders.handle("order-0").send("unread", "more")
     assert main(["move", str(folder), url]) == 0
     assert moved_rows(target) == rows_of(folder)
@@ -195,6 +203,14 @@ def test_an_unfit_folder_is_refused_before_anything_changes(
     assert main(["move", str(folder), target.url]) == 1
     assert why in capsys.readouterr().err and everything() == before
     assert not target.sql("select from pg_namespace where nspname = %s", target.name)
+
+
+def test_a_value_that_the_database_cannot_take_is_refused(
+    folder: Path, db: Schema, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("durable.postgres.log.PostgresLog.batch_bytes_max", 1 << 20)
+    assert (main(["move", str(folder), db.url]), db.rows()) == (1, {})
+    assert "'big' has a value of 1 MB" in capsys.readouterr().err
 
 
 def test_a_folder_or_a_schema_in_use_is_refused(folder: Path, db: Schema, capsys: pytest.CaptureFixture[str]) -> None:

@@ -7,6 +7,7 @@ import os
 import signal
 import threading
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -99,6 +100,26 @@ def test_a_refusal_is_logged_and_waited_out_without_running_the_body(
         assert (handle.result(90), runs) == ([[1, 7]], [1])
 
 
+def test_another_database_may_be_read_only_at_its_first_use(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    db = Schema(migrated=False)
+    db.sql(f"create role {db.name} login superuser; alter role {db.name} set default_transaction_read_only = on")
+    with durable.open(tmp_path) as folder:
+        handle = folder.submit(paying("async", "select 7", database=db.url.replace("app@", f"{db.name}@")), 1)
+        wait_for(lambda: "has tried to begin 8 times" in caplog.text, "the warning")
+        db.sql(f"alter role {db.name} reset all")
+        assert handle.result(90) == [[1, 7]]
+
+
+def test_a_lock_timeout_on_durables_own_tables_costs_no_attempt(db: Schema) -> None:
+    runs: list[int] = []
+    with durable.open(db.url) as worker, db.server.connect() as rival:
+        rival.execute(f"select from {db.name}.partitions for no key update")
+        handle = worker.submit(paying("blocking", "set local lock_timeout = 1", "select 7", runs=runs), 1)
+        wait_for(lambda: len(runs) > 1, "the second try")
+        rival.commit()
+        assert handle.result(90) == [[1, 7]]
+
+
 def test_a_body_that_makes_its_transaction_read_only_fails(db: Schema) -> None:
     with durable.open(db.url) as worker, pytest.raises(durable.WorkflowFailed, match="ReadOnlySqlTransaction"):
         worker.submit(paying("async", "set transaction read only", "select 7"), 1).result(90)
@@ -133,14 +154,14 @@ def test_independent_serializable_transactions_do_not_conflict(db: Schema) -> No
     assert len(runs) == 30
 
 
-def test_a_statement_may_take_longer_than_a_lease(db: Schema, tmp_path: Any) -> None:
+def test_a_statement_may_take_longer_than_a_lease(db: Schema, tmp_path: Path) -> None:
     runs: list[int] = []
     with durable.open(tmp_path) as folder:
         pays = paying("async", "select 7 from pg_sleep(2)", runs=runs, database=db.url + "&lease=1")
         assert (folder.submit(pays, 1).result(90), runs) == ([[1, 7]], [1])
 
 
-def test_transactions_leave_a_hung_primary_for_the_promoted_replica(server: Callable[..., Server], tmp_path: Any) -> None:
+def test_transactions_leave_a_hung_primary_for_the_promoted_replica(server: Callable[..., Server], tmp_path: Path) -> None:
     primary = server()
     migrate(primary.url)
     primary.connection.execute("create table paid (n int)")
