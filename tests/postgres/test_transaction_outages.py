@@ -20,7 +20,7 @@ require()
 from durable.postgres import migrate, pool, transactions
 
 both_kinds = pytest.mark.parametrize("kind", ["blocking", "async"])
-SETTINGS = "select array_agg(name || '=' || setting order by name)::text from pg_settings where name !~ 'application|plpgsql'"
+SETTINGS = "select name, setting from pg_settings where name !~ 'application|plpgsql'"
 
 
 def paying(kind: str, *statements: str, runs: list[int] | None = None, **options: Any) -> Any:
@@ -54,12 +54,13 @@ def test_a_transaction_is_durable_and_leaves_nothing_in_a_poolers_session(
     shared = pooler("default_pool_size = 1")
     with shared.connect(autocommit=True) as application:
         application.execute("set synchronous_commit = off")  # the only session, so this is the default
-        before = application.execute(SETTINGS).fetchone()
+        before = dict(application.execute(SETTINGS).fetchall())
         pays = paying(kind, "show synchronous_commit", isolation="serializable", timeout=60)
         with durable.open(shared.before(db.url)) as worker:
             assert worker.submit(pays, 12).result(90) == [[1, "on"]] * 12
-        assert application.execute(SETTINGS).fetchone() == before
-        assert application.execute("select count(*) from pg_prepared_statements").fetchone() == (0,)
+            # Still inside the block: PgBouncer replaces a session whose client leaves in the middle of a statement.
+            assert dict(application.execute(SETTINGS).fetchall()) == before
+            assert application.execute("select count(*) from pg_prepared_statements").fetchone() == (0,)
 
 
 @both_kinds
