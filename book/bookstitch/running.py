@@ -123,7 +123,7 @@ def run(settings: Settings, result: Result) -> list[str]:
     result.path.unlink(missing_ok=True)
     (settings.cache / "running").mkdir(parents=True, exist_ok=True)
     notebook = prepared(settings, demo)
-    with tempfile.TemporaryDirectory(dir=settings.cache / "running") as folder:
+    with tempfile.TemporaryDirectory(dir=settings.cache / "running", ignore_cleanup_errors=True) as folder:
         kept = f" (partial run saved in {settings.name(failed)})"
         problems = [problem + kept for problem in run_cells(settings, result, notebook, Path(folder))]
         problems = problems or exceptions(notebook, kept) or damage(notebook.cells, "correct what the cell displays")

@@ -119,6 +119,25 @@ def test_a_child_ends_with_its_parent() -> None:
         started.process.communicate(timeout=PATIENCE_S)  # the child holds these pipes too
 
 
+STOPPED = """
+    import asyncio, signal, durable.system
+
+    async def main():
+        heard = asyncio.Queue()
+        durable.system.on_stop_signals(lambda: heard.put_nowait("stop"))
+        for number in durable.system.STOP_SIGNALS:
+            signal.raise_signal(number)
+            print(await heard.get(), flush=True)
+
+    asyncio.run(main())
+"""
+
+
+def test_each_signal_to_stop_reaches_the_event_loop() -> None:
+    with child(STOPPED) as program:
+        assert (program.line(), program.line()) == ("stop", "stop")
+
+
 def test_lines_that_are_appended_at_the_same_time_are_all_kept(tmp_path: Path) -> None:
     def add(name: bytes) -> None:
         for _ in range(100):

@@ -30,8 +30,9 @@ def environment(folder: Path) -> dict[str, str]:
     return own | {
         "WINEPREFIX": str(folder / "prefix"),
         "WINEDEBUG": os.environ.get("WINEDEBUG", "-all"),
-        # No Mono, Gecko or debugger. The C++ runtime is Microsoft's, which comes with this Python: RocksDB hangs with Wine's.
-        "WINEDLLOVERRIDES": "mscoree,mshtml,winedbg.exe,winemenubuilder.exe=;msvcp140,vcruntime140,vcruntime140_1=n",
+        # No Mono, Gecko, debugger or menus, and no mount manager, which slows every `stat`.
+        # The C++ runtime is Microsoft's, which comes with this Python: RocksDB hangs with Wine's.
+        "WINEDLLOVERRIDES": "mscoree,mshtml,winedbg.exe,winemenubuilder.exe,mountmgr.sys=;msvcp140,vcruntime140,vcruntime140_1=n",
         "WINEPATH": ";".join(on_drive(folder / "python" / part) for part in ("", "Library/bin")),
         "LC_ALL": "C.UTF-8",
     }
