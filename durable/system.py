@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -141,6 +142,15 @@ def open_to_watch(file: Path) -> FileIO:
     if sys.platform == "win32":
         return FileIO(_open_shared(file, _winapi.GENERIC_READ, _winapi.OPEN_EXISTING))
     return FileIO(file)
+
+
+def copy_file(source: Path, copy: Path) -> None:
+    """Copy a file, and let its owner delete it meanwhile."""
+    if WINDOWS:
+        with patiently(lambda: open_to_watch(source)) as given, copy.open("wb") as made:
+            shutil.copyfileobj(given, made)
+    else:
+        shutil.copyfile(source, copy)
 
 
 def append(file: Path, data: bytes) -> None:

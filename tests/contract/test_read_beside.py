@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 from pathlib import Path
 
 import pytest
@@ -30,10 +29,11 @@ BUSY_OWNER = """
     import sys
     from durable.storage import open_store
     store = open_store(sys.argv[1])
-    for number in range(10**9):
+    for number in range(50_000):  # half a gigabyte, or a slow reader would never catch up
         store.write([(b"%08d" % number, b"v" * 10_000), (b"twin %08d" % number, b"v")])
         if number == 2_000:
             print("busy", flush=True)
+    input()
 """
 
 
@@ -88,7 +88,7 @@ def test_when_the_owner_changes_its_files_in_mid_copy_it_begins_again(
 ) -> None:
     store = open_engine(engine, tmp_path)
     store.write([(b"%06d" % number, b"v") for number in range(1_000)])
-    copy_file, copied = shutil.copyfile, []
+    copy_file, copied = beside.copy_file, []
 
     def change_then_copy(source: Path, target: Path) -> None:
         if just_before in source.name and not any(just_before in name for name in copied):
@@ -98,7 +98,7 @@ def test_when_the_owner_changes_its_files_in_mid_copy_it_begins_again(
         copied.append(source.name)
         copy_file(source, target)
 
-    monkeypatch.setattr(shutil, "copyfile", change_then_copy)
+    monkeypatch.setattr(beside, "copy_file", change_then_copy)
     reader = open_read_only(tmp_path)
     assert len(list(reader.scan(b""))) == 1_000
     assert len([name for name in copied if just_before in name]) > 1
