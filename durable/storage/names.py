@@ -42,18 +42,21 @@ _PASTED = re.compile(
     (?: [A-Z][A-Z0-9_]* \s* [=:] \s* (?= ["'`] | [\w:+]+:// | host= ) | [\w.]+ \s* = \s* (?= ["'`]? [\w:+]+:// ) )?
     (?P<quote> ["'`]? ) \s* (?:(?i:jdbc):)? (?P<address> .*? ) \s* (?P=quote) \s*"""
 )
+"""An address with its surroundings in a shell or a settings file: a command, the name of a variable, quotes and white space."""
 _DATABASE = re.compile(
     r"""(?ix)
       (?<![a-z]) (?: postgres(?:ql)? | postgis | pgsql | psql ) (?:\+\w+)? :[/\\]  # a URL, perhaps damaged
-    | ^ postgres(?:ql)? // | jdbc:postgres
+    | ^ postgres(?:ql)? (?: : | // ) | jdbc:postgres
     | (?: ^ | [\s;&?"'=] ) (?: host | hostaddr | dbname | service | password | pwd ) \s* =  # libpq's keywords, or those of .NET
-    | ^ (?://)? [^/\s:@]+ : \S* @ [\w.-]+ (?: :\d | / )  # a URL without its scheme
+    | ^ \w+ = .* \s (?: user | port | sslmode ) =
+    | ^ (?://)? [^/\s:@]+ : (?![/\\]) \S* @ [\w.-]+ (?: :\d | / )  # a URL without its scheme
     | ^ [\w.@-]+ : (?:5432|6432|6543) /
     """
 )
 _PLACE = r"(?:(?:\[[^\]]*\]|[\w.%-]*)(?::\d*)?(?:,|(?=/|$)))+(?:/[^=;]*)?"
 """Hosts with their ports, and a path. Anything else in that part of a URL may be a misplaced password."""
 _HARMLESS = r"((?:host|port|dbname|schema)=[\w.,:/%-]*)"
+"""A parameter that a message may show."""
 
 
 def unwrapped(name: str) -> str:
@@ -73,8 +76,9 @@ def is_database(name: object) -> TypeGuard[str]:
 
 def _resembles_database(name: str) -> bool:
     address = unwrapped(name)
-    is_foreign = re.match(r"(?i)(?![\w+]*(?:postg|pg?sql))[\w+-]+://", address)
-    return not (name.startswith(("./", ".\\")) or is_foreign) and any(map(_DATABASE.search, (name, address)))
+    is_folder = name.startswith(("./", ".\\")) or name.partition(":")[0] in SCHEMES
+    has_other_scheme = re.match(r"(?i)(?![\w+]*(?:postg|pg?sql))[\w+-]+://", address)
+    return not (is_folder or has_other_scheme) and any(map(_DATABASE.search, (name, address)))
 
 
 def without_password(name: str) -> str:
@@ -87,10 +91,11 @@ def without_password(name: str) -> str:
     """
     if "://" not in name and not _resembles_database(name):
         return name
-    address = re.sub(r"(?is)(password|pwd)\s*=.*", "", whole := unwrapped(name))  # a password may hold anything
+    address = unwrapped(name)
     if not (scheme := re.match(r"[\w+.-]+://", address)):
-        return " ".join([*re.findall(rf"(?:^|\s){_HARMLESS}(?=\s|$)", address), "..."])
-    if (url := split_url(whole)) is None or not re.fullmatch(_PLACE, url["place"]):
+        head = re.split(r"(?i)password|pwd", address)[0]  # a password may hold anything
+        return " ".join([*re.findall(rf"(?:^|\s){_HARMLESS}(?=\s|$)", head), "..."])
+    if (url := split_url(address)) is None or not re.fullmatch(_PLACE, url["place"]):
         return scheme[0] + "..."
     harmless = "&".join(re.findall(rf"(?:^|&){_HARMLESS}(?=&|$)", url["query"] or ""))
     return scheme[0] + ("...@" if url["user"] else "") + url["place"] + ("?" + harmless if harmless else "")
@@ -154,9 +159,9 @@ def _path(path: str | bytes | os.PathLike[str]) -> str:
 
 
 def _looks_like_a_url(text: str) -> bool:
-    if re.fullmatch(r"\$\{\w+\}|\$[A-Z_]+|%[A-Z_]+%", text):  # a variable that nothing has expanded
+    if re.fullmatch(r"(?s)[^/]{2,}://.*|\$\{\w+\}|\$[A-Z_]+|%[A-Z_]+%", text):  # or a variable that nothing has expanded
         return True
-    found = _SCHEME.fullmatch(unwrapped(text) if "://" in text else text)
+    found = _SCHEME.fullmatch(text)
     if found is None:
         return False
     scheme, rest = found["scheme"], found["rest"]

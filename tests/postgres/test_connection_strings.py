@@ -38,6 +38,7 @@ DAMAGED = [
     "jdbc:postgresql:shop?password=hunter2",
     "app:hunter2@db.invalid:5432/shop",
     "app:hunter2@db.invalid:5432",
+    "postgresql:app:hunter2@db.invalid",
     "Host={folder};Username=app;Password=hunter2",
     "host={folder};password=hunter2",
     "host={folder} user= password=hunter2",

@@ -69,19 +69,18 @@ async def test_a_synchronous_failover_under_load_loses_nothing_and_pays_once(pai
 async def test_a_repeated_commit_waits_for_the_synchronous_standby(server: Any) -> None:
     primary = server()
     async with durable.open(primary.url + "&lease=3600") as worker, durable.connect(primary.url, patience=90) as client:
-        await worker._for_session._turn.acquire()  # no renewals, which would wait too
-        await worker._for_desk._turn.acquire()  # the client's submit stays queued
-        primary.configure("synchronous_standby_names", "absent")
-        submits = [asyncio.ensure_future(face.submit(app.pg_collects)) for face in (worker, client)]
-        for _ in range(2):
-            await until(lambda: one(primary, WAITING_FOR_STANDBY) == 2 or any(each.done() for each in submits))
-            assert not any(each.done() for each in submits)
+        async with worker._for_session._turn, worker._for_desk._turn:  # no lease is renewed, and the client's submit stays queued
+            primary.configure("synchronous_standby_names", "absent")
+            primary.connection.execute("checkpoint")  # the checkpointer is the process that puts this setting into effect
+            submits = [asyncio.ensure_future(face.submit(app.pg_collects)) for face in (worker, client)]
+            await until(lambda: one(primary, WAITING_FOR_STANDBY) == 2)
             primary.stop("immediate")
             primary.start()
-        primary.configure("synchronous_standby_names", "")
-        worker._for_session._turn.release()
-        worker._for_desk._turn.release()
+            await until(lambda: one(primary, WAITING_FOR_STANDBY) == 2 or any(each.done() for each in submits))
+            acknowledged = [each.done() for each in submits]
+            primary.configure("synchronous_standby_names", "")
         await asyncio.gather(*submits)
+    assert acknowledged == [False, False]
 
 
 @pytest.mark.parametrize("through", ["directly", "pooler"])

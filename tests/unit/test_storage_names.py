@@ -99,6 +99,11 @@ def test_a_name_that_is_only_a_little_like_a_database_is_a_folder(name: str) -> 
     assert not is_database(name) and folder_of(name) == Path(name) and without_password(name) == name
 
 
+@pytest.mark.parametrize("name", ["rocksdb:ann@work/orders", "leveldb:///home/ann@work/orders", "C:/Users/ann@work/orders"])
+def test_a_path_with_an_at_sign_is_not_a_database(name: str) -> None:
+    assert not is_database(name)
+
+
 def test_a_path_object_is_a_path(here: Path) -> None:
     for path in (Path("memory:"), Path("redis://x"), Path("~")):
         open_store(path).close()
