@@ -134,12 +134,12 @@ class Line:
                         raise refused from error
                     if isinstance(error, Silence):  # perhaps the statement is only slow
                         deadline_s *= 2
-                    self._failed(reason(error))
+                    self._failed(reason(error), began_s)
                 except Unreachable as error:
-                    self._failed(str(error))
+                    self._failed(str(error), began_s)
                 await asyncio.sleep(pause_s)
                 # The tries grow rarer during a long outage, but a worker is back well before the others would judge it.
-                pause_s = min(2 * pause_s, max(PAUSE_MAX_S, min(self.failing_s / 20, self.database.lease_s / 4, 5.0)))
+                pause_s = min(2 * pause_s, max(PAUSE_MAX_S, min((monotonic_s() - began_s) / 20, self.database.lease_s / 4, 5.0)))
 
     def _gives_up(self, error: psycopg.Error, began_s: float) -> bool:
         patience_s = self._patience_s
@@ -170,10 +170,13 @@ class Line:
         self._failing_since_s = None
         return await cursor.fetchall() if cursor.rownumber is not None else []
 
-    def _failed(self, why: str) -> None:
+    def _failed(self, why: str, began_s: float) -> None:
+        """Note a failed try of a statement that began at that time. Other statements may have succeeded meanwhile."""
         now_s = monotonic_s()
-        if not self._closed and (self._failing_since_s is None or now_s - self._warned_s > REMIND_S):
-            self._failing_since_s, self._warned_s = self._failing_since_s or now_s, now_s
+        is_news = self._failing_since_s is None and self._warned_s < began_s
+        self._failing_since_s = self._failing_since_s or now_s
+        if not self._closed and (is_news or now_s - self._warned_s > REMIND_S):
+            self._warned_s = now_s
             log.warning("waiting for %s: %s", self.database, why)
 
     async def claim(self, lock: int, channel: str) -> bool:

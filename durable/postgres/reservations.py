@@ -26,9 +26,10 @@ TAKE_OVER = """
     on conflict (token) do update
     set (id, at) = (default, default),
         (workflow, body, asker, answer) = (excluded.workflow, excluded.body, excluded.asker, excluded.answer)
-    where r.answer is not null
-      and (r.asker = excluded.asker or not exists (select from durable.workers where session = r.asker))"""
-"""Takes a token from a submit that was refused, or from the reservation of a worker that is gone."""
+    where r.answer is not null and (r.asker = excluded.asker or not exists (
+        select from durable.workers
+        where session = r.asker and greatest(renewed_at, pg_postmaster_start_time()) + lease > clock_timestamp()))"""
+"""Takes a token from a submit that was refused, or from the reservation of a worker that is gone or whose lease has run out."""
 _RESERVE_AND_LOAD = f"""
     with reserved as (
         insert into durable.requests as r (token, partition, workflow_id, body, asker, answer)
