@@ -8,6 +8,7 @@ A tick is far shorter than a second, so the workflow's clock stands still while 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -51,6 +52,7 @@ class Cluster(Replicated):
         self.last_news = 0  # the tick at which the heir was last told to take over, or got something done
         self.next_owner: tuple[str, list[str]] | None = None  # a node that is ready, with its log, until its engine starts
         self.struck_after = ""  # the event that the fault followed, in words
+        self.resting = False  # whether the order is finished, so that nobody takes over
 
     def start(self) -> None:
         owners = self.guarded("a", lambda: list(self.program.instance("Ring", "", self, list(self.names)).owners(ORDER, COPIES)))
@@ -65,6 +67,8 @@ class Cluster(Replicated):
             self.install_replica(name, self.holders)
 
     def watch(self) -> None:
+        if self.resting:
+            return
         for at, name in enumerate(self.holders):
             if (name, "Detector") not in self.parts or not believed_alive(self, name).isdisjoint(self.holders[:at]):
                 self.leading.discard(name)
@@ -94,6 +98,14 @@ class Cluster(Replicated):
                 self.fail(f"was the last node to take over, and the order has stood still for {PATIENCE} ticks.")
             self.step()
         self.last_news = self.now
+
+    def outlast(self, fault: Fault) -> None:
+        """Let an owner that was cut off come back and say what it likes. One more takeover shows whether that did any harm."""
+        self.resting = True
+        self.run_until(lambda: self.now > fault.end + RETRY)
+        self.resting, self.next_owner = False, None
+        self.promote(self.holders[-1], f"to see what the log holds, {self.holders[-1]}")
+        self.run_until(lambda: self.next_owner)
 
 
 class Owner(World):
@@ -131,7 +143,8 @@ class Owner(World):
     def note(self, kind: Kind, words: str) -> None:
         if not self.verdict and (kind in ("call", "mail", "read") or words.startswith("you print")):
             self.cluster.acting = self.name
-            self.cluster.note(kind, words.partition(", which end with")[0].replace("you ", f"{self.name}'s engine: you ", 1))
+            words = re.sub(r"^you (?=read|acknowledged)", f"{self.name}'s engine ", words)
+            self.cluster.note(kind, words.partition(", which end with")[0])
 
     def happened(self, kind: Kind, after: str, before: str, words: str = "") -> None:
         super().happened(kind, after, before, words)
@@ -159,6 +172,8 @@ def play(engine: Program, cluster: Cluster) -> Owner:
             cluster.acting, state = name, owner.left
             if not owner.verdict:
                 cluster.note("good", f"the order is finished on {name}")
+                if cluster.kind == "alone":
+                    cluster.outlast(cluster.faults[0])
                 return owner
             if owner.verdict != REPLACED:
                 cluster.fail(f"runs your engine, which {owner.verdict}")

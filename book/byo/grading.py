@@ -23,6 +23,7 @@ from byo.workspace import Unreadable, read, starter
 
 PARTS = {"engine": (ENGINE,), "cluster": (CLUSTER,), "finale": (ENGINE, CLUSTER)}
 STAGE_COUNTS = {part: sum(stage.files == files for stage in STAGES.values()) for part, files in PARTS.items()}
+BEFORE_FINALE = {"engine": 7, "cluster": 4}  # the stages that it needs; its workflow has no branches
 SIGNS = {ENGINE: re.compile(r"^def run\b", re.MULTILINE), CLUSTER: re.compile(r"^class (Ring|Detector|Replica)\b", re.MULTILINE)}
 MAGIC = re.compile(r"\s*%%check +(\S+) *(?=\r?\n)")
 SUFFIXES = (".py", ".ipynb")
@@ -94,8 +95,8 @@ def grade(submission: Path, limit_s: float) -> Grade:
     result = Grade(submission.name, dict.fromkeys(PARTS, 0), [])
     sources = sources_of(submission, result.notes)
     for part, files in PARTS.items():
-        both_parts = result.passed["engine"] == STAGE_COUNTS["engine"] and result.passed["cluster"] == STAGE_COUNTS["cluster"]
-        if all(name in sources for name in files) and (part != "finale" or both_parts):
+        may_try = part != "finale" or all(result.passed[each] >= count for each, count in BEFORE_FINALE.items())
+        if may_try and all(name in sources for name in files):
             for passed, said in verdicts(part, sources, limit_s):
                 result.passed[part] += passed
                 result.notes.extend([] if passed else [said])

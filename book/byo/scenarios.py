@@ -49,7 +49,7 @@ class Scenario:
     mail: tuple[Message, ...] = ()
     downtimes: tuple[int, ...] = (0,)  # the seconds between a kill and the next process; each is tried
     kills: int = 2  # in one story, at most; a torn record that is left in place does harm only in a third process
-    keys: bool = True  # whether a call must be done only once
+    keys: bool = True  # whether wrong or missing keys count as a fault
     power_cuts: bool = False
     neighbour: bool = False  # whether another order has used the same bank
     update: Update | None = None

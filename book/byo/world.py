@@ -119,7 +119,8 @@ class World(Run):
     def read(self) -> bytes:
         disk = self.state.disk
         if len(self.events) < EVENTS_MAX * 5:
-            self.note("read", f"you read {len(disk)} bytes" + f", which end with `{shown(disk[-50:])}`" * bool(disk))
+            end = disk[disk.rfind(b"\n", 0, -1) + 1 :][-100:]  # the last line, if it has lines
+            self.note("read", f"you read {len(disk)} bytes" + f", which end with `{shown(end)}`" * bool(disk))
         return disk
 
     def append(self, data: bytes) -> None:
@@ -193,12 +194,13 @@ class World(Run):
     def perform(self, request: Request, key: str | None) -> tuple[Answer, str]:
         template, twice = DEEDS[request.name]
         words = template.format(*request.args)
+        earlier = next((deed for deed in self.state.deeds if key and deed.key == key), None)
+        if earlier and earlier[:2] == (self.order, request):
+            return earlier.answer, f"{request} was recognised as a repeat"
         if self.scenario.keys:
-            if earlier := next((deed for deed in self.state.deeds if key and deed.key == key), None):
-                if earlier[:2] != (self.order, request):
-                    whose = "an earlier call" if earlier.order == self.order else f"`{earlier.order}`"
-                    self.fail(f"asks for {request} with the key `{key}`, which {whose} has used. So it is never done.")
-                return earlier.answer, f"{request} was recognised as a repeat"
+            if earlier:
+                whose = "an earlier call" if earlier.order == self.order else f"`{earlier.order}`"
+                self.fail(f"asks for {request} with the key `{key}`, which {whose} has used. So it is never done.")
             if self.has_done(request):
                 self.note("call", words + f" (key `{key}`)" * bool(key))
                 self.fail(f"asks for {request} again, {'with a different key' if key else 'without a key'}: {twice}.")

@@ -1,8 +1,8 @@
 """The notebooks in JupyterLite, served entirely by the book.
 
 JupyterLite normally loads Python and its packages from other hosts. Here it gets the Pyodide of the live figures, and a lock file
-that knows only the wheels of `book/lite/requirements.txt` and the library. The kernel loads them all as it starts, so no notebook
-needs a `%pip install`.
+that knows only the wheels of `book/lite/requirements.txt`, the library and `byo`. The kernel loads them all as it starts, so no
+notebook needs a `%pip install`.
 
 A browser has no processes. Most notebooks simulate their kills there (see `durable.playground.workers`). One whose metadata says
 `needs_processes` shows the outputs of the book's build instead, and refuses to run.
@@ -28,6 +28,7 @@ from bookstitch.problems import BookError
 from bookstitch.settings import Settings
 from bookstitch.state import build_of
 from bookstitch.web import fetch, read_json
+from byo import workspace
 from docutils import nodes
 from sphinx import addnodes
 from sphinx.application import Sphinx
@@ -35,6 +36,7 @@ from sphinx.util.osutil import relative_uri
 
 ADDRESS = "lite/lab/index.html?path="  # followed by a notebook's name, or by nothing
 BUILD_TIMEOUT_S = 600
+KERNEL = {"name": "python", "display_name": "Python (Pyodide)", "language": "python"}
 AT_HOME = "`nox -s lab` runs it on your own machine, from a checkout of the book."
 SIMULATED = (
     "> **This notebook runs in your browser:** choose *Run → Run All Cells*. The library is the real one, but a browser has no "
@@ -67,6 +69,10 @@ def build(settings: Settings, executed: Path, site: Path) -> None:
         for path in executed.iterdir():
             notebook = for_the_browser(nbformat.read(path, as_version=4))
             (work / "files" / path.name).write_text(json.dumps(notebook), "utf8")  # nbformat would drop `trusted`
+        for name, file in workspace.NOTEBOOKS.items():
+            notebook = json.loads(workspace.notebook(file))
+            notebook["metadata"]["kernelspec"] = KERNEL
+            (work / "files" / name).write_text(json.dumps(notebook), "utf8")
         packages = host_python(settings, work / "python")
         kernel = {"pyodideUrl": "./python/pyodide.mjs", "disablePyPIFallback": True, "loadPyodideOptions": {"packages": packages}}
         options = {"litePluginSettings": {"@jupyterlite/pyodide-kernel-extension:kernel": kernel}}
@@ -81,8 +87,7 @@ def build(settings: Settings, executed: Path, site: Path) -> None:
 def for_the_browser(notebook: Any) -> Any:
     """Turn an executed notebook into one that begins by saying what it can do in a browser."""
     recorded = notebook.metadata.get("needs_processes")
-    kernel = {"name": "python", "display_name": "Python (Pyodide)", "language": "python"}
-    notebook.metadata = {"kernelspec": kernel, "language_info": notebook.metadata.language_info}
+    notebook.metadata = {"kernelspec": KERNEL, "language_info": notebook.metadata.language_info}
     opening = [nbformat.v4.new_markdown_cell(RECORDED if recorded else SIMULATED, id="note")]
     if recorded:
         opening.append(nbformat.v4.new_code_cell(f"raise RuntimeError({CANNOT_RUN!r})", id="refusal"))
@@ -110,8 +115,9 @@ def pack_library(root: Path, folder: Path) -> None:
     """Write as much of a wheel as Pyodide needs. The real one would ask for RocksDB."""
     number = version("durable-book")
     with zipfile.ZipFile(folder / f"durable_book-{number}-py3-none-any.whl", "w", zipfile.ZIP_DEFLATED) as wheel:
-        for path in files(root / "durable"):
-            wheel.write(path, path.relative_to(root))
+        for package in (root / "durable", workspace.HERE):
+            for path in files(package):
+                wheel.write(path, path.relative_to(package.parent))
         metadata = f"Metadata-Version: 2.1\nName: durable-book\nVersion: {number}\n"
         wheel.writestr(f"durable_book-{number}.dist-info/METADATA", metadata)
 

@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 
 import byo
@@ -67,6 +68,36 @@ def test_an_engine_is_killed_for_real(tmp_path: Path, source: str, status: int, 
     ended, said = python(tmp_path, "byo", "real")
     assert (ended, said.count(" is killed\n")) == (status, 2), said
     assert words in said
+
+
+def test_the_download_has_no_solution_and_works_without_anything_installed(tmp_path: Path) -> None:
+    teaching = pytest.importorskip("press.teaching", reason="the extra `book` is not installed")
+    teaching.write_handout(tmp_path / teaching.HANDOUT)
+    with zipfile.ZipFile(tmp_path / teaching.HANDOUT) as archive:
+        archive.extractall(tmp_path)
+        everything = b"".join(map(archive.read, archive.namelist()))
+    assert b"class Journal" not in everything and b"self.promised" not in everything
+    command = [sys.executable, "-S", "-E", "-m", "byo", "check"]
+    done = subprocess.run(command, cwd=tmp_path / "build-your-own", capture_output=True, timeout=300)
+    assert done.stdout.startswith(b"Stage 1 (replay) goes wrong"), done.stderr
+
+
+def test_the_notebooks_run_alone_and_draw_their_verdicts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    nbclient = pytest.importorskip("nbclient", reason="the extra `book` is not installed")
+    nbformat = pytest.importorskip("nbformat")
+    monkeypatch.setenv("PYTHONPATH", ENVIRONMENT["PYTHONPATH"])
+
+    def shown(notebook: object) -> str:
+        nbformat.validate(notebook)
+        cells = nbclient.execute(notebook, cwd=tmp_path, timeout=300).cells
+        return "".join(output.data["text/html"] for cell in cells for output in cell.get("outputs", ()))
+
+    engine, cluster = (nbformat.reads(workspace.notebook(name), as_version=4) for name in ("engine.py", "cluster.py"))
+    assert "Stage 1 (replay) goes wrong" in shown(engine)
+    cluster.cells[2].source = f"%%check cluster.py\n{solution(12)}"
+    cluster.cells[-2].source += f"\n{solution(7)}"
+    html = shown(cluster)
+    assert all(words in html for words in ("(epochs) holds", "(branches) goes wrong", "(failover) holds", "<svg"))
 
 
 def hand_in(folder: Path, files: dict[str, str]) -> None:

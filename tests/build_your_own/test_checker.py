@@ -63,9 +63,9 @@ def test_right_replicas_survive_more_plots_than_a_reader_waits_for(source: str) 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("engine", [BOOK, OTHER], ids=["book", "other"])
+@pytest.mark.parametrize("engine", [BOOK, OTHER, {"engine.py": solution(7)}], ids=["book", "other", "no branches"])
 @pytest.mark.parametrize("cluster", [BOOK, OTHER], ids=["book", "other"])
-def test_either_engine_survives_a_failover_on_either_cluster(engine: dict[str, str], cluster: dict[str, str]) -> None:
+def test_each_engine_survives_a_failover_on_either_cluster(engine: dict[str, str], cluster: dict[str, str]) -> None:
     verdict = judge(13, {"engine.py": engine["engine.py"], "cluster.py": cluster["cluster.py"]})
     assert verdict.passed, verdict
     story = r"the bank took 42.*dies for good.*as dead, and takes over.*recognised as a repeat.*the order is finished"
@@ -79,11 +79,12 @@ def test_either_engine_survives_a_failover_on_either_cluster(engine: dict[str, s
         ({"engine.py": edited(solution(8), {"args, key)": "args)"})}, "paid twice"),
         ({"engine.py": solution(6)}, "again"),  # it never syncs, so nothing is replicated
         ({"cluster.py": solution(10)}, "lacks"),
+        ({"cluster.py": solution(11)}, "cut off"),
         ({"cluster.py": edited(solution(12), {"PATIENCE = 36": "PATIENCE = 999"})}, "stood still"),
         ({"cluster.py": ""}, "no class `Ring`"),
         ({"engine.py": ""}, "no `run("),
     ],
-    ids=["no keys", "no sync", "no majority", "no detection", "no cluster", "no engine"],
+    ids=["no keys", "no sync", "no majority", "no epochs", "no detection", "no cluster", "no engine"],
 )
 def test_the_finale_needs_every_part(files: dict[str, str], words: str) -> None:
     verdict = judge(13, BOOK | files)
