@@ -11,8 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from byo import grading, real, workspace
+from byo.program import Program
 from byo.stages import CLUSTER, ENGINE, STAGES, progress
-from byo.timeline import printable
+from byo.timeline import Failed, printable
 from byo.workspace import Unreadable, read
 
 
@@ -30,19 +31,26 @@ def check(given: argparse.Namespace) -> bool:
             print(verdict.text(full=given.full), flush=True)
             if not verdict.passed:
                 return False
+            if verdict.stage == grading.STAGE_COUNTS["engine"]:
+                print("\nThat completes part I. Now `python -m byo real` kills your engine for real.\n")
     return True
 
 
 def run_for_real(given: argparse.Namespace) -> bool:
-    read(given.folder / ENGINE)
+    try:
+        Program(given.file.name, read(given.file))
+    except Failed as failed:
+        print(printable(failed.story))
+        return False
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        return real.demonstrate(given.folder / ENGINE, Path(folder))
+        return real.demonstrate(given.file, Path(folder))
 
 
 def grade(given: argparse.Namespace) -> bool:
-    found = grading.submissions(given.folder)
+    entries = [entry for path in given.paths for entry in grading.entries(path) if entry != given.csv]
+    found = list(filter(grading.is_submission, entries))
     if not found:
-        raise Unreadable(f"{given.folder} has no submissions: no folder, no .py file and no notebook. Unpack any archives first")
+        raise Unreadable("there are no submissions: no folder, no .py file and no notebook. Unpack any archives first")
     if given.csv:
         given.csv.touch()  # fail now, and not when all the work is done
     print("This is no sandbox: each submission runs with your rights.", file=sys.stderr)
@@ -55,8 +63,8 @@ def grade(given: argparse.Namespace) -> bool:
 
     for line in grading.table(graded(), max(len("submission"), *(len(printable(path.name)) for path in found))):
         print(line, flush=True)
-    for path in sorted(set(given.folder.iterdir()) - {*found, given.csv}):
-        if grading.is_work(path.name):
+    for path in entries:
+        if path not in found:
             print(f"not graded, since it is no folder, .py file or notebook: {printable(path.name)}", file=sys.stderr)
     if given.csv:
         grading.save(grades, given.csv)
@@ -84,12 +92,13 @@ def parser() -> argparse.ArgumentParser:
     command.set_defaults(act=check)
 
     command = commands.add_parser("real", help="run the engine on a real file, and kill it twice")
-    command.add_argument("--folder", type=Path, default=Path(), help=f"where {ENGINE} is")
+    command.add_argument("file", nargs="?", type=Path, default=Path(ENGINE), help=f"the default is {ENGINE}")
     command.set_defaults(act=run_for_real)
 
     about = "grade a folder of submissions; this is no sandbox, and each of them runs with your rights"
     command = commands.add_parser("grade", help=about, description=about)
-    command.add_argument("folder", type=Path, help="has a folder, a .py file or a notebook for each student")
+    about = "a folder with a folder, a .py file or a notebook for each student; or one such file"
+    command.add_argument("paths", nargs="+", type=Path, metavar="PATH", help=about)
     command.add_argument("--limit", type=seconds, default=60, metavar="SECONDS", help="for each part of a submission (default: 60)")
     command.add_argument("--csv", type=Path, metavar="FILE", help="also write the table to this file, with the whole stories")
     command.set_defaults(act=grade)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from byo.program import Program, Stop
 from byo.scenarios import SCENARIOS, Scenario, Update
-from byo.timeline import Event, Failed, Passed, Timeline
+from byo.timeline import Event, Failed, Passed, Timeline, first_sentence
 from byo.witness import Witness
 from byo.world import START, State, World
 
@@ -41,8 +41,9 @@ def explore(program: Program, scenario: Scenario) -> int:
         world = play(program, story, results)
         if world.verdict:
             who = f"Process {world.number}" if story.kills else "Nobody is killed, and your engine"
-            end = Event(world.state.now - START, "wrong", f"process {world.number} {world.verdict}".partition(". ")[0].rstrip("."))
-            raise Failed(f"{story.words} {who} {world.verdict}", Timeline([*story.events, *world.events, end]))
+            clue = " On the way, you appended after a damaged write without cutting all of it off." * world.state.glued
+            end = Event(world.state.now - START, "wrong", f"process {world.number} {first_sentence(world.verdict)}")
+            raise Failed(f"{story.words} {who} {world.verdict}{clue}", Timeline([*story.events, *world.events, end]))
         if story.kills < scenario.kills:
             for sequel in sequels(story, world, known):
                 heapq.heappush(queue, (sequel.kills, sequel.length, next(tickets), sequel))
@@ -52,7 +53,7 @@ def explore(program: Program, scenario: Scenario) -> int:
 def opening(program: Program, scenario: Scenario) -> Story:
     if not scenario.neighbour:
         return Story(scenario, State(), scenario.about)
-    neighbour = World(scenario, State(), order="order-6")
+    neighbour = World(scenario, State(), order=scenario.neighbour)
     Witness(program, neighbour).run(scenario.workflow)
     return Story(scenario, State(deeds=neighbour.state.deeds), scenario.about)
 
@@ -83,6 +84,8 @@ def deploy(witness: Witness, update: Update, results: list[object]) -> None:
         world.note("note", "you refused the new code, and the old code is put back")
         world.forbidden = ""
         ending = witness.run(world.scenario.workflow)
+    elif ending.error and may_refuse and not world.verdict:
+        world.fail(f"{witness.program.blame(ending.error)} If the journal does not fit the code, raise `RuntimeError`.")
     elif world.forbidden and not ending.error and ending.result != "old":
         world.fail(f"finishes as if nothing were wrong, {world.forbidden}")
     witness.finish(ending, results)
@@ -111,11 +114,15 @@ def deaths(state: State, scenario: Scenario) -> Iterator[tuple[str, str, State]]
     yield "is killed", "", state
     if scenario.power_cuts and state.synced < len(state.disk):
         disk = state.disk
-        half = (max(state.last_write, state.synced) + len(disk)) // 2
+        start = max(state.last_write, state.synced)
+        half = (start + len(disk)) // 2
+        digit = next((at for at in reversed(range(start, len(disk))) if disk[at : at + 1].isdigit()), half)  # JSON stays JSON
         for damage, left in (
             ("All that was not synced is gone.", disk[: state.synced]),
             ("Only half of the last write is on the disk.", disk[:half]),
             ("The last write lacks its last byte.", disk[:-1]),
             ("The last write has a hole full of zeros.", disk[:half] + bytes(len(disk[half:-1])) + disk[-1:]),
+            ("One byte of the last write is wrong.", disk[:digit] + bytes([disk[digit] ^ 1]) + disk[digit + 1 :]),
         ):
-            yield "loses power", f" {damage}", state.copy(disk=left, synced=len(left), last_write=len(left))
+            torn = start if len(left) > start else None
+            yield "loses power", f" {damage}", state.copy(disk=left, synced=len(left), last_write=len(left), torn=torn)

@@ -38,13 +38,17 @@ class Detectors(Network):
     def compare(self, other: str, counts_as_alive: bool, absence: Fault | None) -> None:
         """Compare what the acting node believes about another one with the truth."""
         if not absence or self.now < absence.start:
-            if not counts_as_alive:
-                self.fail(f"counts {other} as dead. But {other} is alive, and would have said so, given a way and the time.")
+            wrong = not counts_as_alive
+            words = f"counts {other} as dead. But {other} is alive: it needs time to hear the rumour, and its denial must win."
         elif absence.kind == "die":
-            if counts_as_alive and self.now > absence.start + NOTICE:
-                self.fail(f"still counts {other} as alive, {self.now - absence.start} ticks after its death.")
-        elif not counts_as_alive and self.now > absence.end + NOTICE:
-            self.fail(f"still counts {other} as dead, {self.now - absence.end} ticks after it woke up. It must be able to return.")
+            wrong = counts_as_alive and self.now > absence.start + NOTICE
+            words = f"still counts {other} as alive, {self.now - absence.start} ticks after its death."
+        else:
+            wrong = not counts_as_alive and self.now > absence.end + NOTICE
+            words = f"still counts {other} as dead, {self.now - absence.end} ticks after it woke up. It must be able to return."
+        if wrong:
+            self.link = self.acting, other
+            self.fail(words)
 
 
 def is_long(pause: Fault) -> bool:

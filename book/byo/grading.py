@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from byo.stages import CLUSTER, ENGINE, STAGES, progress
-from byo.timeline import clipped, printable
+from byo.timeline import clipped, first_sentence, printable
 from byo.workspace import Unreadable, read, starter
 
 PARTS = {"engine": (ENGINE,), "cluster": (CLUSTER,), "finale": (ENGINE, CLUSTER)}
@@ -36,10 +36,14 @@ class Grade(NamedTuple):
     notes: list[str]  # why each part got no further
 
 
-def submissions(folder: Path) -> list[Path]:
-    """Return the folders, programs and notebooks in a folder."""
-    found = [path for path in folder.iterdir() if is_work(path.name) and (path.is_dir() or path.suffix.lower() in SUFFIXES)]
-    return sorted(found, key=lambda path: path.name.casefold())
+def entries(path: Path) -> list[Path]:
+    """Return what may be a submission in a folder. A file stands for itself."""
+    found = [path] if path.is_file() else [entry for entry in path.iterdir() if is_work(entry.name)]
+    return sorted(found, key=lambda entry: entry.name.casefold())
+
+
+def is_submission(path: Path) -> bool:
+    return path.is_dir() or path.suffix.lower() in SUFFIXES
 
 
 def is_work(name: str) -> bool:
@@ -141,7 +145,7 @@ def table(grades: Iterable[Grade], width: int) -> Iterator[str]:
     yield f"{'submission':{width}}  {'  '.join(f'{part:7}' for part in PARTS)}  notes"
     for name, passed, notes in grades:
         counts = "  ".join(f"{f'{passed[part]}/{STAGE_COUNTS[part]}':7}" for part in PARTS)
-        brief = " ".join(f"{note.partition('. ')[0].rstrip('.')}." for note in notes)
+        brief = " ".join(f"{first_sentence(note)}." for note in notes)
         yield f"{printable(name):{width}}  {counts}  {clipped(printable(brief), 200)}".rstrip()
 
 

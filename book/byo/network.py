@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple, NoReturn
 
 from byo.program import Program, Run, Stop
-from byo.timeline import Event, Failed, Kind, Outage, Packet, Passed, Timeline
+from byo.timeline import Event, Failed, Kind, Outage, Packet, Passed, Timeline, first_sentence
 
 FLOOD = 50  # packets a tick, on average
 HELD_TICKS = 3  # a "late" fault holds up what is sent in its first ticks
@@ -67,6 +67,7 @@ class Network(Run):
         self.on_the_way: defaultdict[int, list[tuple[str, Packet]]] = defaultdict(list)  # class and packet, by tick of arrival
         self.events: list[Event] = []
         self.packets: list[Packet] = []
+        self.link: Sequence[str] = ()  # the two nodes that the verdict is about, if it is about two
 
     def boot(self, name: str) -> None:
         raise NotImplementedError
@@ -80,13 +81,13 @@ class Network(Run):
             self.events.append(Event(self.now, kind, words.replace("you print", f"{self.acting} prints", 1), self.acting))
 
     def fail(self, words: str) -> NoReturn:
-        self.note("wrong", f"{self.acting} {words}".partition(". ")[0].rstrip("."))
+        self.note("wrong", first_sentence(f"{self.acting} {words}"))
         super().fail(f"At tick {self.now}, {self.acting} {words}")
 
     def timeline(self) -> Timeline:
         away = [fault for fault in self.faults if fault.kind in ("pause", "alone", "die") and fault.start <= self.now]
         outages = [Outage(fault.who, fault.start, fault.end or FOR_EVER) for fault in away]
-        return Timeline(self.events, self.names, self.packets, outages)
+        return Timeline(self.events, self.names, self.packets, outages, self.link)
 
     # --- the reader's code
 

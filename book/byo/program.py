@@ -65,7 +65,7 @@ class Program:
                 tree = ast.parse(source, self.file)
                 self.code = compile(guarded(tree), self.file, "exec", dont_inherit=True, optimize=0)
         except SyntaxError as error:
-            raise Failed(f"`{name}` is not Python{self.place(error.lineno)}: {error.msg}.") from None
+            raise Failed(f"`{name}` has a syntax error{self.place(error.lineno)}: {error.msg}.") from None
         except (ValueError, RecursionError, MemoryError) as error:  # a null byte, half a character, or too much nesting
             raise Failed(f"`{name}` is not Python: {error}.") from None
         self.imports = {alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names}

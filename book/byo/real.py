@@ -21,6 +21,7 @@ from byo.timeline import printable
 from byo.workspace import read
 
 SLEEP_S = 3
+SLACK_S = 0.5
 PATIENCE_S = 60  # for one process
 CUE = "@kill"  # a process prints this line when the moment for its kill has come
 
@@ -79,6 +80,8 @@ class RealWorld:
     def wait(self, until: float | None = None) -> None:
         """No message arrives while the order runs, so only the time can end a wait."""
         left = PATIENCE_S if until is None else max(0, until - time.time())
+        with (self.folder / "waits").open("a", encoding="utf8") as file:
+            print(json.dumps([time.time(), until]), file=file)
         if left > 0.05:
             print(f"waiting, with {left:.1f} s to go")
         if self.doom == "wait":
@@ -100,7 +103,7 @@ def ledger(folder: Path) -> list[dict[str, Any]]:
 
 
 def demonstrate(engine: Path, folder: Path) -> bool:
-    """Run one order in an empty folder, print what happens, and return whether the customer paid once and got one parcel."""
+    """Run one order in an empty folder, print what happens, and return whether all went well."""
     (folder / "m1.message").write_text(json.dumps(["address", "12 Mill Lane"]), "utf8")
     for number, doom in enumerate(("call", "wait", "nowhere"), 1):
         if not supervise(f"process {number}", [str(engine), str(folder), doom]):
@@ -110,7 +113,15 @@ def demonstrate(engine: Path, folder: Path) -> bool:
     print("The ledger:", *(f"  {json.dumps(line)}" for line in done), sep="\n")
     right = [line["call"] for line in done] == ["charge", "ship"]
     print("One payment, one parcel." if right else "That should have been one payment and one parcel.")
-    return right
+    return right and slept_once(folder / "waits")
+
+
+def slept_once(path: Path) -> bool:
+    """Return whether no process meant to wait beyond the end of the first one's sleep, and say so if one did."""
+    waits = [json.loads(line) for line in path.read_bytes().splitlines()] if path.exists() else []
+    if again := any(until and until > max(began, waits[0][0] + SLEEP_S + SLACK_S) for began, until in waits):
+        print("But the sleep began again after the kill. It should have gone on for what was left.")
+    return not again
 
 
 def supervise(name: str, arguments: list[str]) -> bool:

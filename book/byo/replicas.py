@@ -116,8 +116,11 @@ def dead_owner_plots() -> Iterator[Plot]:
         faults = network_faults(dice)
         heir, other = dice.sample("bc", 2)
         yield Plot(handover(heir, dice.randrange(15, 55)), [*faults, random_fault(dice, "restart", other, 0)])
-    # The dice do not find this one: an old packet overtaken by newer ones.
-    yield Plot(handover("c", 25), [Fault("cut", "ac", 4, 25), Fault("late", "ab", 5, 24)])
+    # The dice do not find these. First, an old packet is the last that a follower hears from its owner.
+    yield Plot(handover("c", 25), [Fault("cut", "ac", 4, 25), Fault("late", "ab", 5, 24), Fault("cut", "ab", 22, 25)])
+    # The owner's own disk is the only copy within reach.
+    plan = [FIRST, Fault("restart", "a", 25), Fault("take", "c", 25)]
+    yield Plot(plan, [Fault("cut", "ac", 4, 25), Fault("alone", "b", 25, FOR_EVER)])
 
 
 def live_owner_plots(random_plots: int = RANDOM_PLOTS) -> Iterator[Plot]:
@@ -127,11 +130,14 @@ def live_owner_plots(random_plots: int = RANDOM_PLOTS) -> Iterator[Plot]:
     # The dice are slow to find these. First, two owners share a follower, which then forgets its promise.
     yield Plot(takes(("b", 12), ("c", 40)), [Fault("cut", "ab", 10, 60)])
     faults = [Fault("cut", "ab", 10, 60), Fault("take", "b", 12), Fault("cut", "bc", 14, 40), Fault("restart", "c", 15)]
-    yield Plot(takes(("c", HEALED)), faults)
+    yield Plot(takes(("c", HEALED)), [*faults, Fault("cut", "ac", 11, 16)])
     # An old owner has the longest log.
     yield Plot(takes(("b", 50), ("c", HEALED)), [Fault("alone", "a", 6, HEALED), Fault("alone", "b", 65, FOR_EVER)])
     # An answer to an earlier takeover arrives during a later one.
     yield Plot(takes(("b", 12), ("a", 30)), [Fault("late", "ca", 0, 31), Fault("alone", "a", 8, 40)])
+    # The same, but the candidate has restarted in between, and must not choose the same epoch again.
+    faults = [Fault("late", "ca", 0, 31), Fault("cut", "ab", 0, 40), Fault("restart", "a", 1), Fault("alone", "a", 3, 40)]
+    yield Plot(takes(("b", 12), ("a", 30)), faults)
     for seed in range(random_plots):
         dice = random.Random(seed)
         faults = [*network_faults(dice), random_fault(dice, "restart", "abc", 0)]

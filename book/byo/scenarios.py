@@ -51,7 +51,7 @@ class Scenario:
     kills: int = 2  # in one story, at most; a torn record that is left in place does harm only in a third process
     keys: bool = True  # whether wrong or missing keys count as a fault
     power_cuts: bool = False
-    neighbour: bool = False  # whether another order has used the same bank
+    neighbour: str = ""  # another order, which has run the same workflow with the same bank
     update: Update | None = None
 
     def mood(self, request: Request, attempts: int) -> Mood:
@@ -75,6 +75,10 @@ async def order(ctx: Witness) -> object:
 
 async def instalments(ctx: Witness) -> object:
     return [await ctx.call("charge", 42), await ctx.call("charge", 42)]
+
+
+async def subscription(ctx: Witness) -> object:
+    return [await ctx.call("charge", amount) for amount in range(1, 13)]
 
 
 async def careful(ctx: Witness) -> object:
@@ -155,6 +159,17 @@ async def reminder(ctx: Witness) -> object:
     return paid
 
 
+async def alarms(ctx: Witness) -> object:
+    async def alarm(seconds: int) -> int:
+        await ctx.sleep(seconds)
+        return seconds
+
+    results = await ctx.gather(lambda: alarm(600), lambda: ctx.gather(lambda: alarm(10), ctx.gather))
+    if results != [600, [10, []]]:
+        ctx.world.fail(f"answers `gather` with `{results!r}`. It should be `[600, [10, []]]`.")
+    return results
+
+
 CHARGE, SHIP = Request("charge", (42,)), Request("ship", ("a lamp",))
 UPDATES = (
     Update("charges 45", version("new", Request("charge", (45,)), SHIP), CHARGE, 1),
@@ -162,7 +177,7 @@ UPDATES = (
     Update("ends without shipping", version("new", CHARGE), SHIP, 2),
 )
 
-INSTALMENTS = Scenario("An order pays two instalments of 42.", instalments, neighbour=True)
+INSTALMENTS = Scenario("An order pays two instalments of 42.", instalments, neighbour="order-6")
 DECLINED = Scenario("The bank declines a card, but would accept it later.", careful, bank=("declines",))
 OLD = version("old", CHARGE, SHIP)
 CHANGED = [Scenario("An order reserves, charges 42 and ships.", OLD, kills=1, update=update) for update in UPDATES]
@@ -180,7 +195,7 @@ NAP = Scenario("An order sleeps for 600 s and ships.", nap, downtimes=(180,))
 
 SCENARIOS = {
     1: [Scenario("An order charges 42, reserves a lamp, sends an email, charges 42 more and ships.", order, keys=False)],
-    2: [INSTALMENTS],
+    2: [INSTALMENTS, Scenario("Two orders each pay twelve times.", subscription, kills=0, neighbour="order-71")],
     3: [
         DECLINED,
         Scenario("The bank takes 42, but its answer gets lost.", careful, bank=("mute", "down")),
@@ -214,5 +229,6 @@ SCENARIOS = {
             downtimes=(100,),
             mail=(Message(90, "m1", "deposit", 42),),
         ),
+        Scenario("One branch sleeps for 600 s. Another gathers a sleep of 10 s, and a `gather()` of no branches.", alarms, kills=1),
     ],
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
@@ -61,6 +62,7 @@ class Timeline:
     nodes: Sequence[str] = ()
     packets: Sequence[Packet] = ()
     outages: Sequence[Outage] = ()
+    link: Sequence[str] = ()  # the two nodes that a failure is about, if it is about two
 
     def abridged(self) -> list[Event]:
         """Return the events, without the middle of a long run. Faults are never left out."""
@@ -73,11 +75,16 @@ class Timeline:
                 kept.append(Event(event.time, "note", "..."))
         return kept
 
+    def telling_packets(self) -> list[Packet]:
+        """Return the last packets before a failure, on the link that it is about."""
+        if self.events[-1].kind != "wrong":
+            return []
+        return [each for each in self.packets if not self.link or {each.sender, each.receiver} == {*self.link}][-PACKETS_SHOWN:]
+
     def text(self, *, full: bool = False) -> str:
         events = list(self.events) if full else self.abridged()
+        packets = self.packets if full else self.telling_packets()
         if self.nodes:
-            failed = events[-1].kind == "wrong"
-            packets = self.packets if full else self.packets[-PACKETS_SHOWN:] if failed else []
             events += [packet.event() for packet in packets]
             events.sort(key=lambda event: (event.time, event.kind == "wrong"))
             lines = [f"tick {each.time:>3g} {'***' if each.kind == 'fault' else '':3} {each.words}" for each in events]
@@ -85,8 +92,9 @@ class Timeline:
             lines = ["         you  disk world", *(f"{each.time:>6g} s  {LANES[each.kind]}  {each.words}" for each in events)]
         if not full:
             lines = [clipped(line, WORDS_CHARS_MAX) for line in lines]
-            if len(self.packets) > PACKETS_SHOWN and events[-1].kind == "wrong":
-                lines.append(f"These are the last {PACKETS_SHOWN} packets of {len(self.packets)}. `check --full` shows them all.")
+        if 0 < len(packets) < len(self.packets):
+            which = f" between {' and '.join(self.link)}" if self.link else ""
+            lines.append(f"These are the last packets{which}. `python -m byo check --full` shows all {len(self.packets)}.")
         return "\n".join(map(printable, lines))
 
 
@@ -101,6 +109,11 @@ class Failed(Exception):
     def __init__(self, story: str, timeline: Timeline | None = None) -> None:
         super().__init__(story)
         self.story, self.timeline = story, timeline
+
+
+def first_sentence(text: str) -> str:
+    """Return it without its full stop. Code in backticks ends no sentence."""
+    return re.split(r"(?<!\bno)\.(?: |$)(?=[^`]*(?:`[^`]*`[^`]*)*$)", text, maxsplit=1)[0]
 
 
 def clipped(text: str, chars: int = 100) -> str:

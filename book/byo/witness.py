@@ -10,6 +10,7 @@ import inspect
 import json
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from types import CoroutineType, GeneratorType
 from typing import Any, NamedTuple
 
 from byo.program import Program
@@ -71,9 +72,12 @@ class Witness:
         if ending.result not in (self.results or earlier):
             wanted = f"The workflow returned `{self.results[-1]!r}`." if self.results else "The workflow has not finished."
             world.fail(f"returns `{ending.result!r}` from `run`. {wanted}")
-        for request, _ in (*world.state.told, *world.heard):
-            if request.name == "receive" and (message := world.scenario.message_for(request)) not in world.state.acked:
-                world.fail(f"finishes, and `{message.id}` has never been acknowledged. Its sender will go on trying for ever.")
+        requests = [request for request, _ in (*world.state.told, *world.heard)]
+        received = {world.scenario.message_for(request).id for request in requests if request.name == "receive"}
+        for id, _, _ in world.inbox():
+            if id in received:
+                which = "the repeat of " * any(message.id == id for message in world.state.acked)
+                world.fail(f"finishes, and {which}`{id}` has never been acknowledged. Its sender will go on trying for ever.")
         world.acted()
         world.happened("note", "`run` returned", "`run` returned")
 
@@ -94,15 +98,20 @@ class Witness:
             return await branch()
 
         self.world.unstarted += len(branches)
-        return await self.awaitable("gather", *(self.kept(counted(branch)) for branch in branches))
+        return await self.forward("gather", *(self.kept(counted(branch)) for branch in branches))
 
-    def awaitable(self, method: str, *args: object) -> Awaitable[Any]:
+    async def forward(self, method: str, *args: object) -> Any:
+        """Await a method of the reader's context."""
         if not hasattr(self.ctx, method):
             self.world.fail(f"gives the workflow a context that has no `{method}`.")
         made = getattr(self.ctx, method)(*args)
         if not inspect.isawaitable(made):
             self.world.fail(f"returns a `{type(made).__name__}` from `ctx.{method}`, and the workflow cannot `await` that.")
-        return made
+        value = await made
+        if isinstance(value, CoroutineType | GeneratorType):
+            value.close()
+            self.world.fail(f"answers `ctx.{method}` with something that nobody has awaited. Add an `await`, or drop the `async`.")
+        return value
 
     async def ask(self, request: Request, method: str, *args: object) -> Any:
         world, state = self.world, self.world.state
@@ -114,7 +123,7 @@ class Witness:
             if method == "sleep":
                 state.began += ((request, state.now),)
         try:
-            value = await self.awaitable(method, *args)
+            value = await self.forward(method, *args)
         except (ValueError, ConnectionError) as error:
             answer = Answer(str(error), ValueError if isinstance(error, ValueError) else ConnectionError)
             if (request, answer) not in state.answers:
@@ -161,9 +170,9 @@ class Witness:
     def received(self, receive: Request, answer: Answer) -> None:
         world = self.world
         message = world.scenario.message_for(receive)
-        if answer.text != json.dumps(message.body):
+        arrived = message in world.arrived()
+        if answer.text != json.dumps(message.body) or not arrived:
             again = any(request.name == "receive" and old == answer for request, old in world.heard[:-1])
             how = "a message is delivered twice" if again else "a message is lost, or given to the wrong `receive`"
-            world.fail(f"answers {receive} with {answer}. It should get `{message.body!r}`, the body of `{message.id}`: {how}.")
-        if message not in world.arrived():
-            world.fail(f"answers {receive} with {answer} before `{message.id}` has arrived: a message is delivered twice.")
+            right = f"get `{message.body!r}`, the body of `{message.id}`" if arrived else "wait for the next message"
+            world.fail(f"answers {receive} with {answer}. It should {right}: {how}.")

@@ -14,7 +14,7 @@ from byo.stages import CLUSTER, ENGINE, STAGES, judge
 HERE = Path(__file__).parent
 NOTEBOOKS = {"part-1-engine.ipynb": ENGINE, "part-2-cluster.ipynb": CLUSTER}
 TESTS = '''\
-"""One test for each stage. `python -m pytest -x` stops at the first that goes wrong, and `-k 03` runs only stage 3."""
+"""One test for each stage. `python -m pytest -x` stops at the first failure, and `-k part1` or `-k 03` chooses some."""
 
 from pathlib import Path
 
@@ -23,7 +23,7 @@ import pytest
 import byo
 
 
-@pytest.mark.parametrize("stage", byo.STAGES, ids="{:02}".format)
+@pytest.mark.parametrize("stage", byo.STAGES, ids=lambda stage: f"part{1 if stage <= 8 else 2}-{stage:02}")
 def test_stage(stage):
     byo.check(stage, Path(__file__).parent)
 '''

@@ -57,6 +57,8 @@ class State:
     disk: bytes = b""
     synced: int = 0  # the number of bytes that survive a power cut
     last_write: int = 0  # where the last write begins
+    torn: int | None = None  # where a damaged write begins, until it is cut off
+    glued: bool = False  # whether anything has been appended after one; that is only a clue, since some formats allow it
     now: float = START
     deeds: tuple[Deed, ...] = ()
     answers: tuple[tuple[Request, Answer], ...] = ()  # the world's answer to each attempt
@@ -127,6 +129,7 @@ class World(Run):
         if not isinstance(data, bytes | bytearray):
             self.fail(f"gives `world.append` a `{type(data).__name__}`. A disk takes bytes: try `.encode()`.")
         self.state.last_write = len(self.state.disk)
+        self.state.glued |= self.state.torn is not None
         self.state.disk += bytes(data)
         self.writes += 1
         self.happened("write", f"your write no. {self.writes}", "you wrote anything more", f"you wrote `{shown(data[:300])}`")
@@ -142,6 +145,7 @@ class World(Run):
             self.fail(f"gives `world.truncate` `{size!r}`. It takes the number of bytes to keep.")
         if size < len(state.disk):
             state.disk, state.synced, state.last_write = state.disk[:size], min(size, state.synced), min(size, state.last_write)
+            state.torn = None if state.torn is None or size <= state.torn else state.torn
             self.happened("write", f"you cut the journal to {size} bytes", "you cut the journal")
 
     # --- the bank, the warehouse and the other services
@@ -160,9 +164,10 @@ class World(Run):
         answer, words = self.attempt(request, key, attempts)
         if told:
             self.note("call", words)
-            self.fail(f"asks for {request} again, though the workflow had been told {told} and had acted on it. This time {words}.")
+            harm = f" This time {words}." * (answer != told or not key)
+            self.fail(f"asks for {request} again, though the workflow had been told {told} and had acted on it.{harm}")
         self.state.answers += ((request, answer),)
-        self.happened("call", words, f"you asked for {request}", words + f" (key `{key}`)" * bool(key))
+        self.happened("call", words, f"you asked for {request}" + " again" * bool(attempts), words + f" (key `{key}`)" * bool(key))
         if answer.error is ValueError:
             self.refused.add(request)
         if answer.error:
@@ -230,11 +235,13 @@ class World(Run):
     def now(self) -> float:
         self.looks += 1
         if self.looks > LOOKS_MAX:
-            self.fail("keeps looking at the clock. Time passes only in `world.wait`, which takes a time, not a duration.")
+            self.fail("keeps looking at the clock. Time passes only in `world.wait`.")
         return self.state.now
 
     def wait(self, until: float | None = None) -> None:
         state, now = self.state, self.state.now
+        if until is not None and 0 < until < START:
+            self.fail(f"calls `world.wait({until:g})`. It takes a time, not a duration, and `world.now()` is {now:.0f}.")
         if self.unstarted:
             self.fail("waits in one branch of `gather`, while another has not even begun. They must run side by side.")
         for request, since in self.waiting.items():

@@ -79,6 +79,7 @@ MISTAKES = {
     "a random key": Mistake(2, "different key: paid twice", {KEY: "str(uuid.uuid4())", "import json": "import json, uuid"}),
     "the key comes from `hash`": Mistake(2, "different key: paid twice", {KEY: "str(hash((self.name, step)))"}),
     "the key is only the step": Mistake(2, "order-6", {KEY: "str(step)"}),
+    "the parts of a key run together": Mistake(2, "order-71", {KEY: "self.name + str(step)"}),
     "the key is the arguments": Mistake(2, "never done", {KEY: 'f"{self.name}/{name}/{args}"'}),
     "each attempt has its own key": Mistake(3, "paid twice", {"args, key)": "args, key + str(len(failures)))"}),
     "attempts are counted in memory": Mistake(3, "attempt no. 5", {
@@ -103,20 +104,26 @@ MISTAKES = {
     "acknowledges before it writes": Mistake(6, "lost", {KNOWN: f"self.world.ack(id)\n            {KNOWN}"}),
     "never acknowledges": Mistake(6, "never been acknowledged", {"self.world.ack(id)": "pass"}),
     "a repeat is not acknowledged": Mistake(6, "never been acknowledged", {"self.world.ack(id)": "    self.world.ack(id)"}),
+    "only a repeat is not acknowledged": Mistake(6, "the repeat of `m1`", {
+        "self.world.ack(id)": 'self.world.now() - self.journal.records[0]["time"] >= 20 and id == "m1" or self.world.ack(id)'}),
     "a repeat is taken for news": Mistake(6, "delivered twice", {KNOWN: "if True:"}),
     "repeats are known by their body": Mistake(6, "lost", {KNOWN: 'if not self.journal.find(kind="mail", body=body):'}),
     "the topic is ignored": Mistake(6, "wrong `receive`", {'find(kind="mail", topic=topic)': 'find(kind="mail")'}),
     "any wake-up ends a sleep": Mistake(6, "early", {"while self.world.now() < due": "if self.world.now() < due"}),
     "never syncs": Mistake(7, "loses power", {SYNC: "pass"}),
     "a message is acknowledged before the sync": Mistake(7, "lost", {SYNC: f'record["kind"] == "mail" or {SYNC}'}),
-    "the torn record is left in place": Mistake(7, "Process 3", {"world.truncate(good)": "pass"}),
+    "the torn record is left in place": Mistake(7, "without cutting all of it off", {"world.truncate(good)": "pass"}),
     "what was read is taken to be synced": Mistake(7, "Process 3", {"        world.sync()": "        pass"}),
     "a newline is taken for a whole record": Mistake(7, "zeros", {FRAMED: 'not line.endswith(b"\\n")'}),
+    "no checksum": Mistake(7, "One byte", {FRAMED: 'not line.endswith(b"\\n") or 0 in line'}),
     "a record without its newline counts": Mistake(7, "last byte", {FRAMED: "line.rstrip() != frame(line[9:].rstrip()).rstrip()"}),
     "replay answers the first branch first": Mistake(8, "opposite order", {
         "recorded.pop(0) if recorded else":
         'next((each for step in self.waiting for each in recorded if each["step"] == step), None) or'}),
     "results come in the order of arrival": Mistake(8, "order of the branches", {"sorted(results)": "results"}),
+    "waits for the latest sleep": Mistake(8, "590 s late", {"min(self.alarms": "max(self.alarms"}),
+    "a gather of nothing hangs": Mistake(8, "no branches", {"if not branches:": "if False:"}),
+    "gather is not awaited": Mistake(8, "drop the `async`", {"    def gather": "    async def gather"}),
     "only one branch is tried": Mistake(8, "hand it over", {"self.waiting.items():": "[*self.waiting.items()][:1]:"}),
     "hash modulo the number of nodes": Mistake(9, "from one old node to another", {OWNERS: MODULO + OWNERS}),
     "the ring uses `hash`": Mistake(9, "Another process", {"int.from_bytes(hashlib.sha256(text.encode()).digest())": "hash(text)"}),
@@ -134,6 +141,9 @@ MISTAKES = {
     "waits for all three": Mistake(11, "majority has been up", {"held.values()) >= self.majority": "held.values()) >= 3"}),
     "the heir trusts its own copy": Mistake(11, "lacks", {BEST: "self.copy()"}),
     "copies are kept in memory": Mistake(11, "restarts", {"self.net.save(self.log)": "pass"}),
+    "the owner does not save": Mistake(11, "a restarts", {"append(value)\n            self.save()": "append(value)"}),
+    "a late packet shortens a copy that is sent at every tick": Mistake(11, "held up", {
+        'max(self.copy(), message["copy"])': 'message["copy"]', " and self.held.get(peer, -1) < len(self.log)": ""}),
     "a late packet shortens a copy": Mistake(11, "held up", {'max(self.copy(), message["copy"])': 'message["copy"]'}),
     "an old epoch is obeyed": Mistake(12, "lacks", {
         REFUSE: "if False:", '"stored", length=': '"stored", epoch=message["epoch"], length='}),
@@ -141,6 +151,8 @@ MISTAKES = {
     "refuses old questions, but believes old answers": Mistake(12, "held up", {
         REFUSE: 'if message["epoch"] < self.promised and kind in ("ask", "store"):'}),
     "the longest log wins": Mistake(12, "lacks", {BEST: "max(self.copies.values(), key=lambda copy: copy[1])"}),
+    "the promise is saved late": Mistake(12, "restarts", {'"follower"\n            self.save()': '"follower"'}),
+    "a candidate forgets its own epoch": Mistake(12, "a restarts", {"the same epoch\n        self.save()": "the same epoch"}),
     "the promise is not saved": Mistake(12, "restarts", {"self.promised, self.written])": "self.written, self.written])"}),
 }
 # fmt: on

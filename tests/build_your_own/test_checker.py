@@ -46,6 +46,8 @@ def test_a_mistake_is_caught_and_explained(name: str) -> None:
         STAGES[stage].search(Program("mine.py", edited(solution(stage), edits)))
     assert words in caught.value.story
     assert len(caught.value.story) <= 700
+    if timeline := caught.value.timeline:
+        assert not timeline.events[-1].words.endswith(" no"), "the picture's last line is cut short"
 
 
 @pytest.mark.slow
@@ -96,9 +98,9 @@ def test_the_finale_needs_every_part(files: dict[str, str], words: str) -> None:
 @pytest.mark.parametrize(
     ("source", "words"),
     [
-        ("x = 1\ndef f(:", "is not Python at line 2, `def f(:`"),
+        ("x = 1\ndef f(:", "has a syntax error at line 2, `def f(:`"),
         ("\ufeffx = 1\r\nx / 0\r\n", "line 2, `x / 0`, with ZeroDivisionError"),
-        ("\0", "is not Python"),
+        ("\0", "null bytes"),
         ("'\ud800'", "is not Python"),
         ("", "finds no"),
         ("while True: print('x')", "never leaves the loop at line 1"),
@@ -139,6 +141,10 @@ def test_the_picture_of_a_cluster_has_every_packet() -> None:
     titles = [title.text or "" for title in ElementTree.fromstring(verdict.picture()).iter("title")]
     assert verdict.timeline and len(titles) == len(verdict.timeline.packets) == verdict.text(full=True).count(" -> ")
     assert any("a -> b (lost)" in title for title in titles)
+
+
+def test_a_terminal_shows_the_packets_between_the_accuser_and_the_accused() -> None:
+    assert set(re.findall(r"(\w) -> (\w)", verdict_on(10, solution(9)).text())) == {("a", "c"), ("c", "a")}
 
 
 def test_the_library_and_the_checker_do_not_load_each_other() -> None:

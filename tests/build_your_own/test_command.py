@@ -60,8 +60,9 @@ def test_a_file_that_is_not_utf8_is_named(tmp_path: Path) -> None:
         (solution(8), 0, "One payment, one parcel."),
         (Path(__file__).with_name("other_engine.py").read_text("utf8"), 0, "One payment, one parcel."),
         (solution(1), 1, "That should have been one payment"),
+        (solution(4), 1, "the sleep began again"),
     ],
-    ids=["book", "other", "no keys"],
+    ids=["book", "other", "no keys", "no timers"],
 )
 def test_an_engine_is_killed_for_real(tmp_path: Path, source: str, status: int, words: str) -> None:
     (tmp_path / "engine.py").write_text(f"{source}\nprint('李', end='')\n", "utf-8-sig", newline="\r\n")
@@ -136,7 +137,7 @@ def test_a_folder_of_submissions_becomes_a_table(tmp_path: Path) -> None:
         "broken.ipynb": ("0", "broken.ipynb is not a notebook"),
         "loop": ("0", "never leaves the loop"),
         "notebook": ("2", "Stage 3"),
-        "syntax": ("0", "is not Python at line 1"),
+        "syntax": ("0", "syntax error at line 1"),
         "two": ("0", "2 versions of engine.py"),
         "untouched": ("0", "No engine or cluster"),
     }
