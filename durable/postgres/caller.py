@@ -38,7 +38,7 @@ from durable.postgres.connections import Run, RunAsync, async_runner, demand_awa
 from durable.postgres.database import SYNCHRONOUS, in_schema
 from durable.postgres.reading import Reading
 from durable.postgres.schema import check_version
-from durable.postgres.slips import INSERT, Slip, columns
+from durable.postgres.slips import INSERT, Slip
 from durable.workflows.definition import Workflow
 from durable.world import SystemEntropy
 
@@ -231,4 +231,4 @@ def _read(workflow_id: str) -> Script[Reading]:
 
 
 def _leave(request: OfOne[Any]) -> Script[None]:
-    yield _INSERT_DURABLY, columns([Slip.of(request, _ENTROPY.random_bytes(16), keys.partition_of(request.about), request.about)])
+    yield _INSERT_DURABLY, Slip.of(request, _ENTROPY.random_bytes(16), keys.partition_of(request.about), request.about)

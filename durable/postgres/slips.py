@@ -37,12 +37,13 @@ log = logging.getLogger("durable")
 LOOK_S = 0.1
 """How often an owner looks for requests that came without a notification."""
 
-_INTO = """
-    insert into durable.requests as r (token, partition, workflow_id, workflow, body, asker)
-    select * from unnest(%s::bytea[], %s::smallint[], %s::text[], %s::text[], %s::bytea[], %s::bigint[])"""
-INSERT = f"{_INTO} on conflict (token) do nothing"
+_INTO = "insert into durable.requests as r (token, partition, workflow_id, workflow, body, asker)"
+INSERT = f"{_INTO} values (%s, %s, %s, %s, %s, %s)"
+"""For the application's connection. It takes no arrays, because settings such as ``array_nulls`` change their meaning."""
 # On a conflict this locks the row even if it changes nothing. That is a write, so the commit waits for synchronous replicas.
-_LEAVE = f"{_INTO} {TAKE_OVER} and excluded.workflow is not null"
+_LEAVE = f"""
+    {_INTO} select * from unnest(%s::bytea[], %s::smallint[], %s::text[], %s::text[], %s::bytea[], %s::bigint[])
+    {TAKE_OVER} and excluded.workflow is not null"""
 _NOTIFY = f"""
     select {LIGHTLY}, pg_notify('durable_' || session, 'asked')
     from durable.partitions where partition = any(%s::smallint[]) and session > 0 group by session"""

@@ -13,6 +13,7 @@ import durable
 
 require()
 import postgres_app as app
+import psycopg
 
 from durable import postgres
 from durable.postgres import poolers
@@ -44,9 +45,12 @@ async def test_the_applications_sessions_are_untouched(server: Any, pooler: Any)
             assert await (await client.submit(app.pg_everything, "durable")) == [1, 0, 1, 2]
             assert await (await client.submit(app.pg_transfer, ("durable", 4))) == 4
             handle = await client.submit(app.pg_collects, workflow_id=f"it's 100% {{odd}}, \\ {url}")
+            for message, factory in (("by libpq", psycopg.Cursor), ("in the text", psycopg.ClientCursor)):
+                with own.connect(cursor_factory=factory) as connection:
+                    postgres.send(connection, handle.workflow_id, "mail", message)
             for message in ("\\'; %s", "end"):
                 await handle.send("mail", message)
-            assert await handle == ["\\'; %s"]
+            assert await handle == ["by libpq", "in the text", "\\'; %s"]
             assert sessions() == before
 
 
