@@ -30,7 +30,7 @@ def test_it_is_short_and_its_first_screen_builds_the_book_and_runs_the_tests() -
 
 
 def test_the_gate_runs_every_shell_block_as_it_is_printed() -> None:
-    patterns = re.findall(r"^ *as_printed '(.+?)'", (ROOT / ".ci/run").read_text("utf8"), re.MULTILINE)
+    patterns = re.findall(r"\bas_printed '(.+?)'", (ROOT / ".ci/run").read_text("utf8"), re.MULTILINE)
     taken = [next(line for line in README.splitlines() if re.search(pattern, line)) for pattern in patterns]
     assert sorted(taken) == sorted(block.strip() for block in blocks("sh"))
 
