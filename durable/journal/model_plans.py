@@ -1,7 +1,7 @@
 """Works out once for each pydantic model how to write its values fast, and whether they need to be read back.
 
 Most models hold only text, numbers, dates, lists and other such models, and their JSON is simply their fields. For such a class,
-a `Plan` turns pydantic's schema into one small writer for each field. The writer checks that its value has exactly the
+a `ModelPlan` turns pydantic's schema into one small writer for each field. The writer checks that its value has exactly the
 declared type, because a model's fields can be changed after it is validated. A value that passes comes back unchanged, unless the
 schema also has validators, constraints or aliases.
 
@@ -43,7 +43,7 @@ class Unusual(TypeError):
     """A schema has a part that no plan covers, or a value is not of exactly its declared type."""
 
 
-class Plan:
+class ModelPlan:
     """How to write the values of one schema. Raises `Unusual` if the schema has a part that only pydantic can write."""
 
     def __init__(self, schema: Schema, sort: Sort) -> None:

@@ -20,7 +20,7 @@ import msgspec
 
 from durable.journal import moments
 from durable.journal.hints import bare, kept
-from durable.journal.model_plans import Plan, Sort
+from durable.journal.model_plans import ModelPlan, Sort
 
 _encode = msgspec.json.Encoder().encode
 ReadPart = Callable[[Any, Any, bool], Any]
@@ -41,9 +41,9 @@ def _adapter(kind: Any) -> tuple[Any, dict[str, bool]]:
 
 
 @kept
-def _plan(kind: Any, sort: Sort) -> Plan | None:
+def _plan(kind: Any, sort: Sort) -> ModelPlan | None:
     try:
-        return Plan(_adapter(kind)[0].core_schema, sort)
+        return ModelPlan(_adapter(kind)[0].core_schema, sort)
     except TypeError:  # `Unusual`, or pydantic's own error for a class that is not fully defined
         return None
 
