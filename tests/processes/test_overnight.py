@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
-from signal import SIGKILL, SIGTERM
+from signal import SIGTERM
 from typing import Any
 
 import pytest
@@ -22,7 +22,7 @@ from fleets import DURABLE, PATIENCE_S, SECRET, Fleet, eventually, order
 import durable
 from durable.cluster import ClusterClient
 from durable.errors import TooManyClients
-from durable.system import raise_file_limit
+from durable.system import KILL, raise_file_limit
 
 pytestmark = [
     pytest.mark.slow,
@@ -46,7 +46,7 @@ def test_a_rolling_restart_with_a_crash_in_the_middle_does_every_order(fleet: Fl
     def operate() -> None:
         orders_flow()
         assert fleet.end(1, SIGTERM) == 0
-        fleet.end(3, SIGKILL)
+        fleet.end(3, KILL)
         fleet.start(1)
         orders_flow()  # n1 and n2 are a majority only if n1 has kept its vote
         fleet.start(3)
@@ -89,9 +89,9 @@ def test_orders_flow_with_a_thousand_clients_and_a_node_that_dies(fleet: Fleet, 
                 await stack.enter_async_context(client)
             for first in range(0, 1_000, 100):  # only to n1: keeping 3,000 links alive would swamp this one process
                 await asyncio.gather(*(client._peers.link(client._seeds[0]) for client in clients[first : first + 100]))
-            fleet.end(2, SIGKILL)
+            fleet.end(2, KILL)
             fleet.start(2, "--preset", "default")  # it needs new links to the crowded node
-            fleet.end(3, SIGKILL)
+            fleet.end(3, KILL)
             await asyncio.gather(*(order(client, f"order-{number}") for number, client in enumerate(clients[::20])))
             await order(await stack.enter_async_context(fleet.client()), *"newcomer")
 
@@ -231,7 +231,7 @@ def test_an_operator_restores_a_folder_replaces_a_dead_node_and_lets_another_lea
     fleet.start(4)
     eventually(lambda: len(fleet.until_healthy()["voters"]) == 4)
 
-    fleet.end(1, SIGKILL)
+    fleet.end(1, KILL)
     shutil.rmtree(fleet.folder / "n1.db")
     backup.rename(fleet.folder / "n1.db")
     fleet.start(1)

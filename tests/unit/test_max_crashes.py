@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import needs
 import pytest
 from nodes import HeldLog, in_virtual_time, open_node
 
@@ -45,6 +46,7 @@ asyncio.run(main())
 """
 
 
+@needs.posix
 @pytest.mark.slow
 def test_a_killer_among_forty_costs_three_processes_and_one_execution(tmp_path: Path) -> None:
     lives = [

@@ -204,15 +204,16 @@ def test_after_a_failed_fsync_nobody_says_that_nothing_is_lost(
 
 
 FILL_AND_DIE = """
-    import os, random, signal, sys
+    import os, random, sys
     from durable.storage import open_store
+    from durable.system import KILL
     store = open_store(sys.argv[1])
     noise = random.Random(1)
     for number in range(1_000):
         store.write([(b"%06d" % number, noise.randbytes(200))])
     store.sync()
     print("synced", flush=True)
-    os.kill(os.getpid(), signal.SIGKILL)
+    os.kill(os.getpid(), KILL)
 """
 
 
@@ -343,7 +344,7 @@ def tar(folder: Path, backup: Path) -> None:
     subprocess.run(f"tar -C {folder} -c . | tar -C {backup} -x", shell=True, check=True)
 
 
-@pytest.mark.parametrize("back_up", [checkpoint, bare_copy, tar, shutil.copytree])
+@pytest.mark.parametrize("back_up", [checkpoint, bare_copy, pytest.param(tar, marks=needs.posix), shutil.copytree])
 def test_a_backup_opens_whoever_made_it(back_up: Callable[[Path, Path], object], tmp_path: Path) -> None:
     for rows in ([(b"k", b"v")], [(b"l", b"v")]):
         store = open_engine("rocksdb", tmp_path / "store")
