@@ -21,6 +21,8 @@ import psycopg
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.db import IntegrityError, connection, connections, models, transaction
+from sqlalchemy import text
+from sqlalchemy.orm import Session
 
 import durable
 import durable.postgres
@@ -55,11 +57,11 @@ def add(name: str) -> None:
     Entry.objects.create(name=name)
 
 
-def note(text: str) -> int:
+def note(line: str) -> int:
     """Leave a note that no rollback removes, and return how often it is there."""
     with (FOLDER / "notes").open("a") as notes:
-        print(text, file=notes)
-    return (FOLDER / "notes").read_text().splitlines().count(text)
+        print(line, file=notes)
+    return (FOLDER / "notes").read_text().splitlines().count(line)
 
 
 def run_sql(alias: str, statement: str) -> Any:
@@ -69,6 +71,7 @@ def run_sql(alias: str, statement: str) -> Any:
 
 
 def counts() -> int:
+    note("ran")
     return run_sql("default", f"select count(*) from {SCHEMA}.entries")
 
 
@@ -177,6 +180,13 @@ def blocking(db: Any, name: str) -> Any:
 @durable.transaction
 async def on_loop(db: Any, name: str) -> Any:
     return await sync_to_async(body(name))()
+
+
+@durable.transaction(session=Session)
+def with_a_session(session: Session, name: str) -> Any:
+    with session:  # closing it rolls back to a savepoint
+        session.execute(text("select 1"))
+        return body(name)()
 
 
 @durable.transaction

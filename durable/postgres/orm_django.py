@@ -5,6 +5,7 @@ stand-in, which behaves as if it were inside ``atomic``. Its first query decides
 
 - If the alias names the step's database, the stand-in uses the step's connection, with the alias's role, search path and time zone.
 - Any other alias can be read, but a write raises `NotAllowedHere`, because it would survive a rollback of the step.
+- In a step that has a SQLAlchemy session, Django may only read: the session's rollback would undo its writes without a word.
 
 Contexts follow ``sync_to_async`` and ``asyncio.to_thread``, so the same holds for an ``async def``. A thread that the body starts
 by other means has no context, and so Django's ordinary connection.
@@ -20,13 +21,13 @@ import functools
 import re
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 import psycopg
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
-from django.db import connections
+from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.transaction import TransactionManagementError
 from django.utils.asyncio import async_unsafe
 from psycopg.adapt import AdaptersMap
@@ -63,6 +64,32 @@ _PROFILES: dict[str, _Profile] = {}
 """What the latest ordinary connection of each alias has shown."""
 _JOINED: WeakKeyDictionary[Database, dict[str, _Profile]] = WeakKeyDictionary()
 """The aliases that are known to name each database."""
+_LEARNING = threading.Lock()
+
+
+def is_prepared() -> bool:
+    return _learn_default.cache_info().currsize > 0
+
+
+def prepare() -> None:
+    """Find out how Django connects, before a step holds a connection. Later, a full pooler may have none left for Django."""
+    with _LEARNING:
+        _learn_default()
+
+
+@functools.cache
+def _learn_default() -> None:
+    # Whatever is wrong with Django's settings or its server is told to the first step that uses it.
+    with suppress(Exception), closing(connections.create_connection(DEFAULT_DB_ALIAS)) as own:
+        if own.vendor == "postgresql":
+            _PROFILES[DEFAULT_DB_ALIAS] = _profile_of(own)
+
+
+def _profile_of(own: Any) -> _Profile:
+    with own.cursor() as cursor:
+        cursor.execute(_PROFILE)
+        place, role, path, zone = cursor.fetchone()
+    return _Profile(place, {"role": role, "path": path, "zone": zone}, own.connection.adapters, own.connection.cursor_factory)
 
 
 def _compare(connection: psycopg.Connection[Any], profile: _Profile) -> bool | None:
@@ -74,8 +101,9 @@ def _compare(connection: psycopg.Connection[Any], profile: _Profile) -> bool | N
 class _Step:
     """One run of a body."""
 
-    def __init__(self, db: Any, database: Database, loop: asyncio.AbstractEventLoop | None) -> None:
+    def __init__(self, db: Any, database: Database, loop: asyncio.AbstractEventLoop | None, has_session: bool) -> None:
         self.db = db
+        self.has_session = has_session
         self.database = database
         self.loop = loop
         """The loop that ``db`` belongs to, if it is async."""
@@ -124,9 +152,9 @@ _STEP: contextvars.ContextVar[_Step | None] = contextvars.ContextVar("durable_st
 
 
 @contextmanager
-def joined(db: psycopg.Connection[Any], database: Database, hooks: list[Callable[[], Any]]) -> Iterator[None]:
+def joined(db: psycopg.Connection[Any], database: Database, hooks: list[Callable[[], Any]], has_session: bool) -> Iterator[None]:
     """Make Django use ``db`` within the block. What must wait for the commit goes into ``hooks``."""
-    step = _Step(db, database, None)
+    step = _Step(db, database, None, has_session)
     try:
         with step.current():
             yield
@@ -138,9 +166,11 @@ def joined(db: psycopg.Connection[Any], database: Database, hooks: list[Callable
 
 
 @asynccontextmanager
-async def joined_async(db: AsyncConnection, database: Database, hooks: list[Callable[[], Any]]) -> AsyncIterator[None]:
+async def joined_async(
+    db: AsyncConnection, database: Database, hooks: list[Callable[[], Any]], has_session: bool
+) -> AsyncIterator[None]:
     """Like `joined`, for an ``async def``."""
-    step = _Step(db, database, asyncio.get_running_loop())
+    step = _Step(db, database, asyncio.get_running_loop(), has_session)
     # Without a thread of its own, a step that waits for a row lock would hold up the step that has the lock.
     async with ThreadSensitiveContext():
         try:
@@ -180,6 +210,11 @@ class _Handler:
 
 def _refuse_writes(execute: Callable[..., Any], sql: object, params: object, many: bool, context: dict[str, Any]) -> Any:
     if (step := _STEP.get()) is not None and isinstance(sql, str) and _WRITES.match(sql):
+        if step.has_session:
+            raise NotAllowedHere(
+                "this transaction has a SQLAlchemy session, whose rollback would undo Django's writes too. Write through one ORM "
+                "in each step."
+            )
         connection = context["connection"]
         why = getattr(connection, "why_apart", "is another database")
         raise NotAllowedHere(
@@ -223,6 +258,7 @@ class _StandIn:
             self.own.set_autocommit(False)
             connection = self.own.connection
             connection.execute("set transaction read only")  # for the writes that do not look like writes
+        if self.profile is None or self.step.has_session:
             self.execute_wrappers.insert(0, _refuse_writes)
         connection.execute(f"savepoint django_{id(self)}")
         self.connection = connection
@@ -245,10 +281,7 @@ class _StandIn:
     def _connect_own(self: Any) -> _Profile:
         self.own = own = connections.create_connection(self.alias)
         own.inc_thread_sharing()
-        with own.cursor() as cursor:
-            cursor.execute(_PROFILE)
-            place, role, path, zone = cursor.fetchone()
-        return _Profile(place, {"role": role, "path": path, "zone": zone}, own.connection.adapters, own.connection.cursor_factory)
+        return _profile_of(own)
 
     def savepoint_rollback(self: Any, sid: str) -> None:
         super().savepoint_rollback(sid)  # type: ignore[misc]

@@ -51,6 +51,9 @@ _DATABASE = re.compile(
     | ^ \w+ = .* \s (?: user | port | sslmode ) =
     | ^ (?://)? [^/\s:@]+ : (?![/\\]) \S* @ [\w.-]+ (?: :\d | / )  # a URL without its scheme
     | ^ [\w.@-]+ : (?:5432|6432|6543) /
+    | ^ (?: localhost | [\w-]+ (?:\.[\w-]+){2,} ) : \d+ /
+    | ^ [\w.*/-]+ : (?:\d{4,5}|\*) (?: : [^:/]+ ){2} : .  # a line of .pgpass
+    | pgpassword \s* = | ["'] password ["'] \s* : | ^ psql \s+ -  # a command, or a secret in JSON
     """
 )
 _PLACE = r"(?:(?:\[[^\]]*\]|[\w.%-]*)(?::\d*)?(?:,|(?=/|$)))+(?:/[^=;]*)?"

@@ -45,6 +45,11 @@ DAMAGED = [
     "host={folder} password=a hunter2",
     "host={folder} password='a dbname=hunter2",
     f"/srv/app/{URL}",
+    '{{"username":"app","password":"hunter2","host":"db.invalid","port":5433}}',
+    "PGPASSWORD=hunter2 psql -h db.invalid -U app shop",
+    "psql -h db.invalid -U app shop",
+    "db.invalid:5433:shop:app:hunter2",
+    "db.example.invalid:5433/shop",
 ]
 
 

@@ -99,6 +99,10 @@ def test_async_steps_share_their_connection_with_django_and_wait_for_each_others
     assert shop.db.one("select details from durable.entries") == 8
 
 
+def test_django_only_reads_in_a_step_that_has_a_session(shop: Shop) -> None:
+    assert [shop.submit("with_a_session", body).result(90) for body in ("writes", "counts")] == ["NotAllowedHere", 0]
+
+
 def test_a_thread_cannot_write_after_its_step_has_ended(shop: Shop) -> None:
     assert shop.submit("outlives", "late").result(90) == "FunctionTimeout"
     (shop.folder / "go").touch()
@@ -117,6 +121,7 @@ def test_a_write_happens_once_when_workers_are_killed_before_and_after_the_commi
 def test_django_joins_through_a_pooler_that_has_no_session_to_spare(tmp_path: Path, pooler: Callable[..., Pooler]) -> None:
     with closing(Shop(tmp_path, pooler("default_pool_size = 1"))) as shop:
         assert [shop.submit(kind, "counts").result(90) for kind in ("blocking", "on_loop")] == [0, 0]
+        assert shop.notes() == ["ran", "ran"]
 
 
 def test_it_is_logged_if_django_is_first_imported_inside_a_step(db: Schema) -> None:
