@@ -13,9 +13,8 @@ import re
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import redirect_stderr, redirect_stdout, suppress
-from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from byo.stages import CLUSTER, ENGINE, STAGES, progress
 from byo.timeline import clipped, first_sentence, printable
@@ -134,7 +133,8 @@ def verdicts(part: str, sources: dict[str, str], limit_s: float) -> Iterator[tup
         receiver.close()
 
 
-def report(part: str, sources: dict[str, str], sender: Connection) -> None:
+def report(part: str, sources: dict[str, str], sender: Any) -> None:
+    """Send each verdict through a pipe, whose class differs from system to system."""
     with Path(os.devnull).open("w", encoding="utf8") as void, redirect_stdout(void), redirect_stderr(void), suppress(BaseException):
         for verdict in progress(PARTS[part], sources):
             sender.send((verdict.passed, verdict.said))

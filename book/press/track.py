@@ -98,5 +98,6 @@ class Solution(OfAStage):
                 lines = list(difflib.unified_diff(before[name].splitlines(), source.splitlines(), n=2, lineterm=""))[3:]
                 change = "\n".join(" ..." if line.startswith("@@") else line for line in lines)
                 made.append(nodes.literal_block(change, change, language="diff"))
-                made += around(tag("details", tag("summary", f"The whole of {name}"), MIDDLE), program(source))
+                folded = tag("details", tag("summary", f"The whole of {name}"), MIDDLE, class_="book-whole-file")
+                made += around(folded, program(source))
         return made + shown(verdict)
