@@ -2,7 +2,7 @@
 
     {published}`the download <build-your-own.zip>`     links to a file that the build puts beside the pages
 
-    ```{exercises} ..                                  lists every `exercise` in that folder of pages
+    ```{exercises} ..                                  lists every `exercise` below that folder of pages
     ```
 """
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 import zipfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from bookstitch.files import files
@@ -50,20 +51,25 @@ class Published(ReferenceRole):
         return [nodes.reference("", self.title, refuri=relative_uri(self.env.docname, self.target))], []
 
 
+def exercises_in(folder: Path) -> Iterator[tuple[str, str, str]]:
+    """Yield the title of each exercise below a folder, its address from there, and the subject of its page."""
+    for page in folder.rglob("*.md"):
+        text = page.read_text("utf8")
+        for block in EXERCISE.findall(text):
+            options = dict(re.findall(r"^:(\w+): *(.*)$", block, re.MULTILINE))
+            subject = re.findall(r"^# (?:\d+\. )?([^:\n]*)", text, re.MULTILINE)[0]
+            yield options["title"], f"{page.relative_to(folder).with_suffix('.html').as_posix()}#{options['name']}", subject
+
+
 class Exercises(SphinxDirective):
     required_arguments = 1
 
     def run(self) -> list[nodes.Node]:
-        found = []
-        for page in Path(self.env.relfn2path(self.arguments[0])[1]).glob("*.md"):
+        folder = Path(self.env.relfn2path(self.arguments[0])[1])
+        for page in folder.rglob("*.md"):
             self.env.note_dependency(str(page))
-            text = page.read_text("utf8")
-            for block in EXERCISE.findall(text):
-                options = dict(re.findall(r"^:(\w+): *(.*)$", block, re.MULTILINE))
-                heading = re.findall(r"^# (?:\d\. )?([^:\n]*)", text, re.MULTILINE)[0]
-                found.append((options["title"], f"{self.arguments[0]}/{page.stem}.html#{options['name']}", heading))
         listing = nodes.bullet_list(classes=["simple"])
-        for title, address, heading in sorted(found):
-            link = nodes.reference("", title.removeprefix("Exercise "), refuri=address)
-            listing += nodes.list_item("", nodes.paragraph("", "", link, nodes.Text(f" ({heading})")))
+        for title, address, subject in sorted(exercises_in(folder)):
+            link = nodes.reference("", title.removeprefix("Exercise "), refuri=f"{self.arguments[0]}/{address}")
+            listing += nodes.list_item("", nodes.paragraph("", "", link, nodes.Text(f" ({subject})")))
         return [listing]
