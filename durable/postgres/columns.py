@@ -19,6 +19,7 @@ import msgspec
 from msgspec.structs import replace
 
 from durable.journal import keys
+from durable.journal.bounds import is_deeper
 from durable.journal.codec import CorruptRow, pack, unpack_row
 from durable.journal.entries import Command, Completion, EntryType, Failure, Row, Start, Status, StatusRow
 from durable.storage.node import STATUS_ROW
@@ -30,6 +31,8 @@ RANGES = "select * from durable.ranges(%s::bytea[], %s::bytea[])"
 _POSITION = struct.Struct(">8sII")
 """The end of a journal row's key: incarnation, run and row number."""
 _UNREADABLE = (CorruptRow, ValueError)
+_JSON_DEPTH_MAX = 1_000
+"""Python 3.14 reads JSON that is deep enough to overflow the server's stack."""
 _check_json = msgspec.json.Decoder(msgspec.Raw).decode
 
 
@@ -56,7 +59,7 @@ def text(value: str) -> str:
 
 def _json(data: bytes | None) -> str | None:
     """Return a value for a json column, or None if the database would refuse it."""
-    if data is None:
+    if data is None or (len(data) > _JSON_DEPTH_MAX and is_deeper(data, _JSON_DEPTH_MAX)):
         return None
     try:
         _check_json(data)
