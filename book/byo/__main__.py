@@ -65,7 +65,7 @@ def grade(given: argparse.Namespace) -> bool:
         print(line, flush=True)
     for path in entries:
         if path not in found:
-            print(f"not graded, since it is no folder, .py file or notebook: {printable(path.name)}", file=sys.stderr)
+            print(f"not graded, since it is not a folder, a .py file or a notebook: {printable(path.name)}", file=sys.stderr)
     if given.csv:
         grading.save(grades, given.csv)
     return True

@@ -16,7 +16,7 @@ from byo.world import START, State, World
 
 
 class Story(NamedTuple):
-    """What has happened before a process starts."""
+    """The state of the world when a process starts."""
 
     scenario: Scenario
     state: State

@@ -74,7 +74,7 @@ def programs(path: Path) -> Iterator[tuple[str, str]]:
 
 
 def sources_of(submission: Path, notes: list[str]) -> dict[str, str]:
-    """Return a submission's engine and cluster. An untouched starting file is no work, and two versions are not guessed between."""
+    """Return a submission's engine and cluster. An untouched starting file does not count, nor do two rival versions."""
     versions: dict[str, dict[str, tuple[Path, str]]] = {ENGINE: {}, CLUSTER: {}}
     for path in files_of(submission):
         try:

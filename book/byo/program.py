@@ -1,4 +1,4 @@
-"""The reader's file, loaded afresh for each simulated process. The guards here are for honest mistakes; they are no sandbox."""
+"""The reader's file, loaded afresh for each simulated process. The guards here are for honest mistakes; they are not a sandbox."""
 
 from __future__ import annotations
 

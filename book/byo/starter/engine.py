@@ -10,7 +10,7 @@ def ask(*request):
 
 
 class Context:
-    """What a workflow can ask for."""
+    """The requests that a workflow can make."""
 
     def call(self, name, *args):
         return ask("call", name, *args)
