@@ -16,7 +16,7 @@ from byo.world import START, State, World
 
 
 class Story(NamedTuple):
-    """The state of the world when a process starts."""
+    """The events so far, and the state that they leave for the next process."""
 
     scenario: Scenario
     state: State
