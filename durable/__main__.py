@@ -1,7 +1,4 @@
-"""``python -m durable`` is ``durable``.
-
-Read next: `durable.ui`.
-"""
+"""``python -m durable`` is ``durable``."""
 
 from durable.cli import main
 

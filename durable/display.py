@@ -1,7 +1,4 @@
-"""The methods by which a notebook shows this library's objects. They import `durable.notebook.results`, which draws them.
-
-Read next: `durable.ipython`.
-"""
+"""The methods by which a notebook shows this library's objects. They import `durable.notebook.results`, which draws them."""
 
 from __future__ import annotations
 

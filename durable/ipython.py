@@ -1,8 +1,6 @@
 """Errors in a notebook: each is shown once, with the reader's own lines and without this library's.
 
 Importing `durable` in IPython calls `install`. It changes only how an error is shown, and ``%tb`` still shows every frame.
-
-Read next: `durable.sim`.
 """
 
 from __future__ import annotations

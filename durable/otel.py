@@ -15,8 +15,6 @@ No span covers a whole workflow, because it would stay open for days and be lost
 trace that links to the old one, so that no trace grows for ever.
 
 A span that the workflow's own code makes belongs to the same trace. If it begins during a replay, it is not sampled.
-
-Read next: `durable.prometheus`.
 """
 
 from __future__ import annotations

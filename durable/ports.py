@@ -6,8 +6,6 @@ are handed a world that implements these ports: the real one (disk, sockets, wal
 seeded faults). Nothing else in ``durable`` reads a clock, draws a number at random without a seed, or opens a file or a socket,
 and ``tests/test_house.py`` holds it to that. It knows two exceptions, which the engine never meets: the command line reads the
 journals that it is given, and a `LocalCluster` makes folders for its nodes.
-
-Read next: `durable.world`.
 """
 
 from __future__ import annotations

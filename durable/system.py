@@ -5,8 +5,6 @@ equivalent elsewhere. Branches test ``sys.platform`` itself, so that ``mypy --pl
 
 Limits: Windows cannot sync the names in a folder, and relies on the journal of NTFS for them. Only Linux ends a paused child whose
 parent was killed.
-
-Read next: `durable.journal`.
 """
 
 from __future__ import annotations

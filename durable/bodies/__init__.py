@@ -2,6 +2,4 @@
 
 In reading order: `runner` (attempts, timeouts, cancellation), `endings`, `threads`, `django` (its connections), `processes`,
 `still` (the warning about a stuck queue). `durable.runtime.calls` decides what happens to a result.
-
-Read next: `durable.bodies.runner`.
 """

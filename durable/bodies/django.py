@@ -2,8 +2,6 @@
 
 Django keeps a connection for each thread, and the threads of functions last. Without this, a connection that the database has
 dropped would fail every later function in its thread. Nothing here imports Django: a program that has not done so pays a look-up.
-
-Read next: `durable.bodies.processes`.
 """
 
 from __future__ import annotations

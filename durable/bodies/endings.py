@@ -4,8 +4,6 @@ A program that ends also ends its functions, in many ways: ``asyncio.run`` cance
 body has started, an executor accepts no more work. The exception that a body raises then says nothing about its call: a restart of
 the server does not mean that the payment was declined. So such an ending is doubtful, and nothing is recorded until the program has
 run for another `LIVES_ON_S`. If the program ends before that, the next process runs the call again, as after a crash.
-
-Read next: `durable.bodies.threads`.
 """
 
 from __future__ import annotations

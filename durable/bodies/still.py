@@ -1,7 +1,4 @@
-"""Warns about a queue that does not move: once, and again only after the queue has been empty.
-
-Read next: `durable.storage`.
-"""
+"""Warns about a queue that does not move: once, and again only after the queue has been empty."""
 
 from __future__ import annotations
 

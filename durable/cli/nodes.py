@@ -2,8 +2,6 @@
 
 They ask the nodes directly (`durable.cluster.ask`), so they answer even if the cluster has no majority, or no room for clients.
 The cluster's code is imported only when one of them runs, because the other commands start faster without it.
-
-Read next: `durable.__main__`.
 """
 
 from __future__ import annotations

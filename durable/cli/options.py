@@ -5,8 +5,6 @@
 >>> limit_of("-1")
 Traceback (most recent call last):
 argparse.ArgumentTypeError: '-1' is not a limit; give a number from 0 to 9,223,372,036,854,775,807
-
-Read next: `durable.cli.output`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """The output of the command line: tables for people, one JSON document for programs, errors on standard error.
 
 Ids, values and errors come from outsiders, so whatever would begin a line or control a terminal is escaped.
-
-Read next: `durable.cli.operating`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The commands that apply only to a database, and how the other commands reach one.
-
-Read next: `durable.cli.cluster`.
-"""
+"""The commands that apply only to a database, and how the other commands reach one."""
 
 from __future__ import annotations
 

@@ -1,8 +1,6 @@
 """``durable seal``, and the keys that the other commands use.
 
 Keys come only from the environment, because every user of the machine can read a command line.
-
-Read next: `durable.cli.page`.
 """
 
 from __future__ import annotations

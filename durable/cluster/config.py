@@ -20,8 +20,6 @@ loopback address: `check_secured` refuses any other. ``insecure`` overrides that
 
 **Limits.** ``replicas``, ``partitions`` and ``virtual_nodes_per_node`` are fixed at a cluster's birth: a node with other
 values is refused, and told which.
-
-Read next: `durable.cluster.node`.
 """
 
 from __future__ import annotations

@@ -13,8 +13,6 @@ unavailable  some partitions accept no work, or their owners didn't answer
 ===========  =====================================================================================================
 
 **Limits.** It is one look at one moment, from one machine. A node that this machine can't reach counts as missing.
-
-Read next: `durable.cluster.logbook`.
 """
 
 from __future__ import annotations

@@ -15,8 +15,6 @@ an envelope leaves  it goes to the owner of its receiver's partition, until some
 
 **Limits.** There are always 256 partitions, because a store's keys are laid out for that number. ``value_bytes_max`` is bounded by
 what a link can carry.
-
-Read next: `durable.cluster.identity`.
 """
 
 from __future__ import annotations

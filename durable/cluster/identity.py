@@ -16,8 +16,6 @@ belonged to a node that has left           under any name: other nodes hold all 
 
 **Limits.** A folder that was copied has the same name and the same disk id as the original. Only its peers can tell whether it is
 out of date.
-
-Read next: `durable.cluster.remembered`.
 """
 
 from __future__ import annotations

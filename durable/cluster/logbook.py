@@ -10,8 +10,6 @@ INFO     members and voters that change; partitions won and lost; what the node 
 WARNING  a voter that is down or lags; a hung disk; blocked TCP or UDP; another version; a wrong clock; a refusal
 ERROR    a lost majority
 =======  ===========================================================================================================
-
-Read next: `durable.postgres`.
 """
 
 from __future__ import annotations

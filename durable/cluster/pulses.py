@@ -9,8 +9,6 @@ skip the field, and send none.
 
 **Clocks.** A pulse that is delayed makes its sender's clock look slow, never fast. So each node measures only how far the other is
 *ahead*, and tells it. A slow network or a paused process can't cause a false alarm.
-
-Read next: `durable.cluster.diagnosis`.
 """
 
 from __future__ import annotations

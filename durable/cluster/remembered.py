@@ -17,8 +17,6 @@ neither                                       forgotten
 ============================================  ==============================================
 
 **Limits.** `REMEMBERED_MAX` addresses, those of voters first.
-
-Read next: `durable.cluster.founding`.
 """
 
 from __future__ import annotations

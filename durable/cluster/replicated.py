@@ -21,8 +21,6 @@ may depend on that one, so none can be appended.
 
 **Limits.** If the store fails, this node sends nothing more and no longer votes. If an fsync takes more than about six gossip
 intervals, a partition may find no owner; the node warns from `SLOW_INTERVALS` on.
-
-Read next: `durable.cluster.snapshots`.
 """
 
 from __future__ import annotations

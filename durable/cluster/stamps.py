@@ -13,8 +13,6 @@ out the evidence by speaking first. For the same reason, a peer ignores the stam
 
 **Limits.** It takes a peer that heard the node after the backup was made, and a peer's stamp can be a gossip interval old. Until
 such a peer is up, the folder is believed. Each life leaves one row of some 30 bytes.
-
-Read next: `durable.cluster.pulses`.
 """
 
 from __future__ import annotations

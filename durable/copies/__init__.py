@@ -5,6 +5,4 @@ entries in memory), `lines` (what two nodes already agree on), `tuning` (the set
 instructions).
 
 The protocol itself is in `durable.replication`, which also gives Raft's words for ours.
-
-Read next: `durable.copies.messages`.
 """

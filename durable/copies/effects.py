@@ -23,8 +23,6 @@ Kept             tells the operator
 **The one rule about disks.** Writes reach stable storage in the order of the effects, so after a crash the store holds a
 prefix of them. A write that truncates a log or records an index therefore need not wait for the fsync of the writes that it
 depends on. It only has to come after them.
-
-Read next: `durable.replication`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """The digest lines that two nodes already agree on. The nodes compare a count and a checksum instead of the lines.
 
 `durable.replication.quiet` explains why, and when a line is added.
-
-Read next: `durable.copies.tuning`.
 """
 
 from __future__ import annotations

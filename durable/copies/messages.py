@@ -30,8 +30,6 @@ the size of a frame, and ``ReplicationTuning.piece_bytes`` limits the size of a 
 R1 to R8 refer to the rules in `durable.replication.replica`.
 
 Source: the view change of Viewstamped Replication (Liskov, Cowling 2012, section 4.2), on durable state.
-
-Read next: `durable.copies.sizes`.
 """
 
 from __future__ import annotations

@@ -6,8 +6,6 @@ fit in a frame must never enter a log, because it could not be replicated.
 **How it works.** A frame is split where it would exceed `FRAME_BYTES`, and a message that is larger than that travels
 alone. Only entries make a message large, and an oversized message holds just one. So the largest frame is about the size of
 the largest entry, `ENTRY_BYTES_MAX`.
-
-Read next: `durable.copies.rows`.
 """
 
 from __future__ import annotations

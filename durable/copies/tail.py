@@ -5,8 +5,6 @@ effects are in the applied range, but the remaining entries keep their numbers.
 
 **How it works.** The tail is a list, plus the index of the entry just before it. Callers truncate many entries at a time,
 which spreads the cost over many appends.
-
-Read next: `durable.copies.lines`.
 """
 
 from __future__ import annotations

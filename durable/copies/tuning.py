@@ -1,7 +1,4 @@
-"""The settings of replication. Timeouts are derived from ``gossip_interval_s`` and ``rpc_timeout_s``.
-
-Read next: `durable.copies.effects`.
-"""
+"""The settings of replication. Timeouts are derived from ``gossip_interval_s`` and ``rpc_timeout_s``."""
 
 from __future__ import annotations
 

@@ -4,6 +4,4 @@ In reading order: `requests` (the questions, as plain data), `desk` (where they 
 values: submit, list, export), `arguments` (its checks), `listing` (its lists), `handle` (one execution, seen from outside),
 `feeds` (its progress), `blocking` (for callers that are not async). On one node, the answers come from
 `durable.runtime.localdesk`.
-
-Read next: `durable.desk.requests`.
 """

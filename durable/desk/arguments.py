@@ -5,8 +5,6 @@ The checks are on the caller's side, so the error is the same on every store, an
 >>> check_text("key", 7, or_none=True)
 Traceback (most recent call last):
 TypeError: key is 7; it must be a str, or None
-
-Read next: `durable.desk.listing`.
 """
 
 from __future__ import annotations

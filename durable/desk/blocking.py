@@ -2,8 +2,6 @@
 is answered.
 
 Every method calls the async one of the same name. ``_wait`` decides where that runs: see `durable.runtime.thread`.
-
-Read next: `durable.runtime`.
 """
 
 from __future__ import annotations

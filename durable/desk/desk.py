@@ -21,8 +21,6 @@ the others          nothing: they only read, or they delete what is already gone
 Any request raises `NotOwner` if the partition is elsewhere; the error names the node to ask. That can also happen *after* the
 request was written, if the partition is lost before a majority has it. So repeat it with the same id, never with a new one.
 `NoQuorum` says that nothing was written. `OutcomeUnknown` says that it may have been, and carries the id to repeat it with.
-
-Read next: `durable.desk.face`.
 """
 
 from __future__ import annotations

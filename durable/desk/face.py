@@ -3,8 +3,6 @@
 A node, a member of a cluster and a client all have this face; only the `Desk` behind it differs. The face does the caller's
 share of the work. It encodes values, so one that cannot be recorded fails here. It chooses the ids that make a request safe
 to repeat. And it turns results and errors back into their types.
-
-Read next: `durable.desk.arguments`.
 """
 
 from __future__ import annotations

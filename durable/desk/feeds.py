@@ -1,8 +1,6 @@
 """The caller's side of following an execution: batches of rows come in, and states or journal entries come out.
 
 A pure core, shared by the async handle and the blocking one. The other side is `durable.runtime.followers`.
-
-Read next: `durable.desk.blocking`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """A handle: one execution, seen from outside.
 
 It holds nothing but the id. Every request goes to the desk of the execution's owner, which answers only from durable state.
-
-Read next: `durable.desk.feeds`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Listings of executions, and how to merge them across partitions.
-
-Read next: `durable.desk.handle`.
-"""
+"""Listings of executions, and how to merge them across partitions."""
 
 from __future__ import annotations
 

@@ -12,8 +12,6 @@ argument says what the answer is. The desks in between (a guest's, a cluster's, 
 To add a question, declare it here and give `durable.runtime.localdesk.LocalDesk` a method named after its tag. If it only
 reads, `durable.postgres.sqldesk.PostgresDesk` needs that method too. Other versions decode these structs, so a new field goes
 last and has a default. Values are JSON, and times are milliseconds since 1970.
-
-Read next: `durable.desk.desk`.
 """
 
 from __future__ import annotations

@@ -6,6 +6,4 @@
 
 **Why a separate package.** These runs answer different questions, and strip the nodes down to make the answers affordable.
 Nothing else in `durable` imports this package.
-
-Read next: `durable.figures.swarm`.
 """

@@ -14,8 +14,6 @@ pauses                      slow members bury no healthy ones               Life
 ==========================  ==============================================  ==================================
 
 **Limits.** Packets take 0.5 to 2.5 ms and computation takes no time. Real clusters add their own delays.
-
-Read next: `durable.figures.transcript`.
 """
 
 from __future__ import annotations

@@ -14,8 +14,6 @@ one partition    number 0, three copies; the roster's own partition beside it
 ===============  ==========================================================================================
 
 **Limits.** Faults are injected explicitly, never at random. `durable.sim.world` plays storms on whole nodes.
-
-Read next: `durable.figures.replicascript`.
 """
 
 from __future__ import annotations

@@ -22,8 +22,6 @@ copies                                 every copy, as it stands
 =====================================  =======================================================================
 
 Epochs are written as ``3@node-1``. The roster's own partition, digests and greetings are left out.
-
-Read next: `durable.figures.station`.
 """
 
 from __future__ import annotations

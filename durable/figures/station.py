@@ -7,8 +7,6 @@
 fsync with `begin_sync` and `end_sync`, then sends the messages that were waiting for it and calls `Replication.synced`.
 
 The production shell is `durable.cluster.replicated`.
-
-The tour of the source ends here.
 """
 
 from __future__ import annotations

@@ -15,8 +15,6 @@ pause        as by SIGSTOP: packets pile up in its sockets (256, then they are l
 ===========  ===========================================================================================
 
 **Limits.** There are no restarts: each name is started only once.
-
-Read next: `durable.figures.measures`.
 """
 
 from __future__ import annotations

@@ -23,8 +23,6 @@ replicas N seed S                      in place of ``nodes``: copies of a partit
 The clock starts once the nodes have found each other, and earlier messages are left out.
 
 **Limits.** Sequence numbers are left out: they start at random and say nothing.
-
-Read next: `durable.figures.replicas`.
 """
 
 from __future__ import annotations

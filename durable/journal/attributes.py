@@ -9,8 +9,6 @@ cookies are left out, and so are request headers, because they may hold a key.
 
 `durable.journal.forms` writes the names of classes without their modules, ``{"Approved": {…}}``: the declared type says which class
 is meant. Here, no type is declared.
-
-Read next: `durable.journal.failures`.
 """
 
 from __future__ import annotations

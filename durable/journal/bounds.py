@@ -1,6 +1,4 @@
 """The bounds on what is recorded: how deep a value may be, how long a name, and whether a value is too large to be worth encoding.
-
-Read next: `durable.journal.forms`.
 """
 
 from __future__ import annotations

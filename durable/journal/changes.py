@@ -14,8 +14,6 @@ followed as far as they are data. The rest of a service is none of the journal's
 >>> apply(again, before.changes(Contents(cart, before), "cart"))
 >>> again
 {'items': ['violin', 'bow']}
-
-Read next: `durable.journal.keys`.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 Replay compares the encoded arguments of each operation byte for byte, so a journal keeps the encoding that it began with:
 `durable.journal.entries.Start` holds its number. This is number 0. It has two faults that `durable.journal.forms` does not have: in
 a value that contains a set, it also sorts the keys of mappings, and it loses whatever pydantic leaves out.
-
-Read next: `durable.workflows`.
 """
 
 from __future__ import annotations

@@ -16,8 +16,6 @@ a value of a type that pydantic knows           pydantic's JSON, if the value co
 
 `form` is for writing: it turns a value into one that msgspec writes as described. `readable` is for reading: in a declared type, it
 replaces each part that msgspec cannot read with a type of its own, and msgspec passes such parts to `read_part`.
-
-Read next: `durable.journal.hints`.
 """
 
 from __future__ import annotations

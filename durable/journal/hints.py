@@ -1,8 +1,6 @@
 """Inspects declared types: which fields their values have, and whether JSON can tell the members of a union apart.
 
 Nothing here looks at a value. Each answer is worked out once for a type, and cached.
-
-Read next: `durable.journal.moments`.
 """
 
 from __future__ import annotations

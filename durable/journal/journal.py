@@ -9,8 +9,6 @@ Every journal has these invariants:
 5. An instant operation (state, patch, checkpoint, first) has no completion: its row says everything.
 
 `entries` builds what people look at. Replay does not use it: replay reads the rows themselves (`durable.journal.replay`).
-
-Read next: `durable.journal.replay`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Protects the lines of the log: from the program's configuration, from a customer's text, and from another request's variables.
-
-Read next: `durable.journal.changes`.
-"""
+"""Protects the lines of the log: from the program's configuration, from a customer's text, and from another request's variables."""
 
 from __future__ import annotations
 

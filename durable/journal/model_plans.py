@@ -6,8 +6,6 @@ declared type, because a model's fields can be changed after it is validated. A 
 schema also has validators, constraints or aliases.
 
 A plan writes the same JSON as pydantic, or nothing: `durable.journal.models` then takes its slower ways.
-
-Read next: `durable.journal.first_encoding`.
 """
 
 from __future__ import annotations

@@ -4,8 +4,6 @@ pydantic writes JSON for others to read, and omits or masks what they must not s
 value is read back as soon as it is written, and refused if it has changed: a `SecretStr` comes back as asterisks, and a
 field with ``exclude=True`` is missing. The error names the field. Only a value that is sure to come back skips this
 (`durable.journal.model_plans`).
-
-Read next: `durable.journal.model_plans`.
 """
 
 from __future__ import annotations

@@ -4,8 +4,6 @@ msgspec writes 09:00 in Zurich as ``2026-03-28T09:00:00+01:00``: it keeps only t
 name of the zone is written after it, as in RFC 9557: ``…+01:00[Europe/Zurich]``. The opening bracket is written as the escape
 ``\\u005b``, which msgspec never uses for a bracket in text. So the bytes alone show whether there is a zone to read. If no type is
 declared for the value, the reader gets the text without the zone, which every parser of dates understands.
-
-Read next: `durable.journal.models`.
 """
 
 from __future__ import annotations

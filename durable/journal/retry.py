@@ -6,8 +6,6 @@ part is drawn from a seed, and the moment of the next attempt is recorded with t
 longer than the first run would have.
 
 A pure core: `next_delay_s` answers with a delay, or with None to give up.
-
-Read next: `durable.journal.timers`.
 """
 
 from __future__ import annotations

@@ -4,8 +4,6 @@ A refused message never arrived, so the next one must not name it. Nor may it na
 Messages that were already in flight after a refused one are refused too, so that none overtakes another.
 
 This is a pure core that deals only in sequence numbers.
-
-Read next: `durable.journal.forks`.
 """
 
 from __future__ import annotations

@@ -6,8 +6,6 @@ beyond it stays in its row, and is read when the window moves (`TimerQueue.exten
 
 A pure core: ``now`` comes in, due timers come out. A cancelled timer stays in the heap, so the caller must check whether
 anything is still waiting for it.
-
-Read next: `durable.journal.sent`.
 """
 
 from __future__ import annotations

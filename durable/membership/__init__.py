@@ -5,8 +5,6 @@ spreads), `suspicion` and `health` (how a slow member is kept from declaring a h
 packet), `probe` (the failure detector), `probeorder` (whom it probes next), `view` (what one member believes), `joining` (who gets
 in), `timers` (when the core must be woken), `tuning` (the settings), `effects` (the shell's instructions), and `swim`, which puts
 it all together in the class that a shell drives.
-
-Read next: `durable.membership.member`.
 """
 
 from durable.membership.effects import (

@@ -12,8 +12,6 @@ OtherClusterHeard  logs that two clusters with the same name can reach each othe
 Displaced          stops with an error, because another process has our name and outranks us
 Left               may close, because our departure has been announced
 =================  ============================================================================
-
-Read next: `durable.membership.swim`.
 """
 
 from __future__ import annotations

@@ -12,8 +12,6 @@ the exchange of whole lists every 30 s repairs that. The queue holds at most one
 has at most four accusers.
 
 Source: SWIM, section 4.1 (piggyback, lambda log n, prefer the less gossiped).
-
-Read next: `durable.membership.suspicion`.
 """
 
 from __future__ import annotations

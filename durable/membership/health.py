@@ -11,8 +11,6 @@ score + 1. `CHANGES` is the whole rule.
 Source: Lifeguard, "Local Health Aware Probe" (the Local Health Multiplier), with two differences. As in memberlist, a
 failed probe costs nothing if every helper sent a nack, which shows that only the target is silent. And a stall of the event
 loop counts as evidence.
-
-Read next: `durable.membership.outbox`.
 """
 
 from __future__ import annotations

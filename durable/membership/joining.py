@@ -20,8 +20,6 @@ A restart at the same address is not a conflict: its higher boot number supersed
 
 **Limits.** Whoever holds the cluster's key gets in: admission keeps out mistakes, not intruders
 (`durable.transports.seal` does).
-
-Read next: `durable.membership.timers`.
 """
 
 from __future__ import annotations

@@ -25,8 +25,6 @@ Byzantine faults.
 Source: SWIM (Das, Gupta, Motivala 2002), section 4.2, where incarnation numbers order claims. The boot number
 is ours: without it an old suspicion with a high incarnation would kill a process that was just restarted
 under the same name.
-
-Read next: `durable.membership.messages`.
 """
 
 from __future__ import annotations

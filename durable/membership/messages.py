@@ -24,8 +24,6 @@ packet that has another version or does not match the declared types raises `Pro
 
 Source: SWIM, sections 3.1 and 4.1; Nack from Lifeguard (Dadgar, Phillips, Currey 2017), "Local Health Aware
 Probe".
-
-Read next: `durable.membership.gossip`.
 """
 
 from __future__ import annotations

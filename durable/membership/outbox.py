@@ -12,8 +12,6 @@
 A packet without any of these is not sent.
 
 Source: SWIM, section 4.1; Lifeguard, "Buddy System".
-
-Read next: `durable.membership.probe`.
 """
 
 from __future__ import annotations

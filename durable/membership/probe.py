@@ -13,8 +13,6 @@ the fault may lie in the path rather than the target, so k helpers try their own
 
 Source: SWIM, section 3.1 (ping, ping-req), section 4.3 (round robin, insertion at random); nacks from
 Lifeguard, "Local Health Aware Probe".
-
-Read next: `durable.membership.probeorder`.
 """
 
 from __future__ import annotations

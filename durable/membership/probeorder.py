@@ -2,8 +2,6 @@
 
 `ProbeOrder` cycles through a shuffled list instead of drawing at random. That guarantees that every member is probed within
 2n - 1 periods.
-
-Read next: `durable.membership.view`.
 """
 
 from __future__ import annotations

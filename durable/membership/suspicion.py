@@ -19,8 +19,6 @@ exactly one period plus the timeout, nor a refutation lost in gossip, gets a mem
 **Limits.** If fewer than three other members could confirm (n <= 4), the timeout is always the minimum.
 
 Source: Lifeguard, "Local Health Aware Suspicion".
-
-Read next: `durable.membership.health`.
 """
 
 from __future__ import annotations

@@ -30,8 +30,6 @@ suspect, and considers itself less healthy.
 (`durable.replication`).
 
 Source: Das, Gupta, Motivala, "SWIM" (DSN 2002); Dadgar, Phillips, Currey, "Lifeguard" (2017).
-
-Read next: `durable.routing`.
 """
 
 from __future__ import annotations

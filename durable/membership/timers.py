@@ -3,8 +3,6 @@
 **How it works.** A timer is a (kind, subject) pair with a time, and setting it again moves it. `due` returns expired timers
 earliest first. Ties go to the timer that was set first, so the order is the same in every run. Moved and cancelled entries
 stay in the heap and are skipped when they reach the top.
-
-Read next: `durable.membership.tuning`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The settings of membership. The remaining timeouts are derived from ``interval_s``.
-
-Read next: `durable.membership.effects`.
-"""
+"""The settings of membership. The remaining timeouts are derived from ``interval_s``."""
 
 from __future__ import annotations
 

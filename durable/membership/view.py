@@ -19,8 +19,6 @@ LEFT         the same as for DEAD
 **Limits.** A tombstone keeps the last claim about a former member, so that old rumours cannot bring it back, and its
 address, so that it can be tried again. Beyond ``members_max`` tombstones the oldest is dropped, and a rumour about that
 member would then be believed until its suspicion timed out.
-
-Read next: `durable.membership.joining`.
 """
 
 from __future__ import annotations

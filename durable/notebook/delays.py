@@ -1,8 +1,6 @@
 """The delays between attempts, beside the policy that produces them.
 
 The band is what the policy allows; each dot is the delay for one seed; a ring is a delay that a journal recorded.
-
-Read next: `durable.notebook.states`.
 """
 
 from __future__ import annotations

@@ -15,8 +15,6 @@ dots      LEFT
 
 It takes the changes of belief of a `LocalCluster` (its ``history``) or of a simulated `Swarm` (its ``beliefs``). The text
 version gives the order of events without their times, so that two runs read alike.
-
-Read next: `durable.notebook.sequence`.
 """
 
 from __future__ import annotations

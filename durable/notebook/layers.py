@@ -7,8 +7,6 @@ edge runs through a box.
 
 The source: K. Sugiyama, S. Tagawa and M. Toda, "Methods for visual understanding of hierarchical system structures", 1981.
 The layout is pure and deterministic. It becomes unreadable beyond about 30 edges.
-
-Read next: `durable.notebook.player`.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 A bar shows a node's actual count, and the tick across it shows the count expected from its share of the ring. Bars that end
 near their ticks mean that the load follows the ring. Ticks that differ from each other mean that the ring itself is uneven.
-
-Read next: `durable.notebook.matrix`.
 """
 
 from __future__ import annotations

@@ -14,8 +14,6 @@ DEAD     a cross
 LEFT     an arrow, out
 unknown  a dot: not in the list
 ======== ==========================================
-
-Read next: `durable.notebook.rings`.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 The source is either a `PartitionRing` (who should own) or a mapping from partition to node (who does). The mapping may
 include epochs, as `LocalCluster.owners` does. In a series of maps, a square has a dark rim if its owner has changed.
-
-Read next: `durable.notebook.loads`.
 """
 
 from __future__ import annotations

@@ -7,8 +7,6 @@ given.
 Claims that rode along on a packet are shown in brackets.
 
 **Limits.** The picture shows only a packet's first claim, and counts the rest. The text version lists them all.
-
-Read next: `durable.notebook.rumours`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The table of each thing that a runtime returns. `durable.display` calls `show`, which picks it by the object's class.
-
-Read next: `durable.notebook.timeline`.
-"""
+"""The table of each thing that a runtime returns. `durable.display` calls `show`, which picks it by the object's class."""
 
 from __future__ import annotations
 

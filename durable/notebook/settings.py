@@ -6,8 +6,6 @@ the dataclass, and the descriptions from the docstring below each field.
 **How it works.** Python discards a string below an assignment, so `words_of` reads it from the source.
 
 **Limits.** The source file must be available, which rules out zip files and classes defined at a prompt.
-
-Read next: `durable.notebook.looks`.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 A picture drawn by hand is right on the day it is drawn. This one cannot disagree with the code, because both read the same
 dictionary.
-
-Read next: `durable.notebook.layers`.
 """
 
 from __future__ import annotations

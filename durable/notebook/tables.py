@@ -1,7 +1,4 @@
-"""Tables: one of any rows, the journal's (which ``durable journal`` prints too), and the replay table.
-
-Read next: `durable.notebook.results`.
-"""
+"""Tables: one of any rows, the journal's (which ``durable journal`` prints too), and the replay table."""
 
 from __future__ import annotations
 

@@ -2,8 +2,6 @@
 
 A journal does not record that: the timeout of a `receive` that got its message has no answer, just like a timer that still runs.
 The order and the source lines of the entries tell them apart.
-
-Read next: `durable.notebook.words`.
 """
 
 from __future__ import annotations

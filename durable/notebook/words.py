@@ -2,8 +2,6 @@
 
 Everything is rounded to a useful precision, and is relative to the start: neither the date nor the last millisecond of a
 run is worth a line, and two runs should read alike.
-
-Read next: `durable.notebook.tables`.
 """
 
 from __future__ import annotations

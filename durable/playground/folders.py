@@ -1,7 +1,4 @@
-"""Folders for experiments: one that is removed when the notebook ends, and a look into one that nobody runs.
-
-Read next: `durable.playground.gates`.
-"""
+"""Folders for experiments: one that is removed when the notebook ends, and a look into one that nobody runs."""
 
 from __future__ import annotations
 

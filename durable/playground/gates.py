@@ -1,7 +1,4 @@
-"""Catching the nodes of a `LocalCluster` in the act: where a function runs, a gate that holds it, and a zombie's refused writes.
-
-Read next: `durable.notebook`.
-"""
+"""Catching the nodes of a `LocalCluster` in the act: where a function runs, a gate that holds it, and a zombie's refused writes."""
 
 from __future__ import annotations
 

@@ -3,8 +3,6 @@
 **How it works.** Orders and their answers are matched by number, and reports arrive in between. When the pipe closes, all
 waiting orders fail. A process that sends an unreadable report is killed, because its answers could not be read either. Any
 that are still running are killed when the interpreter exits.
-
-Read next: `durable.playground.child`.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 A request goes down by cloudpickle, because a notebook's functions are in no module that a process could import. Replies come up as
 lines of JSON. When the notebook is gone, however it went, the pipe closes and the child ends.
-
-Read next: `durable.playground.folders`.
 """
 
 from __future__ import annotations

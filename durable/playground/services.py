@@ -1,7 +1,4 @@
-"""A service: a small HTTP server in a process of its own, which stands in for a bank or a courier.
-
-Read next: `durable.playground.pipe`.
-"""
+"""A service: a small HTTP server in a process of its own, which stands in for a bank or a courier."""
 
 from __future__ import annotations
 

@@ -3,8 +3,6 @@
 A node writes through a port, its log (`durable.ports.Log`). `WatchedLog` wraps the real one, and looks at each row on its way.
 The awaited row still reaches the disk. After it nothing is written and nobody is told, so nothing goes on, and the process waits
 for its next request or for its end.
-
-Read next: `durable.playground.services`.
 """
 
 from __future__ import annotations

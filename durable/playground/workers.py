@@ -1,8 +1,6 @@
 """A worker: a real process that runs a notebook's workflows, and that can be killed at an exact step of a journal.
 
 A browser has no processes. There a `TabWorker` runs the same node on the notebook's own event loop.
-
-Read next: `durable.playground.stepping`.
 """
 
 from __future__ import annotations

@@ -20,8 +20,6 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 
 `connection_string`, `database`, `line`, `poolers` and `chores` are the plumbing: addresses, connections that reconnect, and
 background tasks.
-
-Read next: `durable.postgres.schema`.
 """
 
 try:

@@ -2,8 +2,6 @@
 
 An execution's id decides where it runs. A worker of another application would therefore get a share of executions that it cannot
 run, and those would wait beside a worker that can.
-
-Read next: `durable.postgres.session`.
 """
 
 from __future__ import annotations

@@ -11,8 +11,6 @@ so a worker that refuses one logs a warning.
 
 Each verb is written once, as a `Script` that yields statements and gets their rows back. `_play` runs it on a blocking connection,
 and `_play_async` on an async one.
-
-Read next: `durable.postgres.connections`.
 """
 
 from __future__ import annotations

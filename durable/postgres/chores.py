@@ -1,7 +1,4 @@
-"""Background tasks, and two ways to serve many callers with one query: `Gathering` asks once, and `Watch` polls.
-
-Read next: `durable.cli`.
-"""
+"""Background tasks, and two ways to serve many callers with one query: `Gathering` asks once, and `Watch` polls."""
 
 from __future__ import annotations
 

@@ -5,8 +5,6 @@ values. If its columns would not give a row back exactly (it holds a failure or 
 into the column ``rest``. One odd row therefore never fails the transaction that it shares with others.
 
 Rows travel as JSON, which msgspec writes and reads much faster than a driver adapts arrays.
-
-Read next: `durable.postgres.log`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Reads the address of a database as people paste it: a URL or libpq's keywords, perhaps written for another library.
 
 No error here quotes the address, because it is unknown where the password of a damaged one is.
-
-Read next: `durable.postgres.database`.
 """
 
 from __future__ import annotations

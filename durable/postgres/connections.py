@@ -7,8 +7,6 @@ async       psycopg 3; asyncpg; SQLAlchemy's ``AsyncSession``, ``async_scoped_se
 
 A library that the program has not imported cannot have made the connection, so none is imported here. Statements go through
 SQLAlchemy and not around it, because it begins its transaction only when it runs one.
-
-Read next: `durable.postgres.transactions`.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 Each statement is a transaction of its own, which must not depend on the defaults of the database or the role. A direct connection
 sets what it needs once. Behind a pooler, the settings travel in the same message as each statement, and end with its transaction.
 Either way, a statement takes one round trip.
-
-Read next: `durable.postgres.poolers`.
 """
 
 from __future__ import annotations

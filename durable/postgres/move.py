@@ -15,8 +15,6 @@ open the schema                                                refused    runs
 The next run continues after the last key. If the folder has been run meanwhile, its digest differs, and the copy begins again.
 
 A closed schema has a version that every process refuses, and no partitions for a worker that has already passed that check.
-
-Read next: `durable.postgres.connection_string`.
 """
 
 from __future__ import annotations

@@ -6,8 +6,6 @@ grows with the current work, and not with the history.
 
 The copy cannot go stale: only the owner of a partition writes to it, and the owner loads rows on the same connection that commits
 them, so it sees both in the database's order.
-
-Read next: `durable.postgres.admission`.
 """
 
 from __future__ import annotations

@@ -9,8 +9,6 @@ stand-in, which behaves as if it were inside ``atomic``. Its first query decides
 
 Contexts follow ``sync_to_async`` and ``asyncio.to_thread``, so the same holds for an ``async def``. A thread that the body starts
 by other means has no context, and so Django's ordinary connection.
-
-Read next: `durable.postgres.move`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """A SQLAlchemy session inside the transaction of a step. Only a step with ``session=`` imports this module.
 
 The session gets an engine of its own, whose only connection is the step's. In that engine's dialect, a transaction is a savepoint.
-
-Read next: `durable.postgres.orm_django`.
 """
 
 from __future__ import annotations

@@ -8,8 +8,6 @@ runtime, and may serve no event loop.
 - **A transaction on a hung server is cut off.** Its statements may take any time, so silence proves nothing. After each lease, a
   new connection asks whether the URL still leads to the server that runs the transaction. If it leads to another, the transaction
   begins again there. If it leads nowhere, there is nothing better to do than wait.
-
-Read next: `durable.postgres.orm_sqlalchemy`.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 A worker needs no session of its own. With one, it can listen for requests and hold the lock that shows it to be alive, and both
 save time. But it must do neither in a shared session, so only evidence counts: the session of a test connection stays the same
 and unused for as long as that connection is open, and is reset or closed as soon as it has gone.
-
-Read next: `durable.postgres.chores`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """`Reading`: the committed state of some executions at one instant, straight from the database. It needs no worker.
 
 An execution exists as soon as its submit has committed. Until a worker takes that request, it is PENDING with an empty journal.
-
-Read next: `durable.postgres.sqldesk`.
 """
 
 from __future__ import annotations

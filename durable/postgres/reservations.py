@@ -6,8 +6,6 @@ therefore changes nothing, and the rival then reads who has won.
 A worker gives its own submits straight to its engine, without such a row. Until the execution has committed, it holds the token
 with a *reservation*: a row that counts as answered, so that nobody serves it. That costs no round trip, because the statement that
 loads the id also makes it.
-
-Read next: `durable.postgres.reading`.
 """
 
 from __future__ import annotations

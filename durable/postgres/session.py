@@ -10,8 +10,6 @@ Every worker renews its own lease and judges the others, by the database's clock
 A wrong verdict costs only repeated work. Deleting the row is the fence (`durable.postgres.log`), and a worker that finds its row
 gone registers again. An outage makes everybody look dead, so a worker that has lost contact judges nobody for one lease, and a
 restart of the server starts all leases afresh.
-
-Read next: `durable.postgres.share`.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 After each beat of its session, a worker claims free partitions up to its fair share, or releases those above it. Nobody ever takes
 a partition from a live session. The time that it takes to adopt one depends on its current work, not on its history.
-
-Read next: `durable.postgres.slips`.
 """
 
 from __future__ import annotations

@@ -6,8 +6,6 @@ every verb recognises a repetition.
 
 Notifications only save time, because both sides also poll. They are never part of a transaction that waits for the disk: NOTIFY
 holds a server-wide lock until its commit is over, so all such commits would queue behind each other.
-
-Read next: `durable.postgres.reservations`.
 """
 
 from __future__ import annotations

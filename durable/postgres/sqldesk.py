@@ -2,8 +2,6 @@
 
 `PostgresDesk` reads with SQL, and changes things by leaving requests for their owners. That is all a client needs. `WorkerDesk`
 adds a shortcut: it asks its own engine about the executions that run in this process.
-
-Read next: `durable.postgres.runtime`.
 """
 
 from __future__ import annotations

@@ -49,8 +49,6 @@ These are the main stops, in the order in which a real run first reaches them. H
     replication/owner.py        owner Owner.on_ack               Notes the second copy of three: a majority.
     replication/replica.py      owner Replica.apply              Turns the committed entry into rows that can be read.
     cluster/replicated.py       owner ReplicatedLog._committed   Completes the future.
-
-Read next: `durable.replication.replica`.
 """
 
 from durable.copies.messages import ZERO, Epoch, Message, Roster, decode, encode

@@ -18,8 +18,6 @@ A node that already knows a roster answers with it, which ends the attempt. A no
 operator tells it to ``bootstrap``. A node without seeds becomes a cluster of one at once.
 
 **Limits.** A founder that loses its disk between steps 2 and 4 blocks the birth until an operator steps in.
-
-Read next: `durable.replication.rosterlog`.
 """
 
 from __future__ import annotations

@@ -12,8 +12,6 @@ any other line                 it answers with its own state and fetches what it
 a different checksum           it forgets all lines and says so without waiting for its disk; the owner lists everything again at
                                once
 =============================  ===================================================================================================
-
-Read next: `durable.replication.quiet`.
 """
 
 from __future__ import annotations

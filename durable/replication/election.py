@@ -24,8 +24,6 @@ keeps it longer before the next hand-over, and then gives its successor longer b
 
 **Limits.** An election takes three fsyncs in a row: the promise, the winner's swap and the followers' swap. If each takes
 more than five gossip intervals, the election may never finish.
-
-Read next: `durable.replication.owner`.
 """
 
 from __future__ import annotations

@@ -12,8 +12,6 @@ a Digest line  (reported in the answer)  (reported in the answer)           comm
 Promise, Ack and DigestAnswer are sent only once the state that they report is on stable storage.
 
 **Limits.** Only the node named in an epoch may use it.
-
-Read next: `durable.replication.transfer`.
 """
 
 from __future__ import annotations

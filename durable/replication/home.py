@@ -2,8 +2,6 @@
 
 **Why it exists.** A replica decides about one partition. Which peers are alive, which disks they have, and which writes are
 waiting for an fsync are facts about the node, so they are kept once, here.
-
-Read next: `durable.replication.following`.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 **Why it exists.** A copy that was complete once says nothing about today. The owner knows who acknowledges its entries, and a copy
 knows whether it hears its owner.
-
-Read next: `durable.replication.replication`.
 """
 
 from __future__ import annotations

@@ -24,8 +24,6 @@ A member that knows a later generation does not confirm the one that it is asked
 nobody owns the partition: a few round trips, because copies are made before the seal is written.
 
 Source: the reconfiguration of Viewstamped Replication Revisited, section 7.
-
-Read next: `durable.replication.roster`.
 """
 
 from __future__ import annotations

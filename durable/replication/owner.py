@@ -20,8 +20,6 @@ owner, once that node is alive and has caught up.
 **Limits.** With ``in_flight_entries_max`` uncommitted entries, `append` raises Overloaded.
 
 Source: Viewstamped Replication Revisited, section 4.1.
-
-Read next: `durable.replication.digests`.
 """
 
 from __future__ import annotations

@@ -19,8 +19,6 @@ once.
 **Limits.** This affects liveness, never safety: no promise, vote or acknowledgement is ever left out. Two different sets of
 lines have a one in four billion chance of sharing a count and sum. A silent replica then counts as alive until something
 changes.
-
-Read next: `durable.replication.reads`.
 """
 
 from __future__ import annotations

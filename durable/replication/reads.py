@@ -8,8 +8,6 @@ serves all partitions and all readers in a turn.
 every gossip interval and dropped after ``rpc_timeout``, by which time its readers have given up too.
 
 Source: the ReadIndex of Ongaro, "Consensus: Bridging Theory and Practice" (2014), section 6.4.
-
-Read next: `durable.replication.moving`.
 """
 
 from __future__ import annotations

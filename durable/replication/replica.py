@@ -27,8 +27,6 @@ its folder has been replaced with an older backup.
 
 Source: Viewstamped Replication Revisited (Liskov, Cowling 2012), sections 4.1 to 4.3. The ``log_epoch`` is that paper's
 "last normal view".
-
-Read next: `durable.replication.home`.
 """
 
 from __future__ import annotations

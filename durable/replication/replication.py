@@ -16,8 +16,6 @@ long   gossip interval               sends digests; checks each owner's majority
 =====  ============================  =============================================================================================
 
 **Limits.** The work per beat grows with the number of active partitions (`quiet`), not with the total.
-
-Read next: `durable.transports`.
 """
 
 from __future__ import annotations

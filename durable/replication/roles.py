@@ -1,8 +1,6 @@
 """A node's role in replication, for monitoring: whether it votes or is waiting to, and which copies it has.
 
 **Limits.** This is one node's view, based on the newest roster that it knows and the store ids that its peers last reported.
-
-Read next: `durable.replication.lag`.
 """
 
 from __future__ import annotations

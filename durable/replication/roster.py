@@ -27,8 +27,6 @@ no progress for a third of ``rpc_timeout`` is postponed until the others have ha
 
 **Limits.** Recovering from a lost majority takes an operator (`durable.storage.recovery`). Requests are kept only in
 memory, so nodes repeat them until they are granted.
-
-Read next: `durable.replication.birth`.
 """
 
 from __future__ import annotations

@@ -22,8 +22,6 @@ its applied range, which replaces the receiver's, and then the entries that foll
 
 **Limits.** Staged data is held in memory, up to ``snapshot_bytes_max`` for the whole node. Above that, the smallest
 transfers discard their data until the rest fits, and retry later. The largest continues, so one of them always finishes.
-
-Read next: `durable.replication.election`.
 """
 
 from __future__ import annotations

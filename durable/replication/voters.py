@@ -9,8 +9,6 @@ a Hello             ignores a sender from another cluster; sends the roster to o
 its own partitions  replicates to the members that the roster or a plan adds, and seals once they are ready (`owner`)
 the roster's log    plans the next change, if it owns this log (`roster`)
 ==================  =================================================================================================
-
-Read next: `durable.replication.roles`.
 """
 
 from __future__ import annotations

@@ -15,8 +15,6 @@ answer that users see.
 **Limits.** The number of partitions cannot change later, because every journal key would move. With ten nodes, each owns
 only about 26 slices, so the spread is less even. The busiest node has 1.29 times the mean (the median over random names;
 1.52 at the 99th percentile), compared with 1.12 (1.25) if keys were placed individually.
-
-Read next: `durable.routing.placement`.
 """
 
 from __future__ import annotations

@@ -14,8 +14,6 @@ as many as are left over             there are too few other nodes
 ring, a node that joins or leaves changes at most one member of a set.
 
 **Limits.** With R = 2 a witness keeps nothing as long as there are two other nodes.
-
-Read next: `durable.routing.router`.
 """
 
 from __future__ import annotations

@@ -22,8 +22,6 @@ The ring knows only names. `durable.membership` says who is alive, and `durable.
 
 Source: Karger et al., "Consistent Hashing and Random Trees" (STOC 1997), sections 4 and 5; virtual nodes as
 in DeCandia et al., "Dynamo" (SOSP 2007), section 4.2.
-
-Read next: `durable.routing.partitions`.
 """
 
 from __future__ import annotations

@@ -19,8 +19,6 @@ Two claims about a partition are ordered by epoch, ``(counter, owner)``, and the
 heard.
 
 **Limits.** A route is a hint, never a permission. A wrong one costs one extra request.
-
-Read next: `durable.copies`.
 """
 
 from __future__ import annotations

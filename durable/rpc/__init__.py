@@ -4,6 +4,4 @@ Read in this order: `frames` (the kinds of frame), `peers` (one link to each), `
 bytes), `endpoints` (concurrent requests with deadlines), `tries` (which node to try next), `remote` (the whole cluster as one
 desk), `by_name` (its older methods), `asker` (a client's end of its links). A `durable.desk.desk.Desk` answers the
 requests, and `durable.transports` carries the bytes.
-
-Read next: `durable.rpc.frames`.
 """

@@ -1,7 +1,4 @@
-"""`Asker`: receives the responses for a program that sends requests and serves none.
-
-Read next: `durable.sharing`.
-"""
+"""`Asker`: receives the responses for a program that sends requests and serves none."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""The requests of version 0.1.0 as methods, for programs that call them on a `RemoteDesk`. Newer requests get no method here.
-
-Read next: `durable.rpc.asker`.
-"""
+"""The requests of version 0.1.0 as methods, for programs that call them on a `RemoteDesk`. Newer requests get no method here."""
 
 from __future__ import annotations
 

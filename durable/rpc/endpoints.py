@@ -23,8 +23,6 @@ the node is declared dead                   `Unanswered`: it may have taken effe
 
 **Limits.** A response must fit in one frame, or the caller gets a `ClusterError`. The requests on a link start in order,
 but can finish in any order.
-
-Read next: `durable.rpc.tries`.
 """
 
 from __future__ import annotations

@@ -14,8 +14,6 @@ link    ``r``  messages of the replication core                                 
 ======  =====  ======================================================================  ================================
 
 Datagrams carry packets of the membership core, and nothing else.
-
-Read next: `durable.rpc.peers`.
 """
 
 from __future__ import annotations

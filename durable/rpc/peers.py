@@ -8,8 +8,6 @@ A peer that did not answer is not dialled again for `REDIAL_S`, so that a thousa
 
 **Limits.** At most `PEER_BYTES_MAX` bytes are queued for a peer that is being dialled. A lost link is dialled again only
 when it is needed. Each side sends on the links that it has dialled itself.
-
-Read next: `durable.rpc.wire`.
 """
 
 from __future__ import annotations

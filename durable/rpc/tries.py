@@ -4,8 +4,6 @@
 from `PAUSE_S` to `PAUSE_S_MAX`. If a `NotOwner` names the owner, that node is asked next. A node that has recently failed
 to answer (`Doubts`) is asked last, even if it is the known owner, because the others may know of a newer one.
 `durable.rpc.remote` has the table of outcomes. This module is pure, except that it reads the event loop's clock.
-
-Read next: `durable.rpc.remote`.
 """
 
 from __future__ import annotations

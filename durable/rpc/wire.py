@@ -5,8 +5,6 @@ one of the tables here. Two requests are not meant for a desk: `Owners` and `Wit
 
 An error travels as a `WireError`: the name of a class of `durable.errors`, and its arguments. Any other error arrives as a
 `ClusterError` with its text.
-
-Read next: `durable.rpc.endpoints`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Describes, lists and exports executions.
-
-Read next: `durable.runtime.by_time`.
-"""
+"""Describes, lists and exports executions."""
 
 from __future__ import annotations
 

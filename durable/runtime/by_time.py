@@ -8,8 +8,6 @@ Version 0.1.0 does not maintain these tables. A partition's clock row tells whet
 versions can take turns on a store, or share a cluster.
 
 The generators here are run in slices of time: see `durable.runtime.slices`.
-
-Read next: `durable.runtime.followers`.
 """
 
 from __future__ import annotations

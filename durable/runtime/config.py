@@ -1,7 +1,4 @@
-"""The settings of a node. Each has a default that suits a laptop and a small server.
-
-Read next: `durable.runtime.runtime`.
-"""
+"""The settings of a node. Each has a default that suits a laptop and a small server."""
 
 from __future__ import annotations
 

@@ -10,8 +10,6 @@ has ended          it is deleted, and started again       nothing happens
 
 Only the owner of a partition does this, so it works the same in a folder, in a cluster and on PostgreSQL. Other processes send it
 their declarations (`durable.runtime.declarer`).
-
-Read next: `durable.runtime.declarer`.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 A schedule belongs to the owner of its partition: the host of a folder, or one of several workers or nodes. That may not be the
 process that declares it. A declaration that was made before the store was opened yields to the owner's own, because the sender may
 have older code. A later one is an order, and replaces what is there.
-
-Read next: `durable.runtime.post`.
 """
 
 from __future__ import annotations

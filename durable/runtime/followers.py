@@ -2,8 +2,6 @@
 
 Nothing is queued for a follower. It is only woken, and then reads the store from its own position. So a slow one costs no memory,
 and any owner can take over from another.
-
-Read next: `durable.runtime.retries`.
 """
 
 from __future__ import annotations

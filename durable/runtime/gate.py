@@ -4,8 +4,6 @@ Such a call is *held back*. It holds no slot and no thread, and its execution ma
 the next process asks again. When its turn comes, the call continues as if the timer before a retry had fired.
 
 A node loads this module with its first limited call, or if `NodeConfig.max_crashes` is set.
-
-Read next: `durable.runtime.turnstile`.
 """
 
 from __future__ import annotations

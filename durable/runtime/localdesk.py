@@ -6,8 +6,6 @@ barriers: the first makes earlier writes visible, and the second makes sure that
 A node that was replaced while it was cut off must not answer from stale rows. A write proves ownership by becoming durable.
 If nothing was written, the log confirms it (`Log.confirm`), which costs nothing on a single node. Only a result needs no
 such proof (`NodeStorage.final`).
-
-Read next: `durable.runtime.births`.
 """
 
 from __future__ import annotations

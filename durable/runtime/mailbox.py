@@ -3,8 +3,6 @@
 A message is stored as a row from when it is accepted until a RECEIVE takes it. The batch that puts its value into the
 journal also deletes that row, so it is received exactly once. The mailbox remembers the number of each sender's last
 envelope. An envelope whose number is not higher is a duplicate, and one with an unknown ``previous`` reveals a gap.
-
-Read next: `durable.runtime.receiving`.
 """
 
 from __future__ import annotations

@@ -13,8 +13,6 @@ two or more                 is a *suspect*, and runs alone: any other running fu
 =========================== ==========================================================================================
 
 Crashes are not attempts, so bystanders keep all their retries. A ``once`` function is never a suspect, because it never runs again.
-
-Read next: `durable.runtime.alarm`.
 """
 
 from __future__ import annotations

@@ -12,8 +12,6 @@ is unread                    is ignored; if its value differs, it is kept as a c
 was received                 is ignored, unless the run that received the first has been retried from the start
 was set aside                is accepted
 ============================ ===============================================================================================
-
-Read next: `durable.runtime.carrier`.
 """
 
 from __future__ import annotations

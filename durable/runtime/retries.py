@@ -2,8 +2,6 @@
 
 A retry is one atomic write: the rewritten journal (`durable.journal.reopening`), the status, and the id of the request. From there,
 the execution is recovered as after a crash. Its replay then sends a RETRY envelope to each child whose answer it lacks.
-
-Read next: `durable.runtime.purging`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """`Running`: the workflows of one store, at work in this process. It ties an engine to its log and its store.
 
 A `NodeRuntime` can outlive it: a process that shares a folder has one only while it hosts.
-
-Read next: `durable.runtime.localdesk`.
 """
 
 from __future__ import annotations

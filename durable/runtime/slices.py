@@ -2,8 +2,6 @@
 
 Long work is written as a generator, which yields wherever other code may run. Its driver takes steps until a slice is used up, and
 then lets the loop turn. So the work itself has no ``await``, and nothing else runs between two yields.
-
-Read next: `durable.runtime.newcomers`.
 """
 
 from __future__ import annotations

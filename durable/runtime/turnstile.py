@@ -11,8 +11,6 @@ counts from the moment at which the body begins.
 >>> turnstile.began(b"ann", "first", now=2)
 >>> turnstile.admit(b"ann", now=3), turnstile.next_look(b"ann")
 ([], 62)
-
-Read next: `durable.runtime.limits`.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 How it works: it takes the folder for a moment, with an engine whose scheduler is stopped and which takes up no executions. The next
 host finds what was written as it would after a crash. A cancel needs the workflow's code, which may have to clean up, so it waits
 in the execution's outbox.
-
-Read next: `durable.bodies`.
 """
 
 from __future__ import annotations

@@ -6,6 +6,4 @@ use. When the host ends, a guest takes the folder over.
 Read in this order: `succession` (which process should host), `program` (how a process describes itself), `seat` (how it
 changes its role), `guest` and `folderhost` (the two ends of a link), `place` (the real `durable.ports.Place`;
 `durable.sim.places` is the simulated one).
-
-Read next: `durable.sharing.succession`.
 """

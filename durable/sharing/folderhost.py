@@ -3,8 +3,6 @@
 How it works: a guest sends its card, and the host answers with a `Welcome`. All other frames are requests and their answers
 (`durable.rpc.endpoints`). A host that is leaving does not answer requests: its links end in a moment, and each guest asks the next
 host.
-
-Read next: `durable.sharing.place`.
 """
 
 from __future__ import annotations

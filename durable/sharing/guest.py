@@ -8,8 +8,6 @@ How it works: a request that gets no answer is repeated, with the same id, to wh
 `NotRegistered`     if the host lacks the workflow, and has not handed over in time
 `Unreachable`       in all other cases; nothing was done
 ==================  ================================================================
-
-Read next: `durable.sharing.folderhost`.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 (`durable.storage.card`).
 
 Limits: one folder serves one machine. If the system or a test forbids a program to listen, its folder is not shared.
-
-Read next: `durable.cluster`.
 """
 
 from __future__ import annotations

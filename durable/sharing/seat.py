@@ -13,8 +13,6 @@ How it works: one task, `Seat._live`, makes every change between `open` and `clo
 first and the link second, so a dead host's address means nothing, and a host that is merely stopped keeps its folder.
 
 A host without guests has no such task, and has imported neither `guest` nor `folderhost`.
-
-Read next: `durable.sharing.guest`.
 """
 
 from __future__ import annotations

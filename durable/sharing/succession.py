@@ -14,8 +14,6 @@ has all the host's workflows, and one that an execution waits for          the n
 
 A host that was told to host yields only to a guest that was also told to. Two processes can never each be better than the
 other, so the folder never goes back and forth.
-
-Read next: `durable.sharing.program`.
 """
 
 from __future__ import annotations

@@ -9,6 +9,4 @@ Read in this order:
 The workloads for whole clusters, and their invariants, are in `durable.trials`.
 
 Production code never imports this package. `durable.testing` shares its loop, and `durable.figures` builds on it.
-
-Read next: `durable.sim.network`.
 """

@@ -5,8 +5,6 @@ selectors and debugging, and a simulated process has none of them.
 
 **How it works.** In one iteration, a real loop reads one datagram from each readable socket, adds the timers that are due, and
 runs what is ready. So does an agenda: it takes one item from each of the process's ``inboxes``, *before* the timers.
-
-Read next: `durable.sim.loop`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Watches what the nodes of a world believe about each other, and which members they wrongly declare dead.
-
-Read next: `durable.sim.checks`.
-"""
+"""Watches what the nodes of a world believe about each other, and which members they wrongly declare dead."""
 
 from __future__ import annotations
 

@@ -17,8 +17,6 @@ the truth in the end  everybody believes exactly the running nodes to be alive, 
 One more law applies to every world: no exception goes uncaught.
 
 **Limits.** "Only upwards" can fail once a tombstone is evicted, but no run here has that many members.
-
-Read next: `durable.sim.faults`.
 """
 
 from __future__ import annotations

@@ -21,8 +21,6 @@ wiped disk        everything is gone, durable or not
 ================  ==========================================================================================================
 
 **Limits.** Synced data is never damaged: this disk does not lie.
-
-Read next: `durable.sim.process`.
 """
 
 from __future__ import annotations

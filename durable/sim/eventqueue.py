@@ -1,8 +1,6 @@
 """Virtual time: a queue of what happens next, and a clock that jumps from one to the next.
 
 **How it works.** Events at the same moment happen in the order in which they were scheduled, so a run is a function of its seed.
-
-Read next: `durable.sim.agenda`.
 """
 
 from __future__ import annotations

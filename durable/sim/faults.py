@@ -8,8 +8,6 @@ asked to leave. It also restarts a node that was asked to leave but could not ha
 **What may be lost.** Faults that lose synced data (a wiped disk, a failing fsync) are limited to `losses_max` machines,
 because a cluster with three copies only promises to survive the loss of one. For the same reason, no disk is lost unless at
 least three voters are staying, and after a loss no node may leave if fewer than three would remain.
-
-Read next: `durable.sim.__main__`.
 """
 
 from __future__ import annotations

@@ -18,8 +18,6 @@ the reader is paused               its socket buffers `RECEIVE_BYTES_MAX`, and t
 A frame that would take the sender's queue beyond `LINK_BYTES_MAX` is refused.
 
 **Limits.** An acknowledgement takes no time, and costs no packets.
-
-Read next: `durable.sim.places`.
 """
 
 from __future__ import annotations

@@ -18,8 +18,6 @@ cut           nothing passes, one way or both                     nothing passes
 ============  ==================================================  ===========================================
 
 **Limits.** No bandwidth and no queueing; packets are independent of each other.
-
-Read next: `durable.sim.eventqueue`.
 """
 
 from __future__ import annotations

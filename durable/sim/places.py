@@ -2,8 +2,6 @@
 
 **How it works.** A `SimFolder` is a disk with a lock. As on a real machine, the lock is free once its process has died or closed
 the store, and a paused process keeps it. A host that dies may lose what it had not synced, which is harsher than SIGKILL.
-
-Read next: `durable.sim.world`.
 """
 
 from __future__ import annotations

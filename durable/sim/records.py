@@ -1,7 +1,4 @@
-"""The records of a run: who sent what, and who came to believe what.
-
-Read next: `durable.sim.beliefs`.
-"""
+"""The records of a run: who sent what, and who came to believe what."""
 
 from __future__ import annotations
 

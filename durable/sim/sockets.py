@@ -13,8 +13,6 @@ timeout      when it expires
 ===========  ===================================================================
 
 **Limits.** Nothing is encrypted or authenticated. That is left to the real transports and their tests.
-
-Read next: `durable.sim.links`.
 """
 
 from __future__ import annotations

@@ -30,8 +30,6 @@ run, run_until   lets time pass
 
 **Limits.** Work takes no time, except for an fsync. A callback continues after an fsync in the same step, so nothing
 arrives in between, just as on a real loop that is blocked.
-
-Read next: `durable.sim.records`.
 """
 
 from __future__ import annotations

@@ -9,8 +9,6 @@ the process as soon as Python has finished, before the engines' C++ code has its
 
 Limits: `end_before_engines` needs glibc. Elsewhere, a forked process should end with ``os._exit``, as those of ``multiprocessing``
 do.
-
-Read next: `durable.storage.diskstore`.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 Everything else reads this table: the names that `durable.open` accepts, the check that keeps one engine out of another's folder,
 reading beside a running program, and the contract tests. An engine's module is imported only when one of its stores is opened, so
 its package need not be installed until then.
-
-Read next: `durable.storage.names`.
 """
 
 from __future__ import annotations

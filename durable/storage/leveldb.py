@@ -18,8 +18,6 @@ in one of the logs listed or in a table, and LevelDB syncs a table and the manif
 Limits: one process per folder (`StoreLocked`). Checksums are verified on every read; by default, LevelDB would return a
 damaged byte as data. Damage in the log raises `StoreCorrupted`, unless a power cut has merely torn its end
 (`durable.storage.torn`). plyvel has no wheel for Python 3.13 and later.
-
-Read next: `durable.storage.beside`.
 """
 
 from __future__ import annotations

@@ -5,8 +5,6 @@ its callers continue. The next group collects while that sync runs. So every wor
 fsync, and the busier the node, the cheaper a step.
 
 ``LocalLog`` is the `Log` of a single node. A replicated log has the same port, but a different meaning of "durable".
-
-Read next: `durable.storage.node`.
 """
 
 from __future__ import annotations

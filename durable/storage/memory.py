@@ -16,8 +16,6 @@ next write to a shared page copies it (*copy on write*), so a snapshot costs alm
 
 Limits: nothing outlives the process, and ``sync`` only counts its calls. Reads on another thread are safe; a
 scan of the live store there may see the first half of a batch and not the second; a snapshot never does.
-
-Read next: `durable.storage.ranges`.
 """
 
 from __future__ import annotations

@@ -18,8 +18,6 @@ a variable, not its value      ``${DATABASE_URL}``
 
 Whatever resembles the address of a PostgreSQL database counts as one, however it is spelled or damaged (`is_database`). Then
 `durable.postgres` either understands it or refuses it.
-
-Read next: `durable.storage.folder`.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 Callers specify a scan by prefix, starting key and direction, but an engine wants two bounds. The conversion is short and
 easy to get wrong (what follows a prefix of ``0xff`` bytes? may the starting key lie outside the prefix?), so it is done
 once, here, for all engines.
-
-Read next: `durable.storage.engines`.
 """
 
 from __future__ import annotations

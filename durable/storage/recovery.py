@@ -20,8 +20,6 @@ The result is an ordinary store for ``durable.open``. It uses the engine named, 
 written under a temporary name, and renamed when it is complete.
 
 **Limits.** Running both the result and one of the old nodes runs everything twice. This module cannot prevent that.
-
-Read next: `durable.storage.card`.
 """
 
 from __future__ import annotations

@@ -5,8 +5,6 @@ and beside a busy event loop it can wait long for the GIL. On a slow disk a sync
 
 **How it works.** The syncer keeps a moving average of how long a sync takes. While that is short, the loop syncs. Otherwise
 a thread does, and the loop takes the job back if the thread has not started within a millisecond.
-
-Read next: `durable.storage.log`.
 """
 
 from __future__ import annotations

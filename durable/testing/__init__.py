@@ -10,8 +10,6 @@
 
 The runtime does not import this package. Read in this order: `virtual`, `lives`, `crashes`, `report` (with `plaintables`),
 `replays`, `debugger`.
-
-Read next: `durable.testing.virtual`.
 """
 
 from durable.testing.crashes import crash_everywhere, crash_everywhere_async

@@ -8,8 +8,6 @@ The replay stops once the code has made operation ``at`` and is waiting, before 
 
 Limits: the code must still match the journal up to that point. Operations that need no answer (state, checkpoint) do not
 make the code wait, so it stops at the next operation that does.
-
-Read next: `durable.playground`.
 """
 
 from __future__ import annotations

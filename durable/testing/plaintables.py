@@ -1,7 +1,4 @@
-"""Tables as plain text and HTML, so that reports can be displayed without any dependencies.
-
-Read next: `durable.testing.replays`.
-"""
+"""Tables as plain text and HTML, so that reports can be displayed without any dependencies."""
 
 from __future__ import annotations
 

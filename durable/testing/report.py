@@ -2,8 +2,6 @@
 
 The table has a line for each step: its name, how often its body ran, and whether its recorded result was the same in every
 run. A body runs twice if the crash falls between doing its work and recording it. That is what "at least once" means.
-
-Read next: `durable.testing.plaintables`.
 """
 
 from __future__ import annotations

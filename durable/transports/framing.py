@@ -5,8 +5,6 @@ four gigabytes must not get them, so the length is checked before anything is al
 
 **How it works.** There are two readers. `read_frame` reads the few frames of a greeting or a question. `Splitter` takes whatever
 has arrived on a link, and returns the complete frames.
-
-Read next: `durable.transports.tcp`.
 """
 
 from __future__ import annotations

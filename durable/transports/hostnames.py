@@ -11,8 +11,6 @@ stands for makes the node look its names up again, about once a second for a min
 
 **Limits.** At most `NAMES_MAX` names are kept; past that the oldest goes. If a name has several addresses, the first one of the
 family that the node listens on is used, or else the very first.
-
-Read next: `durable.transports.sockets`.
 """
 
 from __future__ import annotations

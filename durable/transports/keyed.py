@@ -8,8 +8,6 @@ caller puts another one before its first frame. Nothing that was recorded can be
 the other.
 
 **Limits.** For the loopback address, where only an administrator can read along or change what is sent.
-
-Read next: `durable.rpc`.
 """
 
 from __future__ import annotations

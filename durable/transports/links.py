@@ -22,8 +22,6 @@ has time to read what arrived meanwhile.
 
 **Limits.** When a link is lost, its last frames may or may not have arrived. A long frame holds up the short ones behind it. The
 caller states the address at which it listens, and is believed because it has the key.
-
-Read next: `durable.transports.descriptors`.
 """
 
 from __future__ import annotations

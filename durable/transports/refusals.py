@@ -2,8 +2,6 @@
 
 **Limits.** Each reason is logged once in `REPEAT_S` for each host, and for at most `HOSTS_MAX` hosts. The counters in
 ``Transport.dropped`` miss nothing.
-
-Read next: `durable.transports.hostnames`.
 """
 
 from __future__ import annotations

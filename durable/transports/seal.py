@@ -27,8 +27,6 @@ tomorrow opens the traffic recorded today. Without a secret (`Unsealed`), anyone
 `durable.cluster.config` allows that only on the loopback address. A datagram doesn't name its receiver, so a recorded one can be
 delivered once to each other member; its claims are no newer for that. A connection keeps its keys for as long as it lasts, whereas
 TLS would change them after about 390 GB (RFC 8446, 5.5). Beyond that no nonce repeats, but the margin of safety is smaller.
-
-Read next: `durable.transports.windows`.
 """
 
 from __future__ import annotations

@@ -19,8 +19,6 @@ dropped a session, accepts an old packet once. Newer claims outrank the ones in 
 member has to refute one.
 
 Source: the sliding window of IPsec, RFC 4303, section 3.4.3.
-
-Read next: `durable.transports.udp`.
 """
 
 from __future__ import annotations

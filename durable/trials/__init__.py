@@ -5,6 +5,4 @@ checker), `story` (the model of what clients may be told), `clients` (who asks, 
 from start to verdict).
 
 `python -m durable.sim` plays many of them.
-
-Read next: `durable.trials.journals`.
 """

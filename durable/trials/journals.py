@@ -17,8 +17,6 @@ the end                 eventually each partition has one owner and equal replic
 ======================  ==============================================================================================
 
 **Limits.** A replica that lags is not wrong, so during a run the laws compare individual entries rather than whole states.
-
-Read next: `durable.trials.logs`.
 """
 
 from __future__ import annotations

@@ -20,8 +20,6 @@ An operation without an end may have happened at any time after its beginning, o
 history into independent pieces first, such as one per key or workflow.
 
 Sources: Wing and Gong, "Testing and verifying concurrent objects" (1993); Lowe, "Testing for linearizability" (2017).
-
-Read next: `durable.trials.story`.
 """
 
 from __future__ import annotations

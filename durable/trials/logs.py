@@ -19,8 +19,6 @@ others have what goes     a copy is deleted only once a majority of the same or 
 
 **Limits.** An entry is known to be committed only once some disk has applied it. Truncated entries are checked only through
 their effects.
-
-Read next: `durable.trials.workloads`.
 """
 
 from __future__ import annotations

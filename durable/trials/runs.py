@@ -3,8 +3,6 @@
 **How it works.** A `Scene` defines the world for a seed: what each process runs, which laws apply, and what clients ask
 for. `play` starts the nodes, lets the storm rage, heals the world, and waits for the liveness conditions. Everything
 follows from the seed, so the line that reports a failure is enough to reproduce it.
-
-Read next: `durable.figures`.
 """
 
 from __future__ import annotations

@@ -20,8 +20,6 @@ one in             is a world
 `SHRINKING_EVERY`  that replaces a dead voter during the storm, rather than long after it
 `WITNESSED_EVERY`  in which `WITNESS`, one of the founders, keeps logs and owns nothing
 =================  ==================================================================================
-
-Read next: `durable.trials.linearizable`.
 """
 
 from __future__ import annotations

@@ -20,8 +20,6 @@ module      what it knows
 `detail`    one execution, with its buttons
 `steps`     its steps, which are also its timeline
 =========== ==========================================================
-
-Read next: `durable.ui.guard`.
 """
 
 from __future__ import annotations

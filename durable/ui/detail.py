@@ -1,7 +1,4 @@
-"""The page of one execution: where it stands, why it failed, and the buttons that fit its status.
-
-Read next: `durable.ui.steps`.
-"""
+"""The page of one execution: where it stands, why it failed, and the buttons that fit its status."""
 
 from __future__ import annotations
 

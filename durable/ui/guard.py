@@ -2,8 +2,6 @@
 
 A browser treats all ports of a host as one *site*, so a ``SameSite`` cookie does not stop a page on another port from posting a
 form here. A change must therefore come from this page's own *origin*, however the visitor was let in.
-
-Read next: `durable.ui.source`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Times, errors, values and waits, in the words that all pages share.
-
-Read next: `durable.ui.lists`.
-"""
+"""Times, errors, values and waits, in the words that all pages share."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""How the page asks its store: through a runtime that the application has, or as a visitor at a folder.
-
-Read next: `durable.ui.routes`.
-"""
+"""How the page asks its store: through a runtime that the application has, or as a visitor at a folder."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Crontab lines. cronsim computes their times; this module checks them, and mends two of its corners.
-
-Read next: `durable.workflows.observer`.
-"""
+"""Crontab lines. cronsim computes their times; this module checks them, and mends two of its corners."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""`Limit`: how many calls of a function may run at once, and how many may begin in a second or a minute.
-
-Read next: `durable.workflows.schedules`.
-"""
+"""`Limit`: how many calls of a function may run at once, and how many may begin in a second or a minute."""
 
 from __future__ import annotations
 

@@ -2,8 +2,6 @@
 
 An observer hears of things as they happen, and never during a replay. Unlike the journal, it is not durable: if a process is
 killed, nobody reports the end of the attempts that were running in it.
-
-Read next: `durable.desk`.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 The message carries a key. The reply is a REPLY entry with that key, so it is durable before the sender sees it, and a replay does
 not give it again.
-
-Read next: `durable.workflows.lint`.
 """
 
 from __future__ import annotations

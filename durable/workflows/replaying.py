@@ -2,8 +2,6 @@
 
 This is recovery without the node around it: pure, so that a test, the command line and a debugger can replay a journal that
 was exported from somewhere else.
-
-Read next: `durable.workflows.saga`.
 """
 
 from __future__ import annotations
