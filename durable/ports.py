@@ -16,9 +16,8 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 if TYPE_CHECKING:
+    from durable.address import NodeAddress
     from durable.errors import StoreError
-    from durable.journal.entries import Envelope, Failure
-    from durable.membership.member import NodeAddress
 
 Write: TypeAlias = tuple[bytes, bytes | None]
 """One write: a key and its value, or None to delete the key."""
@@ -112,17 +111,6 @@ class Log(Protocol):
 
         Whatever the caller read while it waited can then be reported as current (Raft's read index). On a single node the
         future is done at once. It can fail with a `ClusterError`.
-        """
-
-
-class Courier(Protocol):
-    """Brings envelopes to executions that other nodes own."""
-
-    def carry(self, envelope: Envelope) -> Awaitable[Failure | None]:
-        """Try once. Returns None when the envelope is durable at its receiver's owner, or else the owner's reason for refusing it.
-
-        Raises `ClusterError` if the outcome is unknown, and the caller then tries again. Only one envelope at a time is
-        carried from a given sender to a given receiver.
         """
 
 

@@ -18,7 +18,7 @@ from durable.journal.entries import Status
 from durable.ports import Batch, Log, Store
 from durable.storage import InMemoryStore
 from durable.system import WINDOWS
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 PATIENCE_S = 120.0 if WINDOWS else 20.0  # starting a process takes much longer there
 

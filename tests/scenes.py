@@ -33,7 +33,9 @@ from shapes import Shape
 import durable
 from durable import Context
 from durable.testing import Send
-from durable.workflows.definition import REGISTRY, Function, Workflow
+from durable.workflows.function_definition import Function
+from durable.workflows.registry import REGISTRY
+from durable.workflows.workflow_definition import Workflow
 
 DEMOS = Path(__file__).resolve().parents[1] / "demos"
 NOTEBOOKS = sorted(DEMOS.glob("*.ipynb"))

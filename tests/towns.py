@@ -15,12 +15,13 @@ from typing import Any
 from stations import Station
 
 from durable import NodeConfig, NodeStorage
+from durable.address import NodeAddress
 from durable.cluster.ask import NodeView, encode_view
 from durable.desk.face import Face
 from durable.errors import ClusterError, NotOwner
 from durable.journal import keys
 from durable.journal.entries import Envelope, Failure, StatusRow
-from durable.membership.member import Member, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Member, MemberStatus, NodeId
 from durable.routing.partitions import PartitionRing
 from durable.routing.router import Router
 from durable.rpc.remote import RemoteDesk

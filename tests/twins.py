@@ -76,7 +76,7 @@ class Twin:
 
 
 class Twins:
-    """The nodes, and who owns what. Made inside a virtual loop. Implements `durable.ports.Courier`."""
+    """The nodes, and who owns what. Made inside a virtual loop. Implements `durable.runtime.carrier.Courier`."""
 
     def __init__(self, names: Sequence[str] = ("a", "b"), seed: int = 0, loss: float = 0.0, **config: Any) -> None:
         self.store = InMemoryStore.open()

@@ -19,7 +19,7 @@ from typing import Any, Protocol, cast
 
 from durable.errors import FunctionFailed
 from durable.system import STOPPED_CODES
-from durable.workflows.definition import _CURRENT, Call
+from durable.workflows.call_context import CURRENT_CALL, Call
 
 LIVES_ON_S = 1.0
 """Within this time, a program that ends is gone or has begun to close its node."""
@@ -49,7 +49,7 @@ class BodyTask(asyncio.Task[Any]):
     """The task that runs one body. It bypasses the loop's task factory.
 
     ``interrupted`` is set when code outside the body cancels the task. Everything that a body starts runs in the body's
-    context, where `_CURRENT` is its ``call``. That distinguishes outside cancels from those by the body, its inner tasks or
+    context, where `CURRENT_CALL` is its ``call``. That distinguishes outside cancels from those by the body, its inner tasks or
     its own timeout.
 
     A body reports its own end, because a callback would cost one more turn of the event loop for each step. A body that is
@@ -65,7 +65,7 @@ class BodyTask(asyncio.Task[Any]):
     def cancel(self, msg: Any | None = None) -> bool:
         if not hasattr(self, "running"):  # an eager task runs inside its constructor, so the body cancels itself
             return super().cancel(msg)
-        if _CURRENT.get(None) is not self.call:
+        if CURRENT_CALL.get(None) is not self.call:
             self.interrupted = True
         if inspect.getcoroutinestate(cast("Coroutine[Any, Any, Any]", self.get_coro())) == inspect.CORO_CREATED:
             self.add_done_callback(self.running.never_began)

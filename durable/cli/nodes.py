@@ -102,10 +102,10 @@ class _Cluster:
     """The cluster that the command line names. Raises `UsageError` if it names none."""
 
     def __init__(self, seeds: str | None, name: str | None) -> None:
+        from durable.address import NodeAddress
         from durable.cli.cluster import credentials_of
         from durable.cluster.ask import seal_of
         from durable.cluster.config import PORT
-        from durable.membership.member import NodeAddress
         from durable.transports.sockets import SocketTransport
 
         named = [part.strip() for part in (seeds or os.environ.get("CLUSTER_SEED_NODES", "")).split(",") if part.strip()]

@@ -21,7 +21,7 @@ from durable.journal.entries import Status
 from durable.journal.retry import LONGEST_DELAY_S
 
 if TYPE_CHECKING:
-    from durable.membership.member import NodeAddress
+    from durable.address import NodeAddress
 
 UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
 

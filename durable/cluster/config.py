@@ -30,10 +30,11 @@ from dataclasses import KW_ONLY, dataclass, field
 from ipaddress import ip_address
 from typing import Any
 
+from durable.address import NodeAddress
 from durable.copies.tuning import ReplicationTuning
 from durable.errors import NotSecured
 from durable.membership.joining import SEEDS_MAX
-from durable.membership.member import NAME_CHARS_MAX, NodeAddress, NodeId
+from durable.membership.member import NAME_CHARS_MAX, NodeId
 from durable.membership.tuning import Tuning
 from durable.routing.partitions import PARTITIONS, PARTITIONS_MAX
 from durable.routing.ring import VIRTUAL_NODES_MAX

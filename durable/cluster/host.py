@@ -27,6 +27,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+from durable.address import NodeAddress
 from durable.cluster.ask import Copies, Report
 from durable.cluster.config import ClusterConfig
 from durable.cluster.departures import Departures
@@ -39,7 +40,7 @@ from durable.cluster.replicated import ReplicatedLog
 from durable.cluster.stamps import Stamps
 from durable.copies.messages import Epoch, Roster
 from durable.copies.rows import PREFIX
-from durable.desk.requests import Post, Request
+from durable.desk.requests import SLICE_S, Post, Request
 from durable.errors import (
     ClusterError,
     JoinRejected,
@@ -54,7 +55,7 @@ from durable.errors import (
 from durable.journal.entries import Envelope, Failure, StatusRow
 from durable.journal.keys import PARTITIONS, STORE_ID
 from durable.membership.joining import settings_that_differ
-from durable.membership.member import Member, NodeAddress, NodeId
+from durable.membership.member import Member, NodeId
 from durable.ports import Batch, Clock, Entropy, Link, Transport
 from durable.replication import lag
 from durable.replication.replication import Replication
@@ -64,7 +65,7 @@ from durable.routing.router import Router
 from durable.rpc.endpoints import RpcClient, RpcServer
 from durable.rpc.frames import ANSWER, REPLICATION, REQUEST
 from durable.rpc.peers import Peers
-from durable.rpc.remote import SLICE_S, RemoteDesk
+from durable.rpc.remote import RemoteDesk
 from durable.runtime.config import NodeConfig
 from durable.runtime.declarer import Declarer
 from durable.runtime.engine import Engine
@@ -73,7 +74,7 @@ from durable.storage.diskstore import on_disk
 from durable.storage.folder import distrust
 from durable.storage.node import NodeStorage
 from durable.storage.syncer import Syncs
-from durable.workflows.definition import REGISTRY, SCHEDULE_WORKFLOW
+from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
 GRACE_S = 1.0

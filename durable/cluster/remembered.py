@@ -25,9 +25,10 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 import msgspec
 
+from durable.address import NodeAddress
 from durable.journal.keys import NODE
 from durable.membership.joining import SEEDS_MAX
-from durable.membership.member import Member, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Member, MemberStatus, NodeId
 from durable.ports import Batch
 
 KEY = NODE + b"remembered"

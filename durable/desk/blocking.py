@@ -20,8 +20,8 @@ from durable.display import Displayed
 from durable.journal.codec import ANY, MISSING, ValueType
 from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
 from durable.journal.journal import Journal
-from durable.workflows.definition import Workflow
 from durable.workflows.operation import seconds
+from durable.workflows.workflow_definition import Workflow
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")

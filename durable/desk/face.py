@@ -38,8 +38,9 @@ from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.journal.retry import LONGEST_DELAY_S
 from durable.ports import Entropy
-from durable.workflows.definition import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW, Workflow
 from durable.workflows.observer import Observers
+from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
+from durable.workflows.workflow_definition import Workflow
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")

@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from durable.ports import Entropy
 
 A = TypeVar("A")
+SLICE_S = 20.0
+"""The longest slice of a `Wait`, in seconds."""
 KEY_BYTES = 12
 """The length of a random key or request id."""
 

@@ -24,8 +24,9 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from random import Random
 
+from durable.address import NodeAddress
 from durable.membership.effects import MemberChanged, Send, Stream
-from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Claim, MemberStatus, NodeId
 from durable.membership.messages import decode, encode
 from durable.membership.swim import Swim
 from durable.membership.tuning import Tuning

@@ -7,6 +7,7 @@ in), `timers` (when the core must be woken), `tuning` (the settings), `effects` 
 it all together in the class that a shell drives.
 """
 
+from durable.address import NodeAddress
 from durable.membership.effects import (
     Displaced,
     Effect,
@@ -17,7 +18,7 @@ from durable.membership.effects import (
     Send,
     Stream,
 )
-from durable.membership.member import Claim, Member, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Claim, Member, MemberStatus, NodeId
 from durable.membership.swim import Swim
 from durable.membership.tuning import Tuning
 

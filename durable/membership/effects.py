@@ -20,7 +20,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 
 if TYPE_CHECKING:
-    from durable.membership.member import Claim, Member, MemberStatus, NodeAddress, NodeId
+    from durable.address import NodeAddress
+    from durable.membership.member import Claim, Member, MemberStatus, NodeId
     from durable.membership.messages import Packet
 
 

@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from durable.membership.messages import Join, Refused
 
 if TYPE_CHECKING:
-    from durable.membership.member import NodeAddress
+    from durable.address import NodeAddress
     from durable.membership.tuning import Tuning
     from durable.membership.view import View
 

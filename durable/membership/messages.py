@@ -33,12 +33,12 @@ from typing import Annotated, TypeAlias
 import msgspec
 from msgspec import Meta, Struct
 
+from durable.address import DATAGRAM_BYTES_MAX as DATAGRAM_BYTES_MAX
+from durable.address import NodeAddress
 from durable.errors import ProtocolError
-from durable.membership.member import Claim, NodeAddress, _Counter, _Name
+from durable.membership.member import Claim, _Counter, _Name
 
 VERSION = 1
-DATAGRAM_BYTES_MAX = 1_280 - 40 - 8
-"""The minimum MTU of IPv6, less the IPv6 and UDP headers."""
 SEAL_BYTES_MAX = 64
 """The most that encryption adds to a packet: nonce, tag, key number, boot number and counter."""
 

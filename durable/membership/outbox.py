@@ -18,9 +18,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from durable.address import NodeAddress
 from durable.membership.effects import Effect, Send, Stream
 from durable.membership.gossip import rides_max
-from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Claim, MemberStatus, NodeId
 from durable.membership.messages import Message, Packet, room_bytes
 
 if TYPE_CHECKING:

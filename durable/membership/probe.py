@@ -20,8 +20,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from durable.address import NodeAddress
 from durable.membership.health import Evidence, LocalHealth
-from durable.membership.member import Member, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Member, MemberStatus, NodeId
 from durable.membership.messages import Ack, Nack, Packet, Ping, PingReq
 
 if TYPE_CHECKING:

@@ -38,11 +38,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from durable.address import NodeAddress
 from durable.membership.effects import Displaced, Effect, Joined, JoinRefused, Left, OtherClusterHeard
 from durable.membership.gossip import GossipQueue
 from durable.membership.health import Evidence, LocalHealth
 from durable.membership.joining import OTHER_CLUSTER, Seeds, refusal, settings_that_differ
-from durable.membership.member import Claim, Member, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Claim, Member, MemberStatus, NodeId
 from durable.membership.messages import (
     Ack,
     Exchange,

@@ -14,7 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Protocol
 
-from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
+from durable.address import NodeAddress
+from durable.membership.member import Claim, MemberStatus, NodeId
 from durable.membership.messages import Exchange, JoinAck, Packet, PingReq
 from durable.notebook.figure import Figure, nothing
 from durable.notebook.history import Noted, seconds

@@ -18,8 +18,9 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from durable.address import NodeAddress
 from durable.errors import ClusterError
-from durable.membership.member import Member, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Member, MemberStatus, NodeId
 from durable.system import KILL, Process, set_paused, start_python
 from durable.world import begin_later
 

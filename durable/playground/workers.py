@@ -20,7 +20,8 @@ from durable.playground import stepping
 from durable.playground.pipe import PATIENCE_S, ChildProcess, Printed, ProcessGone, pickled
 from durable.playground.stepping import Breakpoint, SteppedNode
 from durable.storage import open_store
-from durable.workflows.definition import Function, Workflow
+from durable.workflows.function_definition import Function
+from durable.workflows.workflow_definition import Workflow
 from durable.world import IN_BROWSER
 
 EVENTS = {

@@ -11,7 +11,7 @@ import logging
 from durable.errors import StoreError
 from durable.postgres.columns import text
 from durable.postgres.line import Line
-from durable.workflows.definition import REGISTRY, SCHEDULE_WORKFLOW
+from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
 

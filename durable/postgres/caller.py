@@ -37,7 +37,7 @@ from durable.postgres.database import SYNCHRONOUS, in_schema
 from durable.postgres.reading import Reading
 from durable.postgres.schema import check_version
 from durable.postgres.slips import INSERT, Slip
-from durable.workflows.definition import Workflow
+from durable.workflows.workflow_definition import Workflow
 from durable.world import SystemEntropy
 
 T = TypeVar("T")

@@ -40,7 +40,8 @@ from durable.postgres.log import APPEND, GROUP_BYTES, PostgresLog
 from durable.postgres.session import REGISTER
 from durable.storage import open_store
 from durable.storage.folder import MOVED, engine_of, typed_error
-from durable.storage.node import FORMAT_KEY, MOVED_FORMAT, MOVED_TO_KEY, PURGE_ROW, NodeStorage, is_sealed, moved_to
+from durable.storage.format import FORMAT_KEY, MOVED_FORMAT, MOVED_TO_KEY, is_sealed, moved_to
+from durable.storage.node import PURGE_ROW, NodeStorage
 from durable.world import SystemEntropy
 
 BATCH_ROWS = 5_000

@@ -29,7 +29,7 @@ from psycopg.rows import tuple_row
 from durable.errors import StoreError, Unreachable
 from durable.postgres import schema
 from durable.postgres.database import Database, cut
-from durable.workflows.definition import Call
+from durable.workflows.call_context import Call
 from durable.world import monotonic_s
 
 log = logging.getLogger("durable")

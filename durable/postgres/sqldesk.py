@@ -49,7 +49,7 @@ from durable.runtime import admin, by_time, followers, purging
 from durable.runtime.engine import Engine
 from durable.runtime.localdesk import LocalDesk
 from durable.runtime.slices import Slices
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 from durable.world import SystemClock, check_loop
 
 log = logging.getLogger("durable")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from durable.membership.member import NodeAddress
+from durable.address import NodeAddress
 from durable.ports import Link
 from durable.rpc.endpoints import RpcClient
 from durable.rpc.frames import ANSWER

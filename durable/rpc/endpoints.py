@@ -43,9 +43,9 @@ from durable.rpc.wire import ANSWERS, Ask, Numbered, Owners, Ownership, Response
 from durable.world import begin_later
 
 if TYPE_CHECKING:
+    from durable.address import NodeAddress
     from durable.desk.desk import Desk
     from durable.journal.entries import StatusRow
-    from durable.membership.member import NodeAddress
     from durable.ports import Link
 
 CALLS_MAX, WAITS_MAX = 10_000, 10_000

@@ -22,7 +22,7 @@ from durable.errors import TooManyClients, Unreachable
 from durable.world import begin_later
 
 if TYPE_CHECKING:
-    from durable.membership.member import NodeAddress
+    from durable.address import NodeAddress
     from durable.ports import Link, Transport
 
 log = logging.getLogger("durable")

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import msgspec
 
 from durable import errors
+from durable.address import NodeAddress
 from durable.desk import requests
 from durable.desk.requests import Request
 from durable.errors import ClusterError, DurableError, FunctionFailed
-from durable.membership.member import NodeAddress
 
 Ownership: TypeAlias = tuple[int, str, int]
 """A partition, its owner, and the epoch's counter."""

@@ -12,7 +12,7 @@ from durable.journal import keys
 from durable.journal.entries import Status, StatusRow, WorkflowMetadata
 from durable.runtime.engine import Engine
 from durable.storage.node import NodeStorage
-from durable.workflows.definition import SCHEDULE_ID, SCHEDULE_WORKFLOW
+from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
 

@@ -25,27 +25,28 @@ from durable.journal.codec import encode_value, value_type
 from durable.journal.entries import CANCEL
 from durable.runtime import births, purging
 from durable.runtime.operations import Answer
-from durable.workflows.definition import REGISTRY, SCHEDULE_ID
+from durable.workflows.registry import REGISTRY, SCHEDULE_ID
 from durable.workflows.schedules import NEW_PLAN, Bookmark, Declaration, keep_time
 
 if TYPE_CHECKING:
-    from durable.runtime.engine import Engine
+    from durable.runtime.post import PostOffice
+    from durable.runtime.state import NodeState
 
 log = logging.getLogger("durable")
 LOOK_S = 0.05
 """How often to check whether an ended schedule is out of the way."""
 
 
-def install(engine: Engine, workflow_id: str) -> None:
+def install(engine: NodeState, post: PostOffice, workflow_id: str) -> None:
     """Make the store match the declaration of this schedule, if this node owns it."""
     if engine.closed or engine.failure is not None or not engine.tenures.runs(workflow_id):
         return
     if not engine.storage.at_hand(workflow_id):
-        engine.storage.bring(workflow_id).add_done_callback(lambda _: install(engine, workflow_id))
+        engine.storage.bring(workflow_id).add_done_callback(lambda _: install(engine, post, workflow_id))
         return
     try:
-        if not bring_in(engine, workflow_id, REGISTRY.schedules[workflow_id]):
-            engine.batches.after(keys.partition_of(workflow_id), engine.loop.call_later, LOOK_S, install, engine, workflow_id)
+        if not bring_in(engine, post, workflow_id, REGISTRY.schedules[workflow_id]):
+            engine.batches.after(keys.partition_of(workflow_id), engine.loop.call_later, LOOK_S, install, engine, post, workflow_id)
     except JournalCorrupted as error:
         log.error("%r cannot be updated: %s", workflow_id, error)
 
@@ -60,12 +61,12 @@ def sent_plan(workflow_id: str, plan_json: bytes | None) -> Declaration | None:
     return replace(plan, is_sent=True)
 
 
-def is_schedule(engine: Engine, workflow_id: str) -> bool:
+def is_schedule(engine: NodeState, workflow_id: str) -> bool:
     start = births.start_of(engine, workflow_id)
     return start is not None and start.workflow == keep_time.name
 
 
-def bring_in(engine: Engine, workflow_id: str, plan: Declaration | None) -> bool:
+def bring_in(engine: NodeState, post: PostOffice, workflow_id: str, plan: Declaration | None) -> bool:
     """Act on one declaration. Returns False if an ended schedule is still in the way, so that the caller has to try again."""
     partition = keys.partition_of(workflow_id)
     start = births.start_of(engine, workflow_id)
@@ -80,7 +81,7 @@ def bring_in(engine: Engine, workflow_id: str, plan: Declaration | None) -> bool
         input_json = keep_time.encode_input(Bookmark(plan, engine.now_ms(partition) // 1000))
         births.create(engine, births.new_start(engine, keep_time.name, 1, input_json, workflow_id), workflow_id)
     elif execution is not None and not execution.cancelled:
-        if refused := engine.post.accept(execution, workflow_id, NEW_PLAN, encode_value(plan), ""):
+        if refused := post.accept(execution, workflow_id, NEW_PLAN, encode_value(plan), ""):
             log.error("%r cannot be updated: %s", workflow_id, refused)
     else:
         if engine.at_rest(workflow_id) and (row := engine.storage.status(workflow_id)) is not None:

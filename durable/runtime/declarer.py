@@ -17,7 +17,7 @@ from durable.desk.requests import Declare
 from durable.errors import DurableError, StoreClosed
 from durable.journal.codec import encode_value
 from durable.runtime.engine import Engine
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 from durable.world import begin_later
 
 log = logging.getLogger("durable")

@@ -55,7 +55,7 @@ from durable.runtime.operations import Answer
 from durable.runtime.slices import Slices
 from durable.runtime.state import Tenure
 from durable.runtime.transitions import Trigger
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 T = TypeVar("T")
 ROWS_UNDER_WAY_MAX = 2_000
@@ -368,7 +368,7 @@ class LocalDesk:
             plan = declared.sent_plan(workflow_id, plan_json)
             if plan is None and declared.is_schedule(engine, workflow_id):
                 await self.cancel(workflow_id)
-            while plan is not None and not declared.bring_in(engine, workflow_id, plan):
+            while plan is not None and not declared.bring_in(engine, engine.post, workflow_id, plan):
                 await engine.batches.barrier(partition)
                 await asyncio.sleep(declared.LOOK_S)
                 self._check(workflow_id)

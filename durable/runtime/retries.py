@@ -24,7 +24,7 @@ from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
 from durable.storage.node import attempt_write, journal_prefix
 from durable.workflows import questions
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 from durable.workflows.replaying import replay
 
 

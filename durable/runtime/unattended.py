@@ -25,7 +25,8 @@ from durable.runtime.state import Tenure
 from durable.storage import open_store
 from durable.storage.card import say_busy
 from durable.storage.folder import engine_of
-from durable.storage.node import NodeStorage, is_sealed
+from durable.storage.format import is_sealed
+from durable.storage.node import NodeStorage
 
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring

@@ -20,12 +20,11 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from msgspec.structs import replace
 
-from durable.desk.requests import A, Request, Submit, Wait
+from durable.desk.requests import SLICE_S, A, Request, Submit, Wait
 from durable.errors import DurableError, NotRegistered, OutcomeUnknown, Overloaded, StoreClosed, Unanswered, Unreachable
 from durable.rpc.asker import LinksOnly
 from durable.rpc.endpoints import Questions
 from durable.rpc.frames import ANSWER, CARD
-from durable.rpc.remote import SLICE_S
 from durable.sharing.folderhost import Welcome
 
 if TYPE_CHECKING:

@@ -28,8 +28,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from durable.address import NodeAddress
 from durable.errors import Unreachable
-from durable.membership.member import NodeAddress
 from durable.transports.links import LINK_BYTES_MAX, LINK_FRAME_BYTES_MAX
 
 if TYPE_CHECKING:

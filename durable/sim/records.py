@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from durable.address import NodeAddress
 from durable.errors import ProtocolError
-from durable.membership.member import Member, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Member, MemberStatus, NodeId
 from durable.membership.messages import Packet, decode
 from durable.rpc.frames import MEMBERSHIP
 

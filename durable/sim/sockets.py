@@ -22,8 +22,8 @@ from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING
 
+from durable.address import NodeAddress
 from durable.errors import Unreachable
-from durable.membership.member import NodeAddress
 from durable.sim.links import SimLink
 
 if TYPE_CHECKING:

@@ -41,10 +41,11 @@ from random import Random
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
+from durable.address import NodeAddress
 from durable.cluster.config import ClusterConfig
 from durable.cluster.node import ClusterNode
 from durable.errors import ClusterError, StoreError
-from durable.membership.member import NodeAddress, NodeId
+from durable.membership.member import NodeId
 from durable.sim.eventqueue import EventQueue
 from durable.sim.network import Faults, SimNetwork
 from durable.sim.process import Machine, MakeNode, SimNode, SimProcess, Watcher

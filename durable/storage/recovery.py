@@ -38,9 +38,10 @@ from durable.ports import Batch, Reader, Snapshot, Write
 from durable.storage import open_store
 from durable.storage.beside import open_read_only
 from durable.storage.folder import distrusted, engine_of
+from durable.storage.format import is_sealed
 from durable.storage.holding import is_held, locked
 from durable.storage.names import engine_and_path, named_folder
-from durable.storage.node import NodeStorage, decrypted, is_sealed
+from durable.storage.node import NodeStorage, decrypted
 from durable.system import sync_names
 
 if TYPE_CHECKING:

@@ -29,9 +29,10 @@ from durable.journal.failures import one_line
 from durable.journal.replay import describe
 from durable.testing.replays import read_export
 from durable.workflows.context import Context
-from durable.workflows.definition import REGISTRY, Workflow
 from durable.workflows.machine import WorkflowMachine
+from durable.workflows.registry import REGISTRY
 from durable.workflows.replaying import replay
+from durable.workflows.workflow_definition import Workflow
 
 SHOWN_CHARS_MAX = 200
 _NOT_THE_AUTHORS = tuple(str(Path(module.__file__ or "").parent) + os.sep for module in (durable.workflows, asyncio))

@@ -40,7 +40,7 @@ from durable.world import begin_later
 if TYPE_CHECKING:
     import socket
 
-    from durable.membership.member import NodeAddress
+    from durable.address import NodeAddress
     from durable.ports import Receiver
 
 LINK_FRAME_BYTES_MAX = 40 * 2**20

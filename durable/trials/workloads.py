@@ -34,8 +34,10 @@ from durable.copies.tuning import ReplicationTuning
 from durable.journal.keys import PARTITIONS, partition_of
 from durable.storage.node import NodeStorage
 from durable.trials.story import END
+from durable.workflows.call_context import current_call
 from durable.workflows.context import Context
-from durable.workflows.definition import Workflow, current_call, function, workflow
+from durable.workflows.definition import function, workflow
+from durable.workflows.workflow_definition import Workflow
 
 if TYPE_CHECKING:
     from durable.ports import Clock, Entropy, Store, Transport

@@ -13,7 +13,7 @@ from durable.journal.entries import Command, EntryType, Failure, JournalEntry, S
 from durable.notebook.words import shorten
 from durable.system import utc_datetime
 from durable.ui.markup import el, join
-from durable.workflows.definition import SCHEDULE_WORKFLOW
+from durable.workflows.registry import SCHEDULE_WORKFLOW
 from durable.workflows.schedules import Schedule
 
 HOUR_MS = 3_600_000

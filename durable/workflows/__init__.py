@@ -1,6 +1,8 @@
 """Chapter 2: what an author writes, and the pure machine that runs it.
 
-In reading order: `definition` (``@workflow``, ``@function``), `context` (what an author calls), `operation` (what a call
+In reading order: `definition` (``@workflow``, ``@function``), what they make (`workflow_definition`, `function_definition`,
+`signatures`), `registry` (code by its name), `call_context` (what a function sees),
+`context` (what an author calls), `operation` (what a call
 returns), `loop` (asyncio without I/O), `machine` (completions in, commands out), `replaying` (a machine from a journal).
 Then the features on top: `saga`, `questions`, `lint`, `limit`, `schedules`, `cron`, `observer`.
 """

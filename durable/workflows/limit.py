@@ -8,8 +8,8 @@ from functools import wraps
 from itertools import count
 from typing import Any, TypeVar
 
-from durable.workflows.definition import is_async
 from durable.workflows.operation import plain
+from durable.workflows.signatures import is_async
 
 T = TypeVar("T", bound=type)
 

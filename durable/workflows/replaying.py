@@ -13,8 +13,8 @@ from durable.errors import ReplayError
 from durable.journal import forks
 from durable.journal.codec import VALUE_BYTES_MAX
 from durable.journal.entries import Command, Completion, Row, Start
-from durable.workflows.definition import Workflow
 from durable.workflows.machine import WorkflowMachine
+from durable.workflows.workflow_definition import Workflow
 
 
 def replay(

@@ -13,7 +13,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
-from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
+from durable.address import NodeAddress
+from durable.membership.member import Claim, MemberStatus, NodeId
 from durable.membership.messages import Packet
 from durable.membership.swim import Swim
 from durable.sim.checks import Membership, NothingUnhandled, hold_in_the_end

@@ -13,7 +13,7 @@ from durable import Context, RetryPolicy, Status, current_call, function, workfl
 from durable.errors import NoQuorum, NotOwner, OutcomeUnknown, StoreFull
 from durable.journal import keys
 from durable.testing import run
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 BEGAN: list[int] = []
 STOPPED: list[int] = []

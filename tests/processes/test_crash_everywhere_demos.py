@@ -15,7 +15,7 @@ from resumed import assert_all_alike, crash_and_resume
 from scenes import NOTEBOOKS, SCENES, Staged, staged, take_out, uncovered
 
 from durable.testing import crash_everywhere
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ import logging
 import durable
 from durable import Context
 from durable.storage import InMemoryStore
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 
 async def registered_late(ctx: Context) -> int:

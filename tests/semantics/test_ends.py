@@ -19,7 +19,7 @@ from durable import (
     workflow,
 )
 from durable.journal import keys
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 
 @workflow("ends-echo")

@@ -14,7 +14,7 @@ from nodes import own_schedules
 from durable import Context, Limit, ReplayError, Status, function, schedule, workflow
 from durable.sim.world import SimWorld
 from durable.trials.workloads import make_runner
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 
 @workflow("cluster-tick")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from durable.address import NodeAddress
 from durable.cluster.config import ClusterConfig
 from durable.errors import NotSecured
-from durable.membership.member import NodeAddress
 
 SECRET = "a-secret-of-the-tests-1"
 

@@ -12,7 +12,7 @@ import pytest
 
 from durable import Context, WorkflowError, function, workflow
 from durable.errors import EncodingError
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 
 async def body() -> None: ...

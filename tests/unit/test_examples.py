@@ -9,7 +9,7 @@ import pkgutil
 import pytest
 
 import durable
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 PROGRAM = "durable.__main__"
 """To import it is to run it."""

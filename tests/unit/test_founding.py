@@ -8,9 +8,10 @@ from typing import Any
 
 import pytest
 
+from durable.address import NodeAddress
 from durable.cluster.founding import Founding, look_up
 from durable.errors import JoinRejected
-from durable.membership.member import NodeAddress, NodeId
+from durable.membership.member import NodeId
 
 NAMES = {
     "node-1.internal": ["10.0.0.1"],

@@ -6,8 +6,9 @@ import math
 
 import pytest
 
+from durable.address import NodeAddress
 from durable.membership.gossip import GossipQueue, rides_max
-from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Claim, MemberStatus, NodeId
 from durable.membership.messages import claim_bytes
 
 ALIVE, SUSPECT, DEAD, LEFT = MemberStatus

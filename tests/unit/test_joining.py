@@ -7,9 +7,10 @@ from random import Random
 
 import pytest
 
+from durable.address import NodeAddress
 from durable.membership.effects import Displaced, Joined, JoinRefused, Send, Stream
 from durable.membership.joining import OTHER_CLUSTER, Seeds, settings_that_differ
-from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Claim, MemberStatus, NodeId
 from durable.membership.messages import Exchange, Join, JoinAck, Message, Packet, Refused
 from durable.membership.swim import Swim
 from durable.membership.tuning import Tuning

@@ -8,16 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from durable.membership.member import (
-    HEARD,
-    Claim,
-    MemberStatus,
-    NodeAddress,
-    NodeId,
-    as_heard,
-    rank,
-    supersedes,
-)
+from durable.address import NodeAddress
+from durable.membership.member import HEARD, Claim, MemberStatus, NodeId, as_heard, rank, supersedes
 
 ALIVE, SUSPECT, DEAD, LEFT = MemberStatus
 B = NodeId("b")

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from durable.address import DATAGRAM_BYTES_MAX, NodeAddress
 from durable.errors import ProtocolError
-from durable.membership.member import COUNTER_MAX, Claim, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import COUNTER_MAX, Claim, MemberStatus, NodeId
 from durable.membership.messages import (
-    DATAGRAM_BYTES_MAX,
     PACKET_BYTES_MAX,
     SEAL_BYTES_MAX,
     VERSION,

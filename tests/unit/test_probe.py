@@ -7,8 +7,9 @@ from random import Random
 from hypothesis import given
 from hypothesis import strategies as st
 
+from durable.address import NodeAddress
 from durable.membership.effects import Send
-from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Claim, MemberStatus, NodeId
 from durable.membership.messages import Ack, Message, Nack, Packet, Ping, PingReq
 from durable.membership.probe import RELAYS_MAX
 from durable.membership.probeorder import ProbeOrder

@@ -18,6 +18,7 @@ from replicaworld import KINDS, P, ReplicaWorld
 
 import durable
 from durable import Context, NodeStorage
+from durable.address import NodeAddress
 from durable.cli import main
 from durable.cluster import ClusterClient, ClusterConfig, ClusterNode
 from durable.copies.messages import ZERO, Epoch, Proposal
@@ -39,7 +40,7 @@ from durable.errors import ClusterError, JoinRejected, StoreError, StoreLocked
 from durable.figures.station import put
 from durable.journal.entries import Status
 from durable.journal.keys import PARTITIONS
-from durable.membership.member import NodeAddress, NodeId
+from durable.membership.member import NodeId
 from durable.storage import InMemoryStore, open_store
 from durable.storage.recovery import Copy, copies_in, furthest, is_sure, recover, writes_of
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from durable.address import NodeAddress
 from durable.cluster.remembered import KEY, REMEMBERED_MAX, Remembered
 from durable.membership.joining import SEEDS_MAX
-from durable.membership.member import Member, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Member, MemberStatus, NodeId
 from durable.ports import Batch
 
 ALIVE, SUSPECT, DEAD, LEFT = MemberStatus

@@ -11,6 +11,7 @@ from stations import ScriptedDesk, Station, stations
 from towns import Town, in_town
 
 from durable import Context, workflow
+from durable.address import NodeAddress
 from durable.desk.face import Face
 from durable.desk.listing import Executions
 from durable.errors import (
@@ -28,7 +29,7 @@ from durable.errors import (
     WorkflowNotFound,
 )
 from durable.journal.entries import Start, Status, StatusRow
-from durable.membership.member import NodeAddress, NodeId
+from durable.membership.member import NodeId
 from durable.routing.partitions import PartitionRing
 from durable.routing.router import Router
 from durable.rpc.remote import RemoteDesk, RemoteExecutor

@@ -10,11 +10,12 @@ from typing import Any
 import pytest
 from replicacluster import Cluster, cluster_with_data, copies, entries_of_all, join, settle, write
 
+from durable.address import NodeAddress
 from durable.cluster.founding import Founding
 from durable.copies.messages import ZERO, BaseHeld
 from durable.copies.rows import applied_key, is_seal, log_key
 from durable.errors import NoQuorum
-from durable.membership.member import NodeAddress, NodeId
+from durable.membership.member import NodeId
 from durable.ports import Batch
 from durable.replication import ROSTER
 from durable.replication.moving import Move

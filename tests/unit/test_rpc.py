@@ -15,6 +15,7 @@ from nodes import asynchronous, turns, until
 from stations import LOOPBACK, ScriptedDesk, stations
 
 from durable import errors
+from durable.address import NodeAddress
 from durable.desk.requests import Cancel, Export, Fork, Listing, Metadata, OutcomeOf, SendMessage, Submit
 from durable.errors import (
     ClusterError,
@@ -30,7 +31,6 @@ from durable.errors import (
     WorkflowNotFound,
 )
 from durable.journal.entries import Command, EntryType, Start, Status, StatusRow
-from durable.membership.member import NodeAddress
 from durable.rpc import endpoints as rpc
 from durable.rpc import peers
 from durable.rpc.frames import ANSWER, REQUEST

@@ -22,7 +22,7 @@ from durable.runtime.mailbox import Mailbox, sender_row_key
 from durable.runtime.post import _child_error
 from durable.runtime.scheduler import TURN_S, Scheduler
 from durable.storage import InMemoryStore
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 from durable.world import SystemClock
 
 

@@ -16,7 +16,7 @@ from nodes import asynchronous, open_node
 
 import durable
 from durable import Context, WorkflowAlreadyExists
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 MODULE = """
 import durable

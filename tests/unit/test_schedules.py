@@ -20,7 +20,7 @@ from durable.cli import main
 from durable.sharing.program import own_card
 from durable.storage import InMemoryStore
 from durable.workflows import schedules
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 from durable.workflows.schedules import Timetable, keep_time
 
 HOUR, DAY = 3_600, 86_400

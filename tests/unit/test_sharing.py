@@ -47,7 +47,7 @@ from durable.storage.card import HOST, Surroundings, read_card
 from durable.transports.door import Door
 from durable.transports.keyed import Keyed
 from durable.transports.seal import HELLO_BYTES, Rejected
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 from durable.world import SystemEntropy
 
 

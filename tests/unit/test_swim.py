@@ -9,9 +9,10 @@ from random import Random
 
 import pytest
 
+from durable.address import NodeAddress
 from durable.membership.effects import Left, MemberChanged, Send, Stream
 from durable.membership.gossip import rides_max
-from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Claim, MemberStatus, NodeId
 from durable.membership.messages import Ack, Exchange, Message, Nack, Packet, Ping, PingReq, encode
 from durable.membership.swim import Swim
 from durable.membership.tuning import Tuning

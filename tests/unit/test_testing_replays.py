@@ -12,7 +12,7 @@ import pytest
 import durable
 from durable import Context, NonDeterminismError, NotRegistered, WorkflowError
 from durable.testing import check_replay, debug, run
-from durable.workflows.definition import REGISTRY
+from durable.workflows.registry import REGISTRY
 
 Body = Callable[..., Any]
 

@@ -7,10 +7,11 @@ from random import Random
 
 import pytest
 
+from durable.address import NodeAddress
 from durable.membership.effects import Effect, MemberChanged
 from durable.membership.gossip import GossipQueue
 from durable.membership.health import LocalHealth
-from durable.membership.member import Claim, MemberStatus, NodeAddress, NodeId
+from durable.membership.member import Claim, MemberStatus, NodeId
 from durable.membership.probeorder import ProbeOrder
 from durable.membership.timers import Timers
 from durable.membership.tuning import Tuning

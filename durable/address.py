@@ -1,0 +1,33 @@
+"""`NodeAddress`: where a process listens, and how much fits into one datagram to it."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+DATAGRAM_BYTES_MAX = 1_280 - 40 - 8
+"""The minimum MTU of IPv6, less the IPv6 and UDP headers."""
+
+
+class NodeAddress(Struct, frozen=True, order=True, array_like=True):
+    """Where a member listens: the same port number for datagrams and streams.
+
+    >>> str(NodeAddress("10.0.0.7", 7800)), str(NodeAddress.parse("[::1]:7801"))
+    ('10.0.0.7:7800', '[::1]:7801')
+    """
+
+    host: Annotated[str, Meta(min_length=1, max_length=255)]
+    port: Annotated[int, Meta(ge=0, le=65535)] = 7800
+
+    @classmethod
+    def parse(cls, text: str) -> NodeAddress:
+        """From ``host:port`` or ``[ipv6]:port``. Raises `ValueError` for anything else."""
+        host, colon, port = text.strip().rpartition(":")
+        host = host.removeprefix("[").removesuffix("]")
+        if not (colon and host and port.isdecimal() and int(port) <= 65535):
+            raise ValueError(f"{text!r} is not an address; write it as host:port, for example 10.0.0.7:7800")
+        return cls(host, int(port))
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"

@@ -1,0 +1,192 @@
+"""The commands that only read: ``durable list``, ``show``, ``journal``, ``schedules`` and ``export``."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import shlex
+from typing import TYPE_CHECKING, Any
+
+from durable.cli import operating
+from durable.cli.options import limit_of, status_of
+from durable.cli.output import (
+    OK,
+    complain,
+    counted,
+    put_encoded,
+    put_json,
+    put_table,
+)
+from durable.cli.store_access import (
+    ask_remote,
+    is_remote,
+    read_folder,
+)
+from durable.desk.face import LISTED, Face
+from durable.desk.listing import Executions, first_page
+from durable.errors import JournalCorrupted, WorkflowNotFound
+from durable.journal.entries import Status, StatusRow, WorkflowMetadata
+from durable.journal.journal import Journal, entries
+from durable.runtime.admin import export
+from durable.storage.node import NodeStorage
+from durable.workflows.registry import SCHEDULE_ID
+
+if TYPE_CHECKING:
+    pass
+
+
+
+def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argparse.ArgumentParser) -> None:
+    listing = commands.add_parser("list", parents=[store, as_json], help="list executions")
+    listing.add_argument("--status", type=status_of, help="only executions with this status, e.g. WAITING")
+    listing.add_argument("--workflow", help="only executions of this workflow")
+    listing.add_argument("--limit", type=limit_of, help="list at most this many executions (default: 100)")
+    listing.add_argument("--after", metavar="ID", help="continue after this id: the last one of the previous page")
+    listing.set_defaults(command=_list)
+    for name, command, what in (
+        ("show", _show, "show one execution"),
+        ("journal", _journal, "show the operations of an execution, in order"),
+    ):
+        one = commands.add_parser(name, parents=[store, as_json], help=what)
+        one.add_argument("id", metavar="ID", help="the workflow id")
+        one.set_defaults(command=command)
+    commands.add_parser("schedules", parents=[store, as_json], help="list schedules").set_defaults(command=_schedules)
+    exporting = commands.add_parser("export", parents=[store], help="write the journal of an execution as JSON lines")
+    exporting.add_argument("id", metavar="ID", help="the workflow id")
+    exporting.set_defaults(command=_export)
+
+
+def _list(options: argparse.Namespace) -> int:
+    from durable.notebook.words import when
+
+    found = _listed(options)
+    if options.json:
+        put_json(found)
+    else:
+        rows = [(one.workflow_id, one.workflow, one.status, when(one.created_at), when(one.updated_at)) for one in found]
+        put_table(counted(len(found), "execution"), ("id", "workflow", "status", "created", "updated"), rows)
+    if found.more and operating.is_cut(found, options):
+        complain(f"there are more: use a higher --limit, or continue with --after={shlex.quote(found.more)}")
+    return operating.exit_code(found.missing)
+
+
+def _schedules(options: argparse.Namespace) -> int:
+    from durable.notebook.words import when
+    from durable.workflows.schedules import Schedule, keep_time
+
+    found: list[Schedule]
+    if is_remote(options):
+        found = ask_remote(options, lambda face: face.schedules())
+    else:
+        with read_folder(options.store) as storage:
+            kept = [storage.metadata(*each) for each in storage.statuses(prefix=SCHEDULE_ID) if each[1].workflow == keep_time.name]
+        found = sorted(map(Schedule.of, kept), key=lambda each: each.name)
+    if options.json:
+        put_json(found)
+    else:
+        rows = [(one.name, one.target, one.when, one.status, when(one.next_at) if one.next_at else "-") for one in found]
+        put_table(counted(len(found), "schedule"), ("name", "workflow", "when", "status", "next (UTC)"), rows)
+    return OK
+
+
+def _show(options: argparse.Namespace) -> int:
+    from durable.notebook.words import when
+
+    one = ask_remote(options, lambda cluster: cluster.handle(options.id).metadata()) if is_remote(options) else _metadata(options)
+    if options.json:
+        put_json(one)
+        return OK
+    error = f"{one.error.error_type}: {one.error.message}" if one.error else "-"
+    error, *further = error.split("\n") if one.status is Status.DIVERGED else [error]  # those line breaks are the library's own
+    rows: list[tuple[str, str | Status]] = [
+        ("workflow", f"{one.workflow} (version {one.version})"),
+        ("status", one.status),
+        ("input", one.input_json),
+        ("result", one.output_json or "-"),
+        ("error", error),
+        *(("", line) for line in further),
+        ("created", when(one.created_at)),
+        *([("begins", when(one.begins_at))] if one.begins_at else []),
+        ("updated", when(one.updated_at)),
+        ("owner", one.owner),
+        ("run", str(one.run)),
+        *_set_aside(options),
+    ]
+    put_table(one.workflow_id, ("", ""), rows)
+    return OK
+
+
+def _set_aside(options: argparse.Namespace) -> list[tuple[str, str]]:
+    """A row for each message of the current run that did not fit."""
+    with contextlib.suppress(JournalCorrupted):  # `show` must still say where the execution stands
+        _, journal = ask_remote(options, lambda cluster: _look(cluster, options.id)) if is_remote(options) else _entries(options)
+        aside = [(entry.name, each) for entry in journal for each in entry.set_aside]
+        return [("set aside", f"{each.message_json} in channel {channel!r}: {each.error.message}") for channel, each in aside]
+    return []
+
+
+def _journal(options: argparse.Namespace) -> int:
+    from durable.notebook.tables import JOURNAL_HEAD, JOURNAL_NUMBERS, journal_words
+    from durable.notebook.waits import settled
+    from durable.notebook.words import origin_ms, when
+
+    one, journal = ask_remote(options, lambda cluster: _look(cluster, options.id)) if is_remote(options) else _entries(options)
+    if options.json:
+        put_json(list(journal))
+        return OK
+    origin, finished_ms = origin_ms(journal), one.updated_at if one.status.finished else None
+    rows = [(*journal_words(entry, origin), entry.where) for entry in settled(journal, finished_ms)]
+    title = f"{options.id}: {one.workflow}, {one.status.value}, began {when(origin)} UTC" + ("" if rows else "; no operations")
+    put_table(title, (*JOURNAL_HEAD, "where"), rows, values=("with", "gave"), numbers=JOURNAL_NUMBERS)
+    return OK
+
+
+def _export(options: argparse.Namespace) -> int:
+    put_encoded(exported(options, options.id))
+    return OK
+
+
+async def _look(cluster: Face, workflow_id: str) -> tuple[WorkflowMetadata, Journal]:
+    handle = cluster.handle(workflow_id)
+    return await handle.metadata(), await handle.journal()
+
+
+def exported(options: argparse.Namespace, workflow_id: str) -> str:
+    if is_remote(options):
+        return ask_remote(options, lambda cluster: cluster.export(workflow_id))
+    with read_folder(options.store) as storage:
+        return export(storage, workflow_id)
+
+
+def _listed(options: argparse.Namespace) -> Executions:
+    limit = LISTED if options.limit is None else options.limit
+    if is_remote(options):
+        wanted = {name: getattr(options, name) for name in ("status", "workflow", "after")}
+        return ask_remote(options, lambda cluster: cluster.list(limit=limit, **wanted))
+    found = Executions()
+    with read_folder(options.store) as storage:
+        for workflow_id, row in storage.statuses(options.after):
+            if len(found) > limit:
+                break
+            if options.status in (None, row.status) and options.workflow in (None, row.workflow):
+                found.append(storage.metadata(workflow_id, row))
+    return first_page(found, limit)
+
+
+def _metadata(options: argparse.Namespace) -> WorkflowMetadata:
+    with read_folder(options.store) as storage:
+        return storage.metadata(options.id, _row(storage, options.id))
+
+
+def _entries(options: argparse.Namespace) -> tuple[StatusRow, Journal]:
+    with read_folder(options.store) as storage:
+        row = _row(storage, options.id)
+        rows = storage.rows(options.id, row.incarnation, row.run)
+        return row, entries(rows, storage.attempts(options.id, row.incarnation, row.run))
+
+
+def _row(storage: NodeStorage, workflow_id: str) -> StatusRow:
+    row = storage.status(workflow_id)
+    if row is None:
+        raise WorkflowNotFound(f"there is no execution with the id {workflow_id!r} in this store")
+    return row

@@ -1,0 +1,112 @@
+"""The commands that start and steer executions: ``durable submit``, ``send``, ``pause``, ``resume``, ``cancel`` and ``purge``."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import shlex
+from typing import TYPE_CHECKING, Any
+
+from durable.cli import operating
+from durable.cli.options import duration_of, json_of, moment_of
+from durable.cli.output import (
+    OK,
+    complain,
+    put_json,
+    put_lines,
+)
+from durable.cli.replay import import_target
+from durable.cli.store_access import (
+    steer,
+)
+from durable.desk.face import Face
+from durable.journal.codec import MISSING
+from durable.workflows.registry import REGISTRY
+
+if TYPE_CHECKING:
+    pass
+
+
+
+def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argparse.ArgumentParser) -> None:
+    submitting = commands.add_parser("submit", parents=[store, as_json], help="start an execution")
+    submitting.add_argument("workflow", metavar="WORKFLOW", help="the name of the workflow")
+    submitting.add_argument("--input", type=json_of, default=MISSING, metavar="JSON", help="the input (default: the workflow's)")
+    submitting.add_argument("--id", metavar="ID", help="the workflow id (default: a new one); it is safe to submit an id again")
+    later = submitting.add_mutually_exclusive_group()
+    later.add_argument("--delay", type=duration_of, metavar="DURATION", help="begin after this long: seconds, or 15m, 2h, 3d")
+    later.add_argument("--at", type=moment_of, metavar="TIME", help="begin at this time, e.g. 2030-01-31T06:00+01:00")
+    submitting.add_argument("--wait", action="store_true", help="wait for the result, and print it")
+    submitting.add_argument("--app", metavar="MODULE", help="the workflow's module; needed if no process runs the store")
+    submitting.set_defaults(command=_submit)
+    for name, ask, what in (
+        ("cancel", _cancel, "ask an execution to stop"),
+        ("pause", _pause, "stop running an execution's code, until it is resumed"),
+        ("resume", _resume, "go on with an execution that was paused"),
+        ("send", _send, "send an execution a message"),
+    ):
+        one = commands.add_parser(name, parents=[store], help=what)
+        one.add_argument("id", metavar="ID", help="the workflow id")
+        one.set_defaults(command=ask)
+    one.add_argument("channel", metavar="CHANNEL", help="the channel that the workflow receives from")
+    one.add_argument("value", metavar="JSON", type=json_of, nargs="?", help="the message (default: null)")
+    one.add_argument("--key", help="with a key, the same message is accepted once, however often it is sent")
+    purging = commands.add_parser("purge", parents=[store, as_json], help="delete finished executions, and print their ids")
+    what = "only those that ended more than this long ago: seconds, or 15m, 2h, 30d (default: 0)"
+    purging.add_argument("--older-than", type=duration_of, default=0.0, metavar="DURATION", help=what)
+    purging.set_defaults(command=_purge)
+
+
+def _submit(options: argparse.Namespace) -> int:
+    async def ask(face: Face) -> tuple[str, Any]:
+        known = REGISTRY.workflows.get(options.workflow)
+        given = None if options.input is MISSING and known and not known.has_default else options.input
+        handle = await face.submit(options.workflow, given, options.id, delay=options.delay, at=options.at)
+        if options.wait and options.id is None:
+            complain(f"waiting for {handle.workflow_id}. If this is interrupted, run it again with --id {handle.workflow_id}")
+        try:
+            return handle.workflow_id, await handle.result() if options.wait else None
+        except asyncio.CancelledError:  # Ctrl-C
+            option = f"--id={shlex.quote(handle.workflow_id)}"
+            complain(f"{handle.workflow_id} continues. To wait again, repeat the command with {option}")
+            raise
+
+    if options.app:
+        import_target(options.app)
+    workflow_id, result = steer(options, ask)
+    if options.json:
+        put_json({"workflow_id": workflow_id, **({"result": result} if options.wait else {})})
+    elif options.wait:
+        put_json(result, indent=-1)
+    else:
+        put_lines([workflow_id])
+    return OK
+
+
+def _cancel(options: argparse.Namespace) -> int:
+    steer(options, lambda face: face.handle(options.id).cancel())
+    return OK
+
+
+def _pause(options: argparse.Namespace) -> int:
+    steer(options, lambda face: face.handle(options.id).pause())
+    return OK
+
+
+def _resume(options: argparse.Namespace) -> int:
+    steer(options, lambda face: face.handle(options.id).resume())
+    return OK
+
+
+def _send(options: argparse.Namespace) -> int:
+    steer(options, lambda face: face.handle(options.id).send(options.channel, options.value, options.key))
+    return OK
+
+
+def _purge(options: argparse.Namespace) -> int:
+    purged = steer(options, lambda face: face.purge(options.older_than))
+    if options.json:
+        put_json(list(purged))
+    else:
+        put_lines(purged)
+    return operating.exit_code(purged.missing)

@@ -1,0 +1,123 @@
+"""How a command reaches the store that its options name: a folder, that folder's host, a cluster or a database."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import functools
+import os
+from collections.abc import Awaitable, Callable, Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
+
+from durable.cli import postgres, sealing
+from durable.cli.options import seeds_of
+from durable.cli.output import (
+    UsageError,
+    complain,
+)
+from durable.desk.face import Face
+from durable.errors import StoreError, StoreLocked
+from durable.runtime.opening import connect
+from durable.storage.format import moved_to
+from durable.storage.names import is_database
+from durable.storage.node import NodeStorage, decrypted
+
+if TYPE_CHECKING:
+    from durable.address import NodeAddress
+
+
+T = TypeVar("T")
+BUSY_S = 10.0
+"""How long a command waits while a folder is being opened or closed, or another command has it."""
+
+
+def steer(options: argparse.Namespace, ask: Callable[[Face], Awaitable[T]]) -> T:
+    if is_remote(options):
+        return ask_remote(options, ask)
+
+    needs_host, only_reads = getattr(options, "wait", False), getattr(options, "only_reads", False)
+    return asyncio.run(_ask_folder(given_folder(options.store).resolve(), ask, needs_host=needs_host, only_reads=only_reads))
+
+
+async def _ask_folder(folder: Path, ask: Callable[[Face], Awaitable[T]], *, needs_host: bool, only_reads: bool = False) -> T:
+    """Ask the folder's host. If it has none, record the request in the folder."""
+    from durable.runtime.unattended import unattended
+    from durable.storage.card import holders_card
+    from durable.storage.holding import is_held
+
+    until = asyncio.get_running_loop().time() + BUSY_S
+    while not needs_host and asyncio.get_running_loop().time() < until:
+        if not is_held(folder):
+            with contextlib.suppress(StoreLocked):  # another process was quicker
+                async with unattended(folder, sealing.given_keyring()) as face:
+                    answer = await ask(face)
+                if not only_reads:
+                    complain(f"recorded. Nobody runs the workflows of {folder} now; they continue when a program opens it")
+                return answer
+        elif (card := holders_card(folder)) is not None and card.port:
+            break
+        await asyncio.sleep(0.05)
+    async with connect(folder) as runtime:
+        return await ask(runtime)
+
+
+def is_remote(options: argparse.Namespace) -> bool:
+    """Whether the command goes to a cluster or a database, and not to a folder."""
+    return is_database(getattr(options, "store", None)) or bool(given_seeds(options))
+
+
+def given_seeds(options: argparse.Namespace) -> list[NodeAddress]:
+    """Nodes of the cluster to ask, from --seeds, or from the environment if no store is named; empty if there is none."""
+    text = os.environ.get("CLUSTER_SEED_NODES", "")
+    if options.seeds or not text or getattr(options, "store", None):
+        return options.seeds or []
+    try:
+        return seeds_of(text)
+    except argparse.ArgumentTypeError as error:
+        raise UsageError(f"CLUSTER_SEED_NODES: {error}") from error
+
+
+def ask_remote(options: argparse.Namespace, ask: Callable[[Face], Awaitable[T]]) -> T:
+    if is_database(getattr(options, "store", None)) and not options.seeds:
+        return postgres.ask(options.store, ask)
+    from durable.cli.cluster import ask_cluster, credentials_of
+
+    seeds = given_seeds(options)
+    if not seeds:
+        raise UsageError("no cluster named: name some of its nodes with --seeds HOST:PORT,... or CLUSTER_SEED_NODES")
+    try:
+        credentials = credentials_of(options.cluster)
+    except ValueError as error:
+        raise UsageError(str(error)) from error
+    return asyncio.run(ask_cluster(seeds, credentials, ask))
+
+
+def given_folder(path: str | None) -> Path:
+    from durable.storage.names import named_folder
+
+    try:
+        return named_folder(path or "durable-data")
+    except ValueError as error:
+        raise UsageError(f"--store: {error}") from error
+
+
+_complain_once = functools.cache(complain)
+
+
+@contextlib.contextmanager
+def read_folder(path: str | None) -> Iterator[NodeStorage]:
+    from durable.storage import open_read_only
+
+    folder = given_folder(path)
+    reader = open_read_only(folder)
+    try:
+        storage = NodeStorage(decrypted(reader, sealing.given_keyring()))
+        if (database := moved_to(reader)) is not None:
+            _complain_once(f"{folder} was moved to {database}. This is what it held at that time.")
+        elif storage.check_format() is None:
+            raise StoreError(f"{folder} is a store, but not one of durable's. Nothing was touched. Check the path.")
+        yield storage
+    finally:
+        reader.close()

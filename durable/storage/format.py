@@ -1,0 +1,52 @@
+"""The row that records a store's format: plain, encrypted, or moved to a database."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from durable.errors import StoreCorrupted, StoreError
+from durable.journal import keys
+from durable.ports import Reader
+
+if TYPE_CHECKING:
+    pass
+
+FORMAT = 1
+SEALED_FORMAT = 0x100 | FORMAT
+"""The same rows with their values encrypted: see `durable.storage.sealed`."""
+MOVED_FORMAT = 0x200 | FORMAT
+"""The same rows, after ``durable move`` has copied them to a database. No version of this library runs such a store."""
+FORMAT_KEY = keys.NODE + b"format"
+MOVED_TO_KEY = keys.NODE + b"moved-to"
+
+
+def is_sealed(store: Reader) -> bool:
+    return store.get(FORMAT_KEY) == keys.number(SEALED_FORMAT)
+
+
+def moved_to(store: Reader) -> str | None:
+    """Return the database that a store was moved to, without its password, or None."""
+    return (store.get(MOVED_TO_KEY) or b"").decode() or None
+
+
+def check_format(store: Reader) -> int | None:
+    """Return the format, or None for an empty store. Raises `StoreError` if this version cannot run the store as it is."""
+    found = store.get(FORMAT_KEY)
+    if found is None:
+        return None
+    if found == keys.number(SEALED_FORMAT):
+        raise StoreError(
+            "the store is encrypted. Nothing was changed; open it with NodeConfig(keyring=...), or set DURABLE_KEYS for the "
+            "command line."
+        )
+    if (database := moved_to(store)) is not None:
+        raise StoreError(
+            f"the store was moved to {database}, and its executions continue there. Nothing was changed; open that database "
+            "instead. If `durable move` was interrupted, run it again."
+        )
+    if found != keys.number(FORMAT):
+        raise StoreCorrupted(
+            f"the store has format {int.from_bytes(found, 'big')}, and this version of durable reads format {FORMAT}. "
+            "Nothing was changed; open it with the version that wrote it."
+        )
+    return FORMAT

@@ -1,0 +1,60 @@
+"""`current_call`: what the body of a function can learn about its own attempt, and report."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from durable.errors import NotAllowedHere
+
+if TYPE_CHECKING:
+    pass
+
+
+
+class Call(msgspec.Struct, eq=False):
+    """One attempt of a function, as its body sees it. `current_call` returns it."""
+
+    workflow_id: str
+    _incarnation: bytes
+    """Tells this execution from an earlier one with the same id."""
+    run: int
+    """How often the execution has continued as new."""
+    sequence_number: int
+    """The call's place in the journal."""
+    attempt: int
+    """Counts from 1. An attempt that a crash interrupts is not counted."""
+    last_heartbeat: Any
+    """The details of the newest `heartbeat`, even from an earlier attempt; None if there was none."""
+    _beat: Callable[[Call, Any], None]
+    epoch: int = 0
+    """Grows whenever the execution's partition gets a new owner. A service can use it to reject a former owner."""
+    cancelled: bool = False
+    """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
+
+    @property
+    def idempotency_key(self) -> str:
+        """The same for every attempt of this call, and unique to it. Pass it to a service so that it can recognise a repeat."""
+        return f"{self.workflow_id}:{self._incarnation.hex()}:{self.run}:{self.sequence_number}"
+
+    def heartbeat(self, details: Any = None) -> None:
+        """Record progress: the next attempt, in this process or after a crash, finds it as ``last_heartbeat``.
+
+        It is recorded in the background, so a crash may lose the newest heartbeat.
+        """
+        self._beat(self, details)
+        self.last_heartbeat = details
+
+
+CURRENT_CALL: ContextVar[Call] = ContextVar("durable_call")
+
+
+def current_call() -> Call:
+    """Return the running attempt. Raises `NotAllowedHere` outside the body of a function."""
+    try:
+        return CURRENT_CALL.get()
+    except LookupError:
+        raise NotAllowedHere("current_call() works inside the body of a function that a workflow called") from None

@@ -1,0 +1,233 @@
+"""`Function`: a registered callable, its settings, and how its arguments and results are recorded."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import sys
+import typing
+from asyncio import events
+from collections.abc import Callable, Mapping
+from functools import cached_property
+from types import MethodType
+from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Self, TypedDict, TypeVar, cast, overload
+
+import msgspec
+
+from durable.errors import NotAllowedHere, WorkflowError
+from durable.journal.codec import SCALARS, VALUE_BYTES_MAX, ValueType, check_type, encode_value, value_type
+from durable.journal.entries import ENCODING
+from durable.journal.retry import RetryPolicy
+from durable.workflows.loop import WorkflowLoop
+from durable.workflows.signatures import (
+    Recipe,
+    Signature,
+    is_async,
+    module_of,
+)
+
+if TYPE_CHECKING:
+    from durable.workflows.limit import Limit
+
+
+P = ParamSpec("P")
+R_co = TypeVar("R_co", covariant=True)
+
+log = logging.getLogger("durable")
+Executor = Literal["loop", "thread", "process"]
+
+
+class Function(Generic[P, R_co]):
+    """A registered callable that workflows call with ``ctx.call``. Made by `function`, which explains its settings.
+
+    A direct call simply runs it, so it is easy to test. Inside a workflow a direct call raises, because nothing would be
+    recorded. A method is bound to its object as usual: ``ctx.call(shop.charge, order)``. The object is not recorded; the
+    workflow's code passes it again after a crash.
+    """
+
+    direct: Callable[..., Any] | None = None
+    """Replaces ``body`` in a direct call. For a transaction, it is the author's function, which takes a connection."""
+
+    def __init__(
+        self,
+        body: Callable[P, Any],
+        name: str,
+        retry: RetryPolicy,
+        timeout: float | None,
+        once: bool,
+        executor: Executor,
+        namespace: Mapping[str, Any],
+        registered_by: Mapping[str, Any] = {},
+    ) -> None:
+        self.body = body
+        """The callable itself. A test may replace it with a fake, which must be async if this one is, and otherwise not."""
+        self.name = name
+        self.retry = retry
+        self.timeout = timeout
+        self.once = once
+        self.executor = executor
+        self.limits: tuple[Limit, ...] = ()
+        """Its limits, in the order in which a call passes them."""
+        self.__doc__ = body.__doc__
+        self.__name__ = getattr(body, "__name__", name)
+        self.__wrapped__ = body
+        self.__module__, self.module = module_of(body, registered_by)
+        """The module that defines it: the name that it runs under, and the name that imports it."""
+        self.__qualname__ = getattr(body, "__qualname__", name)
+        self._args_label = f"{name}: args"
+        self._sign(namespace)
+
+    def _sign(self, names: Mapping[str, Any]) -> None:
+        self._signature = Signature(self.body, 0, names)
+        self._argument_types: dict[int | frozenset[str], ValueType[Any]] = {}
+        """The type of the arguments as a whole, cached by their number or by their names."""
+        self.scalar_types: list[list[type]] = []
+        """The declared types of the positional calls seen so far that take only `SCALARS`. Such arguments need no copy."""
+        self.takes_any = any(each.kind is each.VAR_KEYWORD for each in self._signature.parameters)
+        """Whether it has ``**kwargs``. Cleared once the log has warned that ``ctx.call`` keeps a keyword for itself."""
+        self.own_keywords = {
+            each.name: sys.maxsize if each.kind is each.KEYWORD_ONLY else index
+            for index, each in enumerate(self._signature.parameters)
+            if each.name in ("retry", "timeout") and each.kind in (each.KEYWORD_ONLY, each.POSITIONAL_OR_KEYWORD)
+        }
+        """Its parameters named ``retry`` or ``timeout``, each with the most positional arguments that leave it unfilled."""
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
+        if type(events._get_running_loop()) is WorkflowLoop:
+            raise NotAllowedHere(
+                f"{self.name}(…) was called directly inside a workflow: nothing would be recorded, and it would run again on "
+                f"every replay. Write `await ctx.call({self.__name__}, …)`."
+            )
+        return (self.direct or self.body)(*args, **kwargs)  # type: ignore[no-any-return]
+
+    @overload
+    def __get__(self, instance: None, owner: type) -> Self: ...
+    @overload
+    def __get__(self, instance: object, owner: type | None = None) -> Function[..., R_co]: ...
+    def __get__(self, instance: object, owner: type | None = None) -> Function[..., Any]:
+        """Bind a function that takes ``self`` or ``cls`` to its object. Any other function may be in a class too, and is not a
+        method."""
+        first = next(iter(self._signature.shape.parameters), "")
+        return self if instance is None or first not in ("self", "cls") else self.bound_to(instance)
+
+    def bound_to(self, instance: object) -> Function[..., R_co]:
+        bound: Function[..., R_co] = object.__new__(Function)
+        bound.__dict__.update(self.__dict__)
+        bound.body = MethodType(self.body, instance)
+        bound._sign(self._signature.namespace)
+        return bound
+
+    def __repr__(self) -> str:
+        return f"<durable function {self.name}>"
+
+    def recipe(self) -> Recipe:
+        """Return what another process needs to make this function again."""
+        settings = (self.name, self.retry, self.timeout, self.once, self.executor)
+        return Recipe(self.body, settings, self._signature.resolved(), {"module": self.module, "limits": self.limits})
+
+    @cached_property
+    def result_type(self) -> ValueType[Any]:
+        return value_type(self._signature.hint("return"))
+
+    def encode_arguments(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], bytes_max: int = VALUE_BYTES_MAX, encoding: int = ENCODING
+    ) -> bytes:
+        """Encode positional arguments as a JSON list. If there are keywords, encode all arguments as an object instead."""
+        given: Any = args
+        if kwargs:
+            shape = self._signature.shape
+            bind = shape.bind_partial if hasattr(self.body, "__wrapped__") else shape.bind  # a decorator may add what is missing
+            try:
+                given = bind(*args, **kwargs).arguments
+            except TypeError as error:
+                raise WorkflowError(f"{self.name} cannot be called like this: {error}. Nothing was recorded.") from error
+        which = frozenset(given) if kwargs else len(args)
+        declared = (self._argument_types.get(which) or self._type_of(which)) if encoding else None
+        return encode_value(given, self._args_label, bytes_max, encoding, declared, wrappers=1)
+
+    def decode_arguments(self, data: bytes, positional: int | None = None) -> tuple[tuple[Any, ...], dict[str, Any]]:
+        """Return the arguments in their declared types: the same for a first run and for one after a crash.
+
+        ``positional`` is the length of the list in ``data``, if the caller knows it.
+        """
+        if data[0] == _OPENS_OBJECT:
+            return self._by_name(self._type_of(frozenset(_NAMES(data))).decode(data, self._args_label))
+        count = positional or len(_ITEMS(data))
+        declared = self._argument_types.get(count) or self._type_of(count)
+        return declared.decode(data, self._args_label) or (), {}
+
+    def bind(self, data: bytes) -> inspect.BoundArguments:
+        """Return recorded arguments with their defaults, in the same form whether they were passed by position or by name."""
+        args, kwargs = self.decode_arguments(data)
+        bound = self._signature.shape.bind_partial(*args, **kwargs)
+        bound.apply_defaults()
+        return bound
+
+    def _type_of(self, given: int | frozenset[str]) -> ValueType[Any]:
+        """Return the type of this number of positional arguments, or of the arguments with these names. Raises `EncodingError` if
+        the result of the function could not come back: then there is no point in calling it."""
+        found = self._argument_types.get(given)
+        if found is None:
+            check_type(self._signature.hint("return"), f"the result of {self.name}")
+            if isinstance(given, int):
+                types = tuple(self._types(given))
+                declared: Any = tuple[types] if given else list[Any]  # type: ignore[valid-type]
+                if all(type(each) is type and each in SCALARS for each in types):
+                    self.scalar_types.append(list(types))
+            else:
+                parameters = [each for each in self._signature.parameters if each.name in given]
+                hints = {each.name: _of_several(each, self._signature.hint(each.name)) for each in parameters}
+                declared = cast(Any, TypedDict)("arguments", hints, total=False)
+            found = self._argument_types[given] = value_type(declared)
+        return found
+
+    def _types(self, count: int) -> list[Any]:
+        types: list[Any] = []
+        for parameter in self._signature.parameters:
+            if len(types) == count:
+                break
+            if parameter.kind is inspect.Parameter.VAR_POSITIONAL:
+                types += [self._signature.hint(parameter.name)] * (count - len(types))
+            elif parameter.kind in (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD):
+                types.append(self._signature.hint(parameter.name))
+        return types + [Any] * (count - len(types))
+
+    def _by_name(self, given: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
+        args: list[Any] = []
+        more: list[Any] = []
+        kwargs: dict[str, Any] = {}
+        by_name: dict[str, Any] = {}
+        for parameter in self._signature.parameters:
+            if parameter.name not in given:
+                continue
+            if parameter.kind is inspect.Parameter.VAR_POSITIONAL:
+                more += given[parameter.name]
+            elif parameter.kind is inspect.Parameter.VAR_KEYWORD:
+                by_name.update(given[parameter.name])
+            elif parameter.kind is inspect.Parameter.POSITIONAL_ONLY:
+                args.append(given[parameter.name])
+            else:
+                kwargs[parameter.name] = given[parameter.name]
+        if more:  # parameters before *args cannot be passed by name
+            before = [p.name for p in self._signature.parameters if p.kind is p.POSITIONAL_OR_KEYWORD and p.name in kwargs]
+            args += [kwargs.pop(name) for name in before] + more
+        return tuple(args), {**kwargs, **by_name}
+
+    @property
+    def is_async(self) -> bool:
+        return is_async(self.body)
+
+
+_OPENS_OBJECT = ord("{")
+_ITEMS = msgspec.json.Decoder(list[msgspec.Raw]).decode
+_NAMES = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+
+
+def _of_several(parameter: inspect.Parameter, hint: Any) -> Any:
+    """Return the type of ``*args`` or ``**kwargs`` as a whole. ``hint`` is declared for each of their values, or with `Unpack` for
+    all."""
+    if typing.get_origin(hint) is typing.Unpack:
+        return typing.get_args(hint)[0]
+    if parameter.kind is inspect.Parameter.VAR_POSITIONAL:
+        return typing.Tuple[hint, ...]  # noqa: UP006
+    return typing.Dict[str, hint] if parameter.kind is inspect.Parameter.VAR_KEYWORD else hint  # noqa: UP006

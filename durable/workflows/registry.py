@@ -1,0 +1,213 @@
+"""The registry, which finds code by its name after a crash.
+
+A journal holds the names of code, not the code itself, so the process that resumes an execution looks its code up by name.
+Registering a name again, as when a notebook cell runs twice, replaces the definition without an error: running executions
+continue if their journals match the new code. `Registry` explains what happens when two modules use one name.
+"""
+
+from __future__ import annotations
+
+import copyreg
+import inspect
+import logging
+import weakref
+from collections.abc import Callable, Mapping
+from types import MethodType
+from typing import TYPE_CHECKING, Any
+
+from durable.errors import NotRegistered
+from durable.workflows.function_definition import Function
+from durable.workflows.signatures import (
+    Recipe,
+)
+from durable.workflows.workflow_definition import Workflow
+
+if TYPE_CHECKING:
+    from durable.workflows.schedules import Declaration
+
+
+log = logging.getLogger("durable")
+SCHEDULE_WORKFLOW, SCHEDULE_ID = "durable.schedule", "schedule:"
+"""The workflow behind every schedule, and how the ids of its executions begin: see `durable.workflows.schedules`."""
+
+
+class Registry:
+    """Finds code by its name. Listeners are told of every registration: a runtime then starts the executions that waited for that
+    code.
+
+    Two modules may use the same name. ``workflows`` and ``functions`` hold the last one that was registered, as Python keeps the
+    last definition of a name. But if a caller passes a workflow itself and not only its name, that workflow runs, because its
+    module is recorded beside its name:
+
+    - ``billing.process`` and ``shipping.process`` are two workflows. Each execution runs the code of the module that it was started
+      with, whatever the order in which the modules are imported.
+    - A name that an author chooses, as in ``@workflow("process-order")``, belongs to one workflow, wherever its code is. So a
+      module can replace a workflow that another module has registered. The last registration runs.
+    - If the recorded module has not registered the name here, the last registration runs too: modules are renamed, and executions
+      outlive that.
+
+    When an execution runs the code of another module, the log names both. A module that is loaded again (a notebook's cell,
+    `importlib.reload`, a program's ``__main__``) is the same module, whatever its name.
+    """
+
+    def __init__(self) -> None:
+        self.workflows: dict[str, Workflow[Any, Any]] = {}
+        self.functions: dict[str, Function[..., Any]] = {}
+        self.schedules: dict[str, Declaration | None] = {}
+        """The declared schedules, by workflow id. None ends one."""
+        self._of_modules: dict[tuple[type, str], dict[str, Any]] = {}
+        """Every definition, by its kind and name, and then by its module."""
+        self._told: set[tuple[str, ...]] = set()
+        """The clashes of names that the log has warned about."""
+        self._listeners: weakref.WeakSet[Any] = weakref.WeakSet()
+        """One listener for each node in this process."""
+
+    def add(self, item: Workflow[Any, Any] | Function[..., Any]) -> None:
+        if isinstance(item, Workflow):
+            self.workflows[item.name] = item
+        else:
+            self.functions[item.name] = item
+        self._of_modules.setdefault((type(item), item.name), {})[item.module] = item
+        for listener in sorted(self._listeners, key=id):
+            listener.registered(item)
+
+    def declare(self, workflow_id: str, plan: Declaration | None) -> None:
+        self.schedules[workflow_id] = plan
+        for listener in sorted(self._listeners, key=id):
+            listener.declared(workflow_id)
+
+    def register(self, item: Workflow[Any, Any] | Function[..., Any] | str) -> None:
+        """Add a definition. Given only a name, raise `NotRegistered` unless it is known."""
+        if not isinstance(item, str):
+            self.add(item)
+        elif item not in self.functions:
+            self.workflow(item)
+
+    def listen(self, listener: Any) -> None:
+        self._listeners.add(listener)
+
+    def workflow(self, wanted: Workflow[Any, Any] | str | Any, module: str = "") -> Workflow[Any, Any]:
+        """Return the workflow itself, or the one with this name. ``module`` is the module that was recorded with an execution, if
+        any."""
+        if isinstance(wanted, Workflow):
+            self.check_found(wanted)
+            return wanted
+        last = self.workflows.get(wanted) if isinstance(wanted, str) else None
+        if last is None:
+            raise NotRegistered(_unknown("workflow", wanted, self.workflows))
+        own = self._of_modules[Workflow, last.name].get(module)
+        found: Workflow[Any, Any] = last if own is None or (own.is_named and last.is_named) else own
+        self._tell(found, module)
+        return found
+
+    def function(self, wanted: Function[..., Any] | str | Any, module: str = "") -> Function[..., Any]:
+        """Return the function itself, or the one with this name. If ``module`` defines one, it is preferred."""
+        if isinstance(wanted, Function):
+            return wanted
+        if isinstance(wanted, MethodType) and isinstance(wanted.__func__, Function):  # it is wrapped in @classmethod
+            return wanted.__func__.bound_to(wanted.__self__)
+        last = self.functions.get(wanted) if isinstance(wanted, str) else None
+        if last is None:
+            raise NotRegistered(_unknown("function", wanted, self.functions))
+        found: Function[..., Any] = self._of_modules[Function, last.name].get(module, last)
+        self._tell(found, module)
+        return found
+
+    def check_found(self, wanted: Workflow[Any, Any] | Function[..., Any]) -> None:
+        """Raise `NotRegistered` if a later definition in the same module has taken the name. After a crash, in another process, or
+        when an execution comes back into memory, the code is found by its name alone, and that would be the later definition.
+        """
+        found = self._of_modules.get((type(wanted), wanted.name), {}).get(wanted.module, wanted)
+        if found is not wanted and _are_both_in_use(wanted, found):
+            kind = type(wanted).__name__.lower()
+            raise NotRegistered(
+                f"the module {wanted.module!r} has registered another {kind} {wanted.name!r} later ({found.__qualname__}), which "
+                f"would run instead of this one ({wanted.__qualname__}). Give each a name of its own: @durable.{kind}(\"…\"). "
+                "Nothing was recorded."
+            )
+
+    def keep_s(self, default_s: float) -> dict[str, float]:
+        """Return how long to keep the executions of each workflow that differs from the default. If several modules use one name,
+        the longest time applies."""
+        longest = {
+            name: max(each.keep_s or default_s for each in (last, *self._of_modules.get((Workflow, name), {}).values()))
+            for name, last in self.workflows.copy().items()  # a thread may be importing
+        }
+        return {name: kept_s for name, kept_s in longest.items() if kept_s != default_s}
+
+    def are_two(self, name: str, module: str, other: str) -> bool:
+        """Whether both modules have registered a workflow of this name here, and these are two different workflows."""
+        of_modules = self._of_modules.get((Workflow, name), {})
+        one, two = of_modules.get(module), of_modules.get(other)
+        return one is not None and two is not None and one is not two and not (one.is_named and two.is_named)
+
+    def _tell(self, found: Workflow[Any, Any] | Function[..., Any], module: str) -> None:
+        """Warn once if the code that runs comes from another module than the one that was meant, or that may have been meant."""
+        if module == found.module:
+            return
+        others = [module] if module else self._of_modules[type(found), found.name]
+        for other in others:
+            kind = type(found).__name__.lower()
+            if (kind, found.name, other, found.module) not in self._told and not _is_same_module(other, found.module):
+                self._told.add((kind, found.name, other, found.module))
+                log.warning(
+                    "the code of the %s %r comes from the module %r, which registered it last, and not from %r. If these are two "
+                    "%ss, import both modules and give each %s a name of its own: @durable.%s(\"…\").",
+                    kind, found.name, found.module, other, kind, kind, kind,
+                )
+
+
+def _are_both_in_use(one: Any, later: Any) -> bool:
+    """Whether the later definition is a second workflow or function, and not merely the first one defined again (by a cell that is
+    run again, or a module that is loaded again). It is if it has another place in the code, or if the same lines made both with
+    different values around them (a factory).
+    """
+    bodies = inspect.unwrap(one.body), inspect.unwrap(later.body)
+    codes = [getattr(body, "__code__", None) for body in bodies]
+    if codes[0] is not None and codes[0] is codes[1]:
+        return bodies[0].__closure__ is not None
+    is_renamed = one.name != one.__name__ and later.name != later.__name__  # an explicit name may replace a definition
+    return one.__qualname__ != later.__qualname__ and not is_renamed
+
+
+def _is_same_module(one: str, other: str) -> bool:
+    """Whether both names can mean the same module: a program that runs as ``src/app.py`` is imported as ``src.app`` elsewhere."""
+    return f".{one}".endswith(f".{other}") or f".{other}".endswith(f".{one}")
+
+
+def _unknown(kind: str, wanted: object, have: Mapping[str, object]) -> str:
+    if not isinstance(wanted, str):
+        inner = wanted
+        while (inner := getattr(inner, "__wrapped__", None)) is not None:
+            if isinstance(inner, Function | Workflow):
+                return (
+                    f"{wanted!r} is what another decorator has made of {inner!r}: put @durable.{kind} above that decorator. "
+                    "Nothing was recorded."
+                )
+        return f"{wanted!r} is not a {kind}: decorate it with @durable.{kind}. Nothing was recorded."
+    names = ", ".join(sorted(have)[:20]) or "none"
+    return (
+        f"no {kind} named {wanted!r} is registered where it would run (registered there: {names}). Nothing was recorded; import "
+        "the module that defines it there first."
+    )
+
+
+REGISTRY = Registry()
+"""The definitions of this process, shared by all its runtimes."""
+
+
+def _pickle(definition: Workflow[Any, Any] | Function[..., Any]) -> tuple[Callable[..., Any], tuple[Any, ...]]:
+    return _unpickle, (type(definition), definition.recipe())
+
+
+def _unpickle(kind: Any, recipe: Recipe) -> Any:
+    """Register a definition that came from the notebook that started this process, as it was registered there."""
+    made = kind(recipe.body, *recipe.settings, {})
+    made._signature.hints = recipe.hints
+    vars(made).update(recipe.attributes)
+    REGISTRY.add(made)
+    return made
+
+
+copyreg.pickle(Workflow, _pickle)
+copyreg.pickle(Function, _pickle)

@@ -1,0 +1,132 @@
+"""`Workflow`: a registered workflow, and how its input and result are recorded."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from durable.errors import EncodingError, WorkflowError
+from durable.journal.codec import MISSING, VALUE_BYTES_MAX, ValueType, check_type, value_type
+from durable.journal.entries import ENCODING
+from durable.workflows.signatures import (
+    Recipe,
+    Signature,
+    module_of,
+)
+
+if TYPE_CHECKING:
+    from durable.workflows.context import Context
+
+I = TypeVar("I")  # noqa: E741
+O = TypeVar("O")  # noqa: E741
+
+
+class Workflow(Generic[I, O]):
+    """A registered workflow. Made by `workflow`."""
+
+    def __init__(
+        self,
+        run: Callable[..., Coroutine[Any, Any, O]],
+        name: str,
+        version: int,
+        namespace: Mapping[str, Any],
+        registered_by: Mapping[str, Any] = {},
+    ) -> None:
+        self.name = name
+        self.version = version
+        """Recorded with each execution."""
+        self.keep_s: float | None = None
+        """How long its finished executions are kept. None leaves that to `NodeConfig.keep`."""
+        self.body = run
+        self.__doc__ = run.__doc__
+        self.__name__ = getattr(run, "__name__", name)
+        self.__qualname__ = getattr(run, "__qualname__", name)
+        self.__module__, self.module = module_of(run, registered_by)
+        """The module that defines it: the name that it runs under, and the name that imports it."""
+        self.__wrapped__ = run
+        self.is_named = name != getattr(run, "__name__", None)
+        """Whether its author chose a name other than the function's."""
+        self._signature = Signature(run, 1, namespace)
+        by_place = [each for each in self._signature.shape.parameters.values() if each.kind < each.KEYWORD_ONLY]
+        has_any = bool(by_place) and by_place[0].kind is inspect.Parameter.VAR_POSITIONAL
+        self._signature.parameters = inputs = by_place if has_any else by_place[1:]
+        if len(inputs) > 1:
+            raise TypeError(f"workflow {name!r} takes a context and at most one input; put several values into one dataclass")
+        try:
+            self._signature.shape.bind(None, *inputs)
+        except TypeError as error:
+            raise TypeError(f"workflow {name!r} must take a context, and its input, by position: {error}") from error
+
+    def __call__(self, ctx: Context, *args: Any) -> Coroutine[Any, Any, O]:
+        """Run as part of another workflow: ``await validate(ctx, order)`` runs inline, in the caller's journal."""
+        return self.body(ctx, *args)
+
+    def __repr__(self) -> str:
+        return f"<workflow {self.name} v{self.version}>"
+
+    def recipe(self) -> Recipe:
+        """Return what another process needs to make this workflow again."""
+        attributes = {"module": self.module, "keep_s": self.keep_s}
+        return Recipe(self.body, (self.name, self.version), self._signature.resolved(), attributes)
+
+    @cached_property
+    def takes_input(self) -> bool:
+        return bool(self._signature.parameters)
+
+    @property
+    def has_default(self) -> bool:
+        """Whether it can be started without an input."""
+        return not self.takes_input or self._signature.parameters[0].default is not inspect.Parameter.empty
+
+    @cached_property
+    def input_type(self) -> ValueType[I]:
+        return value_type(self._signature.hint(self._signature.parameters[0].name) if self.takes_input else type(None))
+
+    @cached_property
+    def output_type(self) -> ValueType[O]:
+        return value_type(self._signature.hint("return"))
+
+    def encode_input(self, value: Any = MISSING, bytes_max: int = VALUE_BYTES_MAX, encoding: int = ENCODING) -> bytes:
+        """Return an input as JSON. Raises `EncodingError` if it does not fit the declared type."""
+        if value is MISSING or (value is None and not self.takes_input):
+            if not self.has_default:
+                raise WorkflowError(f"workflow {self.name!r} takes an input, and none was given. Nothing was started.")
+            value = self._signature.parameters[0].default if self.takes_input else None
+        elif not self.takes_input:
+            raise self._takes_none()
+        if encoding:
+            check_type(self._signature.hint("return"), f"the result of {self.name}")
+        return self.input_type.encode_checked(value, f"{self.name}: input", bytes_max, encoding)
+
+    def checked_input(self, data: bytes | None, bytes_max: int) -> bytes:
+        """Return the input of a caller that lacks this code; ``data`` is None if it gave none. Raises like `encode_input`."""
+        if data is None and not self.has_default:
+            with suppress(EncodingError):  # the type may allow None
+                return self.encode_input(None)
+        if data is None:
+            return self.encode_input(MISSING, bytes_max)
+        if not self.takes_input and data != b"null":
+            raise self._takes_none()
+        try:
+            self.decode_input(data)
+        except Exception as error:  # decoding runs the author's validators
+            raise EncodingError(f"{error}. Nothing was started.") from error
+        return data
+
+    def _takes_none(self) -> WorkflowError:
+        only = next(iter(self._signature.shape.parameters))
+        hint = f": its only parameter gets the context. Write `async def {self.__name__}(ctx, {only})`"
+        hint = "" if only.strip("_") in ("", "ctx", "context") else hint
+        return WorkflowError(f"workflow {self.name!r} takes no input, and one was given{hint}. Nothing was started.")
+
+    def decode_input(self, data: bytes) -> I:
+        return self.input_type.decode(data, f"{self.name}: input")
+
+    def run(self, context: Context, argument: Any) -> Coroutine[Any, Any, O]:
+        return self.body(context, argument) if self.takes_input else self.body(context)
+
+    def encode_output(self, value: Any, bytes_max: int = VALUE_BYTES_MAX, encoding: int = ENCODING) -> bytes:
+        return self.output_type.encode_checked(value, f"{self.name}: result", bytes_max, encoding)
