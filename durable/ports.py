@@ -47,9 +47,7 @@ class Reader(Protocol):
     def get(self, key: bytes) -> bytes | None:
         """The value of the key, or None. Raises `StoreError` when the store cannot be read."""
 
-    def scan(
-        self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False
-    ) -> Iterator[tuple[bytes, bytes]]:
+    def scan(self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
         """Every key that begins with ``prefix``, with its value, in byte order.
 
         ``start`` skips to that key: the first one at or after it or, reversed, the first one at or before it.
@@ -84,7 +82,7 @@ class Store(Reader, Protocol):
 
 
 class Log(Protocol):
-    """"Make these durable." The one port between the runtime and whatever keeps its journals.
+    """ "Make these durable." The one port between the runtime and whatever keeps its journals.
 
     ``await log.append(partition, batch)`` returns when the batch is durable: on one node, after an fsync (`LocalLog`); in a
     cluster, on stable storage at a majority (``ReplicatedLog``). Appends to one partition become durable in the order in
@@ -159,7 +157,6 @@ class Link(Protocol):
         """Close at once, and discard any queued data."""
 
 
-
 class Transport(Protocol):
     """Bytes between processes: datagrams, which may be lost, streams of one question and its answer, and links.
 
@@ -184,7 +181,7 @@ class Transport(Protocol):
         """Stop listening, and close every connection. Closing twice is fine."""
 
 
-class Place(Protocol):
+class Rendezvous(Protocol):
     """Where the processes that share a store meet: a lock that ends with its holder, and a way to reach that holder."""
 
     failure: StoreError | None

@@ -9,13 +9,13 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from durable.copies.effects import Committed, Lost, Owned, ReadConfirmed
-from durable.copies.messages import Append, Confirm, Confirmed, Digest, Piece, Prepare, PreVote, Promise, Refused
-from durable.figures.replicas import P, Replicas, Said, Told
-from durable.figures.replicascript import effect_words, is_shown, message_words
-from durable.membership.member import NodeId
+from durable.cluster.membership.member import NodeId
+from durable.cluster.replication.effects import Committed, Lost, Owned, ReadConfirmed
+from durable.cluster.replication.messages import Append, Confirm, Confirmed, Digest, Piece, Prepare, PreVote, Promise, Refused
 from durable.notebook import Figure, table
 from durable.notebook.sequence import BAD, GOOD, Arrow, Event, Note, Row, sequence
+from durable.sim.experiments.replica_transcripts import effect_words, is_shown, message_words
+from durable.sim.experiments.replicas import P, Replicas, Said, Told
 
 NODE_1, NODE_2, NODE_3 = NodeId("node-1"), NodeId("node-2"), NodeId("node-3")
 
@@ -210,7 +210,7 @@ def the_mutations() -> Figure:
         for node in parsed("simulation/test_replication_model.py").body
         if isinstance(node, ast.Assign) and ast.unparse(node.targets[0]) == "CAUGHT_WITHIN"
     ]
-    lines = (ast.get_docstring(parsed("replicamutations.py")) or "").splitlines()
+    lines = (ast.get_docstring(parsed("support/replica_mutations.py")) or "").splitlines()
     rules = [number for number, line in enumerate(lines) if line.startswith("====")]
     starts = [0, lines[rules[0]].index(" =") + 1, lines[rules[0]].rindex(" =") + 1]
     cells = [[line[begin:end].strip() for begin, end in zip(starts, [*starts[1:], None], strict=True)] for line in lines]

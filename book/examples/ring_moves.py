@@ -2,8 +2,8 @@
 
 from collections import Counter
 
-from durable.membership import NodeId
-from durable.routing.ring import HashRing, hash_of
+from durable.cluster.membership import NodeId
+from durable.cluster.routing.ring import HashRing, hash_of
 
 ring = HashRing(virtual_nodes_per_node=150)
 for name in ("node-1", "node-2", "node-3"):

@@ -5,8 +5,8 @@ import asyncio
 import durable
 from durable import Context
 from durable.cluster import LocalCluster
+from durable.cluster.routing.partitions import PartitionRing
 from durable.journal.keys import partition_of
-from durable.routing.partitions import PartitionRing
 
 ORDERS = ["order-7", "order-8", "order-91", "order-94"]
 

@@ -2,14 +2,14 @@
 
 from swim_figures import ring_of
 
-from durable.copies.tuning import ReplicationTuning
+from durable.cluster.membership.member import NodeId
+from durable.cluster.replication import Roster
+from durable.cluster.replication.tuning import ReplicationTuning
+from durable.cluster.replication.voter_changes import replica_sets
+from durable.cluster.routing.ring import hash_of
 from durable.journal.keys import PARTITIONS, partition_of
-from durable.membership.member import NodeId
 from durable.notebook import Figure, ring_changes, table
 from durable.notebook.sequence import BAD, Arrow, Event, Note, Row, sequence
-from durable.replication import Roster
-from durable.replication.roster import replica_sets
-from durable.routing.ring import hash_of
 
 ORDERS = ["order-7", "order-8", "order-91", "order-94"]
 VOTERS = {NodeId(f"node-{number}"): b"" for number in range(1, 6)}

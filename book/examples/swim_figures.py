@@ -1,12 +1,12 @@
 """The figures of chapter 4: each is a run of the simulator with a fixed random seed, drawn as it was recorded."""
 
-from durable.figures.swarm import Swarm
-from durable.membership.gossip import rides_max
-from durable.membership.health import CHANGES
-from durable.membership.member import SUPERSEDES, MemberStatus, NodeId
-from durable.membership.suspicion import timeout_s
+from durable.cluster.membership.gossip import rides_max
+from durable.cluster.membership.health import CHANGES
+from durable.cluster.membership.member import SUPERSEDES, MemberStatus, NodeId
+from durable.cluster.membership.suspicion import timeout_s
+from durable.cluster.routing.ring import HashRing
 from durable.notebook import Figure, hash_ring, membership_timeline, packet_exchange, ring_changes, rumour, rumour_graph, table
-from durable.routing.ring import HashRing
+from durable.sim.experiments.swim_swarm import Swarm
 from durable.sim.records import Sent
 
 ORDERS = [f"order-{number}" for number in range(1, 41)]

@@ -19,11 +19,11 @@ from bookstitch.stage import Goal
 from cluster import Cluster
 from five_nodes import FiveNodes
 
-from durable.cluster.stamps import Stamps
-from durable.copies.messages import ZERO, Epoch, Promise
+from durable.cluster.replication import Replication
+from durable.cluster.replication.messages import ZERO, Epoch, Promise
+from durable.cluster.replication.replica import Replica
+from durable.cluster.stale_disk import Stamps
 from durable.errors import StoreError
-from durable.replication import Replication
-from durable.replication.replica import Replica
 
 
 class Case(FiveNodes):

@@ -1,7 +1,8 @@
 """A journal in three copies, and every message between them in somebody's hands.
 
 `Copying` is the scheme that chapter 6 begins with (`naive` is its program). `Core` is the replication of production
-(`durable.figures.replicas`). Both can be asked for the same things. In both node-2 owns the journal, as the first on the ring.
+(`durable.sim.experiments.replicas`). Both can be asked for the same things. In both node-2 owns the journal, as the first on the
+ring.
 """
 
 from __future__ import annotations
@@ -11,12 +12,24 @@ from typing import NamedTuple
 
 from naive import CommittedTwice, Run
 
-from durable.copies.effects import Committed
-from durable.copies.messages import Ack, Append, Fetch, HandOver, Piece, Prepare, PreVote, PreVoted, Promise, Refused, Sync
-from durable.figures.replicas import P, Replicas, Said, Told
-from durable.figures.replicascript import entry_words, is_shown, message_words
-from durable.membership.member import NodeId
-from durable.replication import Message
+from durable.cluster.membership.member import NodeId
+from durable.cluster.replication import Message
+from durable.cluster.replication.effects import Committed
+from durable.cluster.replication.messages import (
+    Ack,
+    Append,
+    Fetch,
+    HandOver,
+    Piece,
+    Prepare,
+    PreVote,
+    PreVoted,
+    Promise,
+    Refused,
+    Sync,
+)
+from durable.sim.experiments.replica_transcripts import entry_words, is_shown, message_words
+from durable.sim.experiments.replicas import P, Replicas, Said, Told
 
 RING = ("node-2", "node-1", "node-3")
 ALONE = RING[0]  # whom a cut separates from the other two

@@ -8,8 +8,8 @@ from bookstitch.markup import Markup, tag
 from bookstitch.stage import Button, Figure, Goal
 from four_nodes import BELIEVED, DELAY_S, LOST_S, NAMES, OTHERS, VICTIM, FourNodes
 
-from durable.membership.member import MemberStatus
-from durable.membership.messages import Ack, Nack, Ping, PingReq
+from durable.cluster.membership.member import MemberStatus
+from durable.cluster.membership.messages import Ack, Nack, Ping, PingReq
 from durable.sim.records import Sent
 
 WAY = ("node-1", VICTIM)

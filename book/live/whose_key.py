@@ -10,9 +10,9 @@ from math import cos, dist, pi, sin
 from bookstitch.markup import Markup, tag
 from bookstitch.stage import Button, Figure, Goal
 
-from durable.membership.member import NodeId
-from durable.routing.partitions import PARTITIONS, PartitionRing, first_hash
-from durable.routing.ring import HASH_BITS, hash_of
+from durable.cluster.membership.member import NodeId
+from durable.cluster.routing.partitions import PARTITIONS, PartitionRing, first_hash
+from durable.cluster.routing.ring import HASH_BITS, hash_of
 
 NODES, NODES_MAX = 4, 8
 ORDER = "order-7"

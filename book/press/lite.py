@@ -4,8 +4,8 @@ JupyterLite normally loads Python and its packages from other hosts. Here it get
 that knows only the wheels of `book/lite/requirements.txt`, the library and `byo`. The kernel loads them all as it starts, so no
 notebook needs a `%pip install`.
 
-A browser has no processes. Most notebooks simulate their kills there (see `durable.playground.workers`). One whose metadata says
-`needs_processes` shows the outputs of the book's build instead, and refuses to run.
+A browser has no processes. Most notebooks simulate their kills there (see `durable.notebook.playground.worker`). One whose metadata
+says `needs_processes` shows the outputs of the book's build instead, and refuses to run.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """What a teacher gets besides the pages: the download for students, and an index of the exercises.
 
-    {published}`the download <build-your-own.zip>`     links to a file that the build puts beside the pages
+{published}`the download <build-your-own.zip>`     links to a file that the build puts beside the pages
 
-    ```{exercises} ..                                  lists every `exercise` below that folder of pages
-    ```
+```{exercises} ..                                  lists every `exercise` below that folder of pages
+```
 """
 
 from __future__ import annotations

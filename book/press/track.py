@@ -1,14 +1,14 @@
 """The directives of the part "Build your own". Each takes the number of a stage, and runs the checker `byo` during the build.
 
-    ```{accident} 2         what the checker says about the code that the stage starts from, and its picture;
-    :says: paid twice       the build stops unless that code fails this very stage, with these words
-    ```
+```{accident} 2         what the checker says about the code that the stage starts from, and its picture;
+:says: paid twice       the build stops unless that code fails this very stage, with these words
+```
 
-    ```{stage} 2            the editor, with the reader's own files or else the code that the stage starts from
-    ```
+```{stage} 2            the editor, with the reader's own files or else the code that the stage starts from
+```
 
-    ```{solution} 2         how `book/solutions/stage_02.py` differs from that code; the build stops unless it passes
-    ```
+```{solution} 2         how `book/solutions/stage_02.py` differs from that code; the build stops unless it passes
+```
 """
 
 from __future__ import annotations

@@ -22,18 +22,17 @@ from durable.cli.store_access import (
     is_remote,
     read_folder,
 )
-from durable.desk.face import LISTED, Face
-from durable.desk.listing import Executions, first_page
+from durable.client.base import LISTED, Client
+from durable.client.listing import Executions, first_page
 from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal.entries import Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import Journal, entries
-from durable.runtime.admin import export
+from durable.runtime.inspection import export
 from durable.storage.node import NodeStorage
 from durable.workflows.registry import SCHEDULE_ID
 
 if TYPE_CHECKING:
     pass
-
 
 
 def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argparse.ArgumentParser) -> None:
@@ -57,7 +56,7 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
 
 
 def _list(options: argparse.Namespace) -> int:
-    from durable.notebook.words import when
+    from durable.notebook.formatting import when
 
     found = _listed(options)
     if options.json:
@@ -71,12 +70,12 @@ def _list(options: argparse.Namespace) -> int:
 
 
 def _schedules(options: argparse.Namespace) -> int:
-    from durable.notebook.words import when
+    from durable.notebook.formatting import when
     from durable.workflows.schedules import Schedule, keep_time
 
     found: list[Schedule]
     if is_remote(options):
-        found = ask_remote(options, lambda face: face.schedules())
+        found = ask_remote(options, lambda client: client.schedules())
     else:
         with read_folder(options.store) as storage:
             kept = [storage.metadata(*each) for each in storage.statuses(prefix=SCHEDULE_ID) if each[1].workflow == keep_time.name]
@@ -90,7 +89,7 @@ def _schedules(options: argparse.Namespace) -> int:
 
 
 def _show(options: argparse.Namespace) -> int:
-    from durable.notebook.words import when
+    from durable.notebook.formatting import when
 
     one = ask_remote(options, lambda cluster: cluster.handle(options.id).metadata()) if is_remote(options) else _metadata(options)
     if options.json:
@@ -126,9 +125,9 @@ def _set_aside(options: argparse.Namespace) -> list[tuple[str, str]]:
 
 
 def _journal(options: argparse.Namespace) -> int:
+    from durable.notebook.formatting import origin_ms, when
     from durable.notebook.tables import JOURNAL_HEAD, JOURNAL_NUMBERS, journal_words
-    from durable.notebook.waits import settled
-    from durable.notebook.words import origin_ms, when
+    from durable.notebook.unawaited_operations import settled
 
     one, journal = ask_remote(options, lambda cluster: _look(cluster, options.id)) if is_remote(options) else _entries(options)
     if options.json:
@@ -146,7 +145,7 @@ def _export(options: argparse.Namespace) -> int:
     return OK
 
 
-async def _look(cluster: Face, workflow_id: str) -> tuple[WorkflowMetadata, Journal]:
+async def _look(cluster: Client, workflow_id: str) -> tuple[WorkflowMetadata, Journal]:
     handle = cluster.handle(workflow_id)
     return await handle.metadata(), await handle.journal()
 

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from durable.cli import nodes, postgres
+from durable.cli import cluster_admin, postgres
 from durable.cli.options import port_of
 from durable.cli.output import (
     NOT_OK,
@@ -28,12 +28,11 @@ from durable.cli.store_access import (
     given_seeds,
     is_remote,
 )
-from durable.storage.names import is_database, without_password
-from durable.system import run
+from durable.os_compat import run
+from durable.storage.urls import is_database, without_password
 
 if TYPE_CHECKING:
     pass
-
 
 
 def add_ui(commands: Any, store: argparse.ArgumentParser) -> None:
@@ -75,12 +74,12 @@ def add_cluster(commands: Any, as_json: argparse.ArgumentParser) -> None:
     node.add_argument("--bootstrap", action="store_true", help="found a new cluster with this node alone; others can then join it")
     node.add_argument("--insecure", action="store_true", help="listen beyond this machine without a key")
     node.set_defaults(command=_node)
-    nodes.add_commands(commands, cluster, as_json)
+    cluster_admin.add_commands(commands, cluster, as_json)
 
 
 def run_server(options: argparse.Namespace) -> int:
     from durable.cli.serving import given_config, serve
-    from durable.playground.app import import_app
+    from durable.cluster.local.app_loader import import_app
 
     sys.path.insert(0, str(Path.cwd()))
     try:
@@ -93,21 +92,21 @@ def run_server(options: argparse.Namespace) -> int:
 
 def _ui(options: argparse.Namespace) -> int:
     with usage():
-        from durable.cli import page
+        from durable.cli import ui
 
     options.store = options.where or options.store
     with contextlib.suppress(KeyboardInterrupt):
         if is_remote(options):
             name = ", ".join(map(str, given_seeds(options))) or without_password(options.store).partition("?")[0]
-            ask_remote(options, lambda client: page.serve_client(client, name, options.port))
+            ask_remote(options, lambda client: ui.serve_client(client, name, options.port))
         else:
-            asyncio.run(page.serve_folder(given_folder(options.store).resolve(), options.port))
+            asyncio.run(ui.serve_folder(given_folder(options.store).resolve(), options.port))
     return OK
 
 
 def _who(options: argparse.Namespace) -> int:
-    from durable.storage.card import holders_card
-    from durable.storage.holding import is_held, locked
+    from durable.storage.folder_lock import is_held, locked
+    from durable.storage.host_file import holders_card
 
     if is_database(options.store):
         return OK if postgres.who(options.store) else NOT_OK
@@ -122,7 +121,7 @@ def _who(options: argparse.Namespace) -> int:
 def _node(options: argparse.Namespace) -> int:
     from durable.cli.cluster import config_of, run_node
     from durable.cli.serving import given_config
-    from durable.playground.app import import_app
+    from durable.cluster.local.app_loader import import_app
     from durable.storage import engine_and_path
 
     sys.path.insert(0, str(Path.cwd()))

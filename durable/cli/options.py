@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from durable.desk.arguments import NUMBER_MAX
+from durable.client.arguments import NUMBER_MAX
 from durable.journal.entries import Status
 from durable.journal.retry import LONGEST_DELAY_S
 

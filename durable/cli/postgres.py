@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 
 from durable.cli.output import UsageError, complain, counted, put_lines, usage
-from durable.desk.face import Face
-from durable.runtime.opening import connect
-from durable.storage.names import is_database, named_folder, without_password
-from durable.system import run
+from durable.client.base import Client
+from durable.opening import connect
+from durable.os_compat import run
+from durable.storage.urls import is_database, named_folder, without_password
 
 T = TypeVar("T")
 CONFIG = "a durable.NodeConfig with further settings, such as observer and keep, e.g. shop:config"
@@ -126,7 +126,7 @@ def who(url: str) -> bool:
     return bool(workers)
 
 
-def ask(url: str, question: Callable[[Face], Awaitable[T]]) -> T:
+def ask(url: str, question: Callable[[Client], Awaitable[T]]) -> T:
     async def connected() -> T:
         async with connect(url) as client:
             return await question(client)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING, Any
 
-from durable.cli import sealing
+from durable.cli import encryption
 from durable.cli.output import (
     INCOMPLETE,
     OK,
@@ -15,11 +15,10 @@ from durable.cli.output import (
     put_json,
     put_lines,
 )
-from durable.desk.listing import ranges
+from durable.client.listing import ranges
 
 if TYPE_CHECKING:
     pass
-
 
 
 def add_commands(commands: Any, as_json: argparse.ArgumentParser) -> None:
@@ -36,10 +35,10 @@ def add_commands(commands: Any, as_json: argparse.ArgumentParser) -> None:
 
 
 def _recover(options: argparse.Namespace) -> int:
-    from durable.storage.recovery import recover
+    from durable.cluster.recovery import recover
 
     try:
-        done = recover(options.folders, options.to, sealing.given_keyring())
+        done = recover(options.folders, options.to, encryption.given_keyring())
     except ValueError as error:
         raise UsageError(str(error)) from error
     if options.json:

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     pass
 
 
-
 def add_commands(commands: Any, seeds: argparse.ArgumentParser, as_json: argparse.ArgumentParser) -> None:
     replaying = commands.add_parser("replay", parents=[seeds, as_json], help="replay exported journals against this code")
     replaying.add_argument("target", metavar="MODULE[:WORKFLOW]", help="where the code is, e.g. app:process_order")

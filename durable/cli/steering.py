@@ -19,13 +19,12 @@ from durable.cli.replay import import_target
 from durable.cli.store_access import (
     steer,
 )
-from durable.desk.face import Face
+from durable.client.base import Client
 from durable.journal.codec import MISSING
 from durable.workflows.registry import REGISTRY
 
 if TYPE_CHECKING:
     pass
-
 
 
 def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argparse.ArgumentParser) -> None:
@@ -58,10 +57,10 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
 
 
 def _submit(options: argparse.Namespace) -> int:
-    async def ask(face: Face) -> tuple[str, Any]:
+    async def ask(client: Client) -> tuple[str, Any]:
         known = REGISTRY.workflows.get(options.workflow)
         given = None if options.input is MISSING and known and not known.has_default else options.input
-        handle = await face.submit(options.workflow, given, options.id, delay=options.delay, at=options.at)
+        handle = await client.submit(options.workflow, given, options.id, delay=options.delay, at=options.at)
         if options.wait and options.id is None:
             complain(f"waiting for {handle.workflow_id}. If this is interrupted, run it again with --id {handle.workflow_id}")
         try:
@@ -84,27 +83,27 @@ def _submit(options: argparse.Namespace) -> int:
 
 
 def _cancel(options: argparse.Namespace) -> int:
-    steer(options, lambda face: face.handle(options.id).cancel())
+    steer(options, lambda client: client.handle(options.id).cancel())
     return OK
 
 
 def _pause(options: argparse.Namespace) -> int:
-    steer(options, lambda face: face.handle(options.id).pause())
+    steer(options, lambda client: client.handle(options.id).pause())
     return OK
 
 
 def _resume(options: argparse.Namespace) -> int:
-    steer(options, lambda face: face.handle(options.id).resume())
+    steer(options, lambda client: client.handle(options.id).resume())
     return OK
 
 
 def _send(options: argparse.Namespace) -> int:
-    steer(options, lambda face: face.handle(options.id).send(options.channel, options.value, options.key))
+    steer(options, lambda client: client.handle(options.id).send(options.channel, options.value, options.key))
     return OK
 
 
 def _purge(options: argparse.Namespace) -> int:
-    purged = steer(options, lambda face: face.purge(options.older_than))
+    purged = steer(options, lambda client: client.purge(options.older_than))
     if options.json:
         put_json(list(purged))
     else:

@@ -11,18 +11,18 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from durable.cli import postgres, sealing
+from durable.cli import encryption, postgres
 from durable.cli.options import seeds_of
 from durable.cli.output import (
     UsageError,
     complain,
 )
-from durable.desk.face import Face
+from durable.client.base import Client
 from durable.errors import StoreError, StoreLocked
-from durable.runtime.opening import connect
+from durable.opening import connect
 from durable.storage.format import moved_to
-from durable.storage.names import is_database
 from durable.storage.node import NodeStorage, decrypted
+from durable.storage.urls import is_database
 
 if TYPE_CHECKING:
     from durable.address import NodeAddress
@@ -33,7 +33,7 @@ BUSY_S = 10.0
 """How long a command waits while a folder is being opened or closed, or another command has it."""
 
 
-def steer(options: argparse.Namespace, ask: Callable[[Face], Awaitable[T]]) -> T:
+def steer(options: argparse.Namespace, ask: Callable[[Client], Awaitable[T]]) -> T:
     if is_remote(options):
         return ask_remote(options, ask)
 
@@ -41,18 +41,18 @@ def steer(options: argparse.Namespace, ask: Callable[[Face], Awaitable[T]]) -> T
     return asyncio.run(_ask_folder(given_folder(options.store).resolve(), ask, needs_host=needs_host, only_reads=only_reads))
 
 
-async def _ask_folder(folder: Path, ask: Callable[[Face], Awaitable[T]], *, needs_host: bool, only_reads: bool = False) -> T:
+async def _ask_folder(folder: Path, ask: Callable[[Client], Awaitable[T]], *, needs_host: bool, only_reads: bool = False) -> T:
     """Ask the folder's host. If it has none, record the request in the folder."""
-    from durable.runtime.unattended import unattended
-    from durable.storage.card import holders_card
-    from durable.storage.holding import is_held
+    from durable.runtime.offline import unattended
+    from durable.storage.folder_lock import is_held
+    from durable.storage.host_file import holders_card
 
     until = asyncio.get_running_loop().time() + BUSY_S
     while not needs_host and asyncio.get_running_loop().time() < until:
         if not is_held(folder):
             with contextlib.suppress(StoreLocked):  # another process was quicker
-                async with unattended(folder, sealing.given_keyring()) as face:
-                    answer = await ask(face)
+                async with unattended(folder, encryption.given_keyring()) as client:
+                    answer = await ask(client)
                 if not only_reads:
                     complain(f"recorded. Nobody runs the workflows of {folder} now; they continue when a program opens it")
                 return answer
@@ -79,7 +79,7 @@ def given_seeds(options: argparse.Namespace) -> list[NodeAddress]:
         raise UsageError(f"CLUSTER_SEED_NODES: {error}") from error
 
 
-def ask_remote(options: argparse.Namespace, ask: Callable[[Face], Awaitable[T]]) -> T:
+def ask_remote(options: argparse.Namespace, ask: Callable[[Client], Awaitable[T]]) -> T:
     if is_database(getattr(options, "store", None)) and not options.seeds:
         return postgres.ask(options.store, ask)
     from durable.cli.cluster import ask_cluster, credentials_of
@@ -95,7 +95,7 @@ def ask_remote(options: argparse.Namespace, ask: Callable[[Face], Awaitable[T]])
 
 
 def given_folder(path: str | None) -> Path:
-    from durable.storage.names import named_folder
+    from durable.storage.urls import named_folder
 
     try:
         return named_folder(path or "durable-data")
@@ -113,7 +113,7 @@ def read_folder(path: str | None) -> Iterator[NodeStorage]:
     folder = given_folder(path)
     reader = open_read_only(folder)
     try:
-        storage = NodeStorage(decrypted(reader, sealing.given_keyring()))
+        storage = NodeStorage(decrypted(reader, encryption.given_keyring()))
         if (database := moved_to(reader)) is not None:
             _complain_once(f"{folder} was moved to {database}. This is what it held at that time.")
         elif storage.check_format() is None:

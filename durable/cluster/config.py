@@ -31,14 +31,14 @@ from ipaddress import ip_address
 from typing import Any
 
 from durable.address import NodeAddress
-from durable.copies.tuning import ReplicationTuning
+from durable.cluster.membership.joining import SEEDS_MAX
+from durable.cluster.membership.member import NAME_CHARS_MAX, NodeId
+from durable.cluster.membership.tuning import Tuning
+from durable.cluster.replication.tuning import ReplicationTuning
+from durable.cluster.routing.partitions import PARTITIONS, PARTITIONS_MAX
+from durable.cluster.routing.ring import VIRTUAL_NODES_MAX
 from durable.errors import NotSecured
-from durable.membership.joining import SEEDS_MAX
-from durable.membership.member import NAME_CHARS_MAX, NodeId
-from durable.membership.tuning import Tuning
-from durable.routing.partitions import PARTITIONS, PARTITIONS_MAX
-from durable.routing.ring import VIRTUAL_NODES_MAX
-from durable.transports.seal import SECRET_CHARS_MIN, SECRETS_MAX
+from durable.net.transports.encryption import SECRET_CHARS_MIN, SECRETS_MAX
 
 PORT = 7800
 LOOPBACK = NodeAddress("127.0.0.1", PORT)

@@ -1,8 +1,8 @@
 """`Health`: whether a cluster is well, what is wrong if it isn't, and what to do about it.
 
-**How it works.** `durable.cluster.ask.survey` asks all nodes for their views at once, and `diagnose` puts the answers together. No
-majority has to agree, so there is an answer even when the cluster can do nothing else. `seen_by` is the part that one node can tell
-alone; the node's log is made of it.
+**How it works.** `durable.cluster.admin.survey` asks all nodes for their views at once, and `diagnose` puts the answers together.
+No majority has to agree, so there is an answer even when the cluster can do nothing else. `seen_by` is the part that one node can
+tell alone; the node's log is made of it.
 
 ===========  =====================================================================================================
 status       means
@@ -24,12 +24,12 @@ from typing import Literal
 import msgspec
 from msgspec.structs import replace
 
-from durable.cluster.ask import NodeView, Report, Survey
-from durable.display import Displayed
+from durable.cluster.admin import NodeView, Report, Survey
+from durable.cluster.membership.member import NodeId
+from durable.cluster.replication.lag import Progress
+from durable.cluster.replication.voter_status import Role
 from durable.journal.keys import PARTITIONS
-from durable.membership.member import NodeId
-from durable.replication.lag import Progress
-from durable.replication.roles import Role
+from durable.notebook_hooks import Displayed
 
 CLOCK_S_MAX = 1.0
 

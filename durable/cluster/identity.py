@@ -23,12 +23,12 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection
 
-from durable.copies.rows import PREFIX
+from durable.cluster.membership.member import NodeId
+from durable.cluster.replication.disk_rows import PREFIX
+from durable.cluster.replication.node_replicas import Replication
 from durable.errors import JoinRejected
 from durable.journal.keys import NODE, STORE_ID
-from durable.membership.member import NodeId
 from durable.ports import Entropy, Store
-from durable.replication.replication import Replication
 from durable.storage.diskstore import on_disk
 from durable.storage.folder import distrusted
 

@@ -1,5 +1,4 @@
-"""The bounds on what is recorded: how deep a value may be, how long a name, and whether a value is too large to be worth encoding.
-"""
+"""Bounds on what is recorded: how deep a value may be, how long a name, and whether a value is too large to be worth encoding."""
 
 from __future__ import annotations
 
@@ -9,7 +8,7 @@ from itertools import accumulate
 from typing import Any
 
 from durable.errors import ValueTooLarge
-from durable.journal.hints import PLAIN, fields
+from durable.journal.type_introspection import PLAIN, fields
 
 DEPTH_MAX = 200
 """How many lists and objects may lie inside each other. Reading a value takes several of Python's 1,000 frames for each."""

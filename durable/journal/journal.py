@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from durable.display import DisplayedList
 from durable.errors import JournalCorrupted
 from durable.journal.codec import CorruptRow, unpack_row
 from durable.journal.entries import (
@@ -29,6 +28,7 @@ from durable.journal.entries import (
     Row,
     Start,
 )
+from durable.notebook_hooks import DisplayedList
 
 
 def decode_rows(workflow_id: str, raw: Iterable[bytes]) -> list[Row]:
@@ -94,9 +94,7 @@ def entries(rows: Sequence[Row], attempts: Sequence[Attempt] = ()) -> Journal:
     return built
 
 
-def entry_of(
-    index: int, row: Command, answer: tuple[int, Completion] | None, attempts: tuple[Attempt, ...]
-) -> JournalEntry:
+def entry_of(index: int, row: Command, answer: tuple[int, Completion] | None, attempts: tuple[Attempt, ...]) -> JournalEntry:
     instant = row.entry_type in INSTANT
     order, done = answer if answer else (None, None)
     return JournalEntry(

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from durable.display import Displayed
 from durable.errors import FunctionFailed, TryAgain
+from durable.notebook_hooks import Displayed
 
 LONGEST_DELAY_S = 100 * 365 * 86_400.0
 """Caps delays that are otherwise unlimited, because a timer stores milliseconds in 64 bits."""
@@ -96,9 +96,7 @@ class RetryPolicy(Displayed):
         draw = random.Random(seed)
         return [self.delay_s(failed, draw.random()) for failed in range(1, n + 1)]
 
-    def next_delay_s(
-        self, failed_attempts: int, elapsed_s: float, error: BaseException, seed: int | str
-    ) -> float | None:
+    def next_delay_s(self, failed_attempts: int, elapsed_s: float, error: BaseException, seed: int | str) -> float | None:
         """The delay before the next attempt, or None to give the error to the workflow."""
         if isinstance(error, TryAgain):
             return error.after if self.deadline is None or elapsed_s + error.after <= self.deadline else None

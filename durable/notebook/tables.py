@@ -9,8 +9,7 @@ from durable.journal.entries import JournalEntry
 from durable.journal.failures import one_line
 from durable.journal.replay import DECISIONS, Decision
 from durable.notebook.figure import Figure, chip, code, esc, html_table, nothing, tag, text_table
-from durable.notebook.waits import settled
-from durable.notebook.words import (
+from durable.notebook.formatting import (
     KIND,
     arguments,
     attempt,
@@ -24,6 +23,7 @@ from durable.notebook.words import (
     shorten,
     took_ms,
 )
+from durable.notebook.unawaited_operations import settled
 
 NAME_CHARS = 16
 ROWS_MAX = 200

@@ -10,16 +10,17 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 
 1. `schema` and `columns`: the tables, and how the engine's keys and values become columns.
 2. `log`: one fenced transaction for all appends that arrive together.
-3. `near`: the rows that a worker keeps in memory for its current work.
-4. `admission`, `session` and `share`: which workers may start, which are alive, and which partitions each of them runs.
-5. `slips`, `reservations`, `reading` and `sqldesk`: how any process reaches an execution.
+3. `row_cache`: the rows that a worker keeps in memory for its current work.
+4. `startup_checks`, `worker_session` and `assignment`: which workers may start, which are alive, and which partitions each of them
+   runs.
+5. `request_queue`, `id_reservations`, `snapshot_reads` and `sql_desk`: how any process reaches an execution.
 6. `runtime` wires these together.
-7. `caller` and `connections`: requests in the application's own transaction.
+7. `caller_transaction` and `driver_adapters`: requests in the application's own transaction.
 8. `transactions`, `pool`, `orm_sqlalchemy` and `orm_django`: steps that commit together with their result.
 9. `move`: from a folder to a schema.
 
-`connection_string`, `database`, `line`, `poolers` and `chores` are the plumbing: addresses, connections that reconnect, and
-background tasks.
+`connection_string`, `database`, `reconnecting`, `poolers` and `query_batching` are the plumbing: addresses, connections that
+reconnect, and background tasks.
 """
 
 try:
@@ -27,7 +28,7 @@ try:
 except ImportError as missing:
     raise ImportError("PostgreSQL needs psycopg: run pip install 'durable-book[postgres]'") from missing
 
-from durable.postgres.caller import cancel, cancel_async, result, result_async, send, send_async, submit, submit_async
+from durable.postgres.caller_transaction import cancel, cancel_async, result, result_async, send, send_async, submit, submit_async
 from durable.postgres.schema import migrate
 
 __all__ = ["cancel", "cancel_async", "migrate", "result", "result_async", "send", "send_async", "submit", "submit_async"]

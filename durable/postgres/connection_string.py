@@ -12,7 +12,7 @@ from urllib.parse import unquote
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
-from durable.storage.names import split_url, unwrapped, without_password
+from durable.storage.urls import split_url, unwrapped, without_password
 
 OWN = {"schema": "durable", "lease": "10", "pool": "10"}
 """The parameters that durable adds to those of libpq, with their defaults."""

@@ -37,7 +37,7 @@ from durable.ports import Store
 from durable.postgres import columns, schema
 from durable.postgres.database import BOUNDED, Database
 from durable.postgres.log import APPEND, GROUP_BYTES, PostgresLog
-from durable.postgres.session import REGISTER
+from durable.postgres.worker_session import REGISTER
 from durable.storage import open_store
 from durable.storage.folder import MOVED, engine_of, typed_error
 from durable.storage.format import FORMAT_KEY, MOVED_FORMAT, MOVED_TO_KEY, is_sealed, moved_to

@@ -14,14 +14,14 @@ import psycopg
 
 from durable.errors import Unreachable
 from durable.postgres.database import deadline
-from durable.postgres.line import Line
+from durable.postgres.reconnecting import ReconnectingConnection
 
 LOOKS = 10
 _MARKED = "select pg_backend_pid() -- is this session durable's own?"
 _LAST_QUERY = "select query from pg_stat_activity where pid = %s"
 
 
-async def keeps_sessions(line: Line) -> bool:
+async def keeps_sessions(line: ReconnectingConnection) -> bool:
     """Whether the pooler that this line goes through is known to give each connection a session of its own."""
     with suppress(Unreachable, psycopg.Error):
         async with await line.database.connect() as probe:

@@ -104,34 +104,33 @@ class Mailbox:
 
 
 class Mailboxes:
-    """Opens the mailboxes of one node. It keeps the long ones of parked executions, so that waking one does not read every message.
-    """
+    """Opens the mailboxes of one node. It keeps the long ones of parked executions, so that waking one need not read them all."""
 
     def __init__(self, storage: NodeStorage) -> None:
         self._storage = storage
         self._kept: OrderedDict[str, tuple[object, Mailbox]] = OrderedDict()
-        """By workflow id, least recently used first. Each has the tenure in which it was kept, and is stale in any other."""
+        """By workflow id, least recently used first. Each has the ownership in which it was kept, and is stale in any other."""
         self._unread = 0
 
-    def open(self, workflow_id: str, incarnation: bytes, tenure: object) -> Mailbox:
+    def open(self, workflow_id: str, incarnation: bytes, ownership: object) -> Mailbox:
         kept_in, mailbox = self._take(workflow_id)
-        if mailbox is None or kept_in is not tenure or mailbox.incarnation != incarnation:
+        if mailbox is None or kept_in is not ownership or mailbox.incarnation != incarnation:
             return Mailbox(workflow_id, incarnation, self._storage)
         return mailbox
 
-    def keep(self, mailbox: Mailbox, tenure: object) -> None:
+    def keep(self, mailbox: Mailbox, ownership: object) -> None:
         """Its execution leaves memory, and all of its rows are durable."""
         if mailbox.unread >= KEPT_FROM:
             mailbox.shrink()
-            self._kept[mailbox.workflow_id] = tenure, mailbox
+            self._kept[mailbox.workflow_id] = ownership, mailbox
             self._unread += mailbox.unread
             while self._unread > KEPT_MAX:
                 self._take(next(iter(self._kept)))
 
     def _take(self, workflow_id: str) -> tuple[object, Mailbox | None]:
-        tenure, mailbox = self._kept.pop(workflow_id, (None, None))
+        ownership, mailbox = self._kept.pop(workflow_id, (None, None))
         self._unread -= mailbox.unread if mailbox else 0
-        return tenure, mailbox
+        return ownership, mailbox
 
 
 def sender_row_key(envelope: Envelope) -> bytes:

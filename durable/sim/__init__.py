@@ -2,11 +2,11 @@
 
 Read in this order:
 
-1. `network` (what can happen to a packet), `eventqueue` (what happens next), `agenda` and `loop` (an event loop on virtual time);
-2. `disk`, `process`, `sockets`, `links`, `places` (a machine and its processes' ports), `world` (whole nodes on them);
-3. `records` and `beliefs` (the trace), `checks` (the invariants), `faults` (fault injection), `__main__` (playing many seeds).
+1. `network` (what can happen to a packet), `event_queue` (what happens next), `process_timers` and `loop` (an event loop on virtual
+   time);
+2. `disk`, `process`, `sockets`, `connections`, `shared_folder` (a machine and its processes' ports), `world` (whole nodes on them);
+3. `records` and `membership_monitor` (the trace), `invariants`, `faults` (fault injection), `__main__` (playing many seeds).
 
-The workloads for whole clusters, and their invariants, are in `durable.trials`.
-
-Production code never imports this package. `durable.testing` shares its loop, and `durable.figures` builds on it.
+Two packages build on these: `trials` gives whole clusters their workloads and invariants, and `experiments` makes measurements and
+transcripts. Production code never imports any of this; `durable.testing` shares the loop.
 """

@@ -11,7 +11,7 @@ keeps an undo record for each batch that is not durable yet, and rolls back with
 fault             what happens
 ================  ==========================================================================================================
 crash             a prefix of the unsynced batches survives, cut at a random *byte*: a batch that the cut goes through is
-                  dropped whole. A real disk may keep later pages and lose earlier ones; `durable.storage.torn` turns that
+                  dropped whole. A real disk may keep later pages and lose earlier ones; `durable.storage.torn_writes` turns that
                   into a prefix when the store is opened
 slow fsync        a sync takes ``sync_s`` seconds. `SimStore.sync` blocks the process's event loop for that long, as a
                   real one does; `SimStore.begin_sync` simulates a sync in a thread

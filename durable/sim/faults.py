@@ -17,12 +17,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from durable.copies.rows import ROSTER
+from durable.cluster.replication.disk_rows import ROSTER
 from durable.sim.disk import SYNC_S
 
 if TYPE_CHECKING:
-    from durable.cluster.host import Host
-    from durable.membership.member import NodeId
+    from durable.cluster.membership.member import NodeId
+    from durable.cluster.partition_host import Host
     from durable.sim.world import SimWorld
 
 Undo = Callable[[], object]

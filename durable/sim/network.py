@@ -5,7 +5,7 @@ failure must be reproducible.
 
 **How it works.** `SimNetwork` has no queue and no clock. Given a packet's source and target, it returns the delay of each
 copy that arrives, and none for a lost packet. The caller schedules the deliveries, usually on a
-`durable.sim.eventqueue.EventQueue`.
+`durable.sim.event_queue.EventQueue`.
 
 ============  ==================================================  ===========================================
 fault         datagrams                                           streams

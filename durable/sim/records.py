@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from durable.address import NodeAddress
+from durable.cluster.membership.member import Member, MemberStatus, NodeId
+from durable.cluster.membership.messages import Packet, decode
 from durable.errors import ProtocolError
-from durable.membership.member import Member, MemberStatus, NodeId
-from durable.membership.messages import Packet, decode
-from durable.rpc.frames import MEMBERSHIP
+from durable.net.rpc.frames import MEMBERSHIP
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """`SimTransport`: a simulated process's datagrams, requests and links, over a `SimNetwork`.
 
 **How it works.** Each copy of a datagram becomes an event in the world, after its delay. Requests and links use connections
-(`durable.sim.links`), which take one round trip to open and then carry frames in order. A host with no listener refuses at
+(`durable.sim.connections`), which take one round trip to open and then carry frames in order. A host with no listener refuses at
 once, and one without power does not answer at all. A paused process's kernel accepts the connection, but nothing replies.
 
 ===========  ===================================================================
@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from durable.address import NodeAddress
 from durable.errors import Unreachable
-from durable.sim.links import SimLink
+from durable.sim.connections import SimLink
 
 if TYPE_CHECKING:
     from durable.ports import Receiver

@@ -43,10 +43,10 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from durable.address import NodeAddress
 from durable.cluster.config import ClusterConfig
+from durable.cluster.membership.member import NodeId
 from durable.cluster.node import ClusterNode
 from durable.errors import ClusterError, StoreError
-from durable.membership.member import NodeId
-from durable.sim.eventqueue import EventQueue
+from durable.sim.event_queue import EventQueue
 from durable.sim.network import Faults, SimNetwork
 from durable.sim.process import Machine, MakeNode, SimNode, SimProcess, Watcher
 from durable.sim.records import Note, Sent, Transmission, packet_of
@@ -63,9 +63,7 @@ _pack_moment = Struct("<d").pack
 SECRET = "a-secret-for-a-world-that-no-intruder-enters"
 
 
-def make_member(
-    world: SimWorld, name: str, transport: Transport, clock: Clock, entropy: Entropy, store: Store
-) -> ClusterNode:
+def make_member(world: SimWorld, name: str, transport: Transport, clock: Clock, entropy: Entropy, store: Store) -> ClusterNode:
     """A member of the cluster, as in production."""
     return ClusterNode(world.config_of(name), transport=transport, clock=clock, entropy=entropy)
 

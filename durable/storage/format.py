@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 FORMAT = 1
 SEALED_FORMAT = 0x100 | FORMAT
-"""The same rows with their values encrypted: see `durable.storage.sealed`."""
+"""The same rows with their values encrypted: see `durable.storage.encrypted`."""
 MOVED_FORMAT = 0x200 | FORMAT
 """The same rows, after ``durable move`` has copied them to a database. No version of this library runs such a store."""
 FORMAT_KEY = keys.NODE + b"format"

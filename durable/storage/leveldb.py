@@ -17,7 +17,7 @@ in one of the logs listed or in a table, and LevelDB syncs a table and the manif
 
 Limits: one process per folder (`StoreLocked`). Checksums are verified on every read; by default, LevelDB would return a
 damaged byte as data. Damage in the log raises `StoreCorrupted`, unless a power cut has merely torn its end
-(`durable.storage.torn`). plyvel has no wheel for Python 3.13 and later.
+(`durable.storage.torn_writes`). plyvel has no wheel for Python 3.13 and later.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ from typing import Any, Self
 
 from durable.errors import StoreError
 from durable.ports import Batch
-from durable.storage.afterfork import keep_for_ever
-from durable.storage.beside import copy_tables_and_logs
 from durable.storage.diskstore import DiskSnapshot, DiskStore
 from durable.storage.folder import typed_error
-from durable.storage.holding import Hold
-from durable.storage.torn import logs_of
+from durable.storage.folder_lock import Hold
+from durable.storage.fork_safety import keep_for_ever
+from durable.storage.read_only import copy_tables_and_logs
+from durable.storage.torn_writes import logs_of
 
 try:
     import plyvel

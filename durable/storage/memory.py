@@ -102,9 +102,7 @@ class InMemoryStore:
         index = self._index or self._opened()
         return index.pages[bisect_right(index.firsts, key) - 1].values.get(key)
 
-    def scan(
-        self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False
-    ) -> Iterator[tuple[bytes, bytes]]:
+    def scan(self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
         """See `durable.ports.Store`. Writes made during the scan are visible from the next page on."""
         self._opened()
         low, high = key_range(prefix, start, reverse)
@@ -202,9 +200,7 @@ class InMemorySnapshot:
         pages = self._opened()
         return pages.pages[pages.find(key)].values.get(key)
 
-    def scan(
-        self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False
-    ) -> Iterator[tuple[bytes, bytes]]:
+    def scan(self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
         pages = self._opened()
         low, high = key_range(prefix, start, reverse)
         if is_empty(low, high):

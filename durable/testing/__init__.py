@@ -8,7 +8,7 @@
 `debug`             the workflow stopped at a position of its journal, with its true locals
 =================== ================================================================================================
 
-The runtime does not import this package. Read in this order: `virtual`, `lives`, `crashes`, `report` (with `plaintables`),
+The runtime does not import this package. Read in this order: `virtual`, `lives`, `crashes`, `report` (with `plain_tables`),
 `replays`, `debugger`.
 """
 

@@ -31,7 +31,7 @@ from durable.testing.replays import read_export
 from durable.workflows.context import Context
 from durable.workflows.machine import WorkflowMachine
 from durable.workflows.registry import REGISTRY
-from durable.workflows.replaying import replay
+from durable.workflows.replayer import replay
 from durable.workflows.workflow_definition import Workflow
 
 SHOWN_CHARS_MAX = 200
@@ -152,9 +152,7 @@ def debug(journal: str, at: int | None = None, workflow: Workflow[Any, Any] | st
         return at is None or machine.cursor.made <= at
 
     bytes_max = recorded.value_bytes_max
-    machine = replay(
-        definition, recorded.start, recorded.rows, recorded.workflow_id, value_bytes_max=bytes_max, before=before
-    )
+    machine = replay(definition, recorded.start, recorded.rows, recorded.workflow_id, value_bytes_max=bytes_max, before=before)
     place = len(commands) - 1 if at is None else at
     operation = describe(commands[place]) if commands else "before its first operation"
     return Stopped(machine, recorded.workflow_id, place, len(commands), operation)

@@ -13,7 +13,7 @@ import msgspec
 from durable.journal.entries import EntryType
 from durable.journal.failures import one_line
 from durable.testing.lives import Ending
-from durable.testing.plaintables import html_table, text_table
+from durable.testing.plain_tables import html_table, text_table
 
 PROBLEMS_SHOWN_MAX = 10
 

@@ -8,24 +8,24 @@
 The server renders plain HTML, and every button is a form. One small script keeps the page up to date; all else works without it.
 The page uses only the public methods of a runtime, so it is the same for a folder, a cluster and PostgreSQL.
 
-=========== ==========================================================
-module      what it knows
-=========== ==========================================================
-`guard`     who may come in
-`source`    how the store is asked
-`routes`    what each address reads or does
-`markup`    how text becomes HTML, and the frame around every page
-`phrases`   how times, errors, values and waits are put into words
-`lists`     the lists of executions and of schedules
-`detail`    one execution, with its buttons
-`steps`     its steps, which are also its timeline
-=========== ==========================================================
+================  ==========================================================
+module            what it knows
+================  ==========================================================
+`access_control`  who may come in
+`data_source`     how the store is asked
+`routes`          what each address reads or does
+`markup`          how text becomes HTML, and the frame around every page
+`formatting`      how times, errors, values and waits are put into words
+`lists`           the lists of executions and of schedules
+`detail`          one execution, with its buttons
+`steps`           its steps, which are also its timeline
+================  ==========================================================
 """
 
 from __future__ import annotations
 
-from durable.desk.face import Face
-from durable.runtime.opening import Opening
+from durable.client.base import Client
+from durable.opening import Opening
 
 try:
     import markupsafe  # noqa: F401
@@ -33,14 +33,14 @@ try:
 except ImportError as missing:
     raise ImportError(f"the page needs the package {missing.name}: pip install 'durable-book[ui]'") from missing
 
-from durable.ui.guard import Allow, Guard
+from durable.ui.access_control import Allow, Guard
+from durable.ui.data_source import Runtime
 from durable.ui.routes import Routes
-from durable.ui.source import Runtime
 
 __all__ = ["app"]
 
 
-def app(orders: Face | Opening, *, allow: Allow | None = None, token: str | None = None, name: str = "") -> ASGIApp:
+def app(orders: Client | Opening, *, allow: Allow | None = None, token: str | None = None, name: str = "") -> ASGIApp:
     """Return the page as an ASGI application. It shows every input and result, so it needs either ``allow`` or ``token``.
 
     Args:
@@ -49,6 +49,6 @@ def app(orders: Face | Opening, *, allow: Allow | None = None, token: str | None
         token: a secret of 16 characters or more. A browser presents it once as ``?token=...``, a program as a bearer token.
         name: what the page calls the store.
     """
-    if not isinstance(orders, Face | Opening):
+    if not isinstance(orders, Client | Opening):
         raise TypeError(f"the page takes the result of durable.open or durable.connect, not a {type(orders).__name__}")
     return Guard(Routes(Runtime(orders), name).app, allow, token)

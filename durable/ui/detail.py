@@ -10,9 +10,9 @@ from markupsafe import Markup
 
 from durable.journal.entries import EntryType, Status, WorkflowMetadata
 from durable.journal.journal import Journal
-from durable.notebook.words import duration
+from durable.notebook.formatting import duration
+from durable.ui.formatting import badge, doing, failure, plan_of, value, wakes_at, when
 from durable.ui.markup import Visit, confirming, el, join
-from durable.ui.phrases import badge, doing, failure, plan_of, value, wakes_at, when
 from durable.ui.steps import Steps
 
 WAITS_MAX = 3

@@ -1,8 +1,7 @@
-"""Chapter 2: what an author writes, and the pure machine that runs it.
+"""What an author writes, and the pure machine that runs it.
 
 In reading order: `definition` (``@workflow``, ``@function``), what they make (`workflow_definition`, `function_definition`,
-`signatures`), `registry` (code by its name), `call_context` (what a function sees),
-`context` (what an author calls), `operation` (what a call
-returns), `loop` (asyncio without I/O), `machine` (completions in, commands out), `replaying` (a machine from a journal).
-Then the features on top: `saga`, `questions`, `lint`, `limit`, `schedules`, `cron`, `observer`.
+`signatures`), `registry` (code by its name), `call_context` (what a function sees), `context` (what an author calls), `operation`
+(what a call returns), `event_loop` (asyncio without I/O), `machine` (completions in, commands out), `replayer` (a machine from a
+journal). Then the features on top: `saga`, `questions`, `lint`, `limit`, `schedules`, `cron`, `observer`.
 """

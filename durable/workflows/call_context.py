@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     pass
 
 
-
 class Call(msgspec.Struct, eq=False):
     """One attempt of a function, as its body sees it. `current_call` returns it."""
 

@@ -18,7 +18,7 @@ from durable.errors import NotAllowedHere, WorkflowError
 from durable.journal.codec import SCALARS, VALUE_BYTES_MAX, ValueType, check_type, encode_value, value_type
 from durable.journal.entries import ENCODING
 from durable.journal.retry import RetryPolicy
-from durable.workflows.loop import WorkflowLoop
+from durable.workflows.event_loop import WorkflowLoop
 from durable.workflows.signatures import (
     Recipe,
     Signature,

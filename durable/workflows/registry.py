@@ -122,7 +122,7 @@ class Registry:
             kind = type(wanted).__name__.lower()
             raise NotRegistered(
                 f"the module {wanted.module!r} has registered another {kind} {wanted.name!r} later ({found.__qualname__}), which "
-                f"would run instead of this one ({wanted.__qualname__}). Give each a name of its own: @durable.{kind}(\"…\"). "
+                f'would run instead of this one ({wanted.__qualname__}). Give each a name of its own: @durable.{kind}("…"). '
                 "Nothing was recorded."
             )
 
@@ -152,8 +152,14 @@ class Registry:
                 self._told.add((kind, found.name, other, found.module))
                 log.warning(
                     "the code of the %s %r comes from the module %r, which registered it last, and not from %r. If these are two "
-                    "%ss, import both modules and give each %s a name of its own: @durable.%s(\"…\").",
-                    kind, found.name, found.module, other, kind, kind, kind,
+                    '%ss, import both modules and give each %s a name of its own: @durable.%s("…").',
+                    kind,
+                    found.name,
+                    found.module,
+                    other,
+                    kind,
+                    kind,
+                    kind,
                 )
 
 

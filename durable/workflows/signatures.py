@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     pass
 
 
-
 class Signature:
     """The parameters of a callable, and their types. A type is resolved when its first value is read, so it may be defined below
     its use. The type of a context is never needed.

@@ -25,7 +25,7 @@ from typing import Any
 
 from bench.cluster_profiled import FOLDER
 from bench.cluster_workflows import WORKFLOWS
-from durable.cluster.replicated import ReplicatedLog
+from durable.cluster.replicated_log import ReplicatedLog
 from durable.storage.syncer import Syncer
 
 __all__ = ["WORKFLOWS"]

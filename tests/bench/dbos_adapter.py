@@ -77,9 +77,7 @@ class Adapter:
         """By one cheap listing: 500 handles that poll would slow down what they wait for."""
         wanted = len(workflow_ids)
         while True:
-            done = await self._dbos.list_workflows_async(
-                status="SUCCESS", load_input=False, load_output=False
-            )
+            done = await self._dbos.list_workflows_async(status="SUCCESS", load_input=False, load_output=False)
             if len(done) >= wanted:
                 return
             await asyncio.sleep(FINISHED_POLL_S)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import databases
+from support import postgres_servers
 
 from bench import dbos_adapter, postgres
 
@@ -12,7 +12,7 @@ server = postgres.server
 
 
 def absent() -> str | None:
-    return dbos_adapter.absent() or databases.absent()
+    return dbos_adapter.absent() or postgres_servers.absent()
 
 
 def about() -> dict[str, str]:

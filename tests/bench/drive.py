@@ -26,12 +26,8 @@ from bench.processes import allow_many_files, resident_bytes
 from bench.stats import quantile
 from bench.workloads import Size
 
-STARTED_AT = (
-    "BENCH_STARTED_AT"  # the monotonic clock of the whole machine, read just before this process was started
-)
-SUBMITTERS = (
-    100  # callers that submit at once: enough to fill a batch, few enough that no peer drowns in connections
-)
+STARTED_AT = "BENCH_STARTED_AT"  # the monotonic clock of the whole machine, read just before this process was started
+SUBMITTERS = 100  # callers that submit at once: enough to fill a batch, few enough that no peer drowns in connections
 SETTLE_S = 3.0  # then memory is read: what parks or suspends soon has done so
 WARM_UP_STEPS = 30
 ARRIVED_POLL_S = 0.05
@@ -63,11 +59,7 @@ async def latency(peer: Peer, folder: Path, size: Size) -> Metrics:
 async def sleepers(peer: Peer, folder: Path, size: Size) -> Metrics:
     """W4: all submitted at once; each sleeps ``size.steps`` seconds."""
     await _opened_and_warm(peer, folder)
-    return {
-        "total_s": await _timed(
-            _all(peer.run("sleep", f"sleep-{n}", size.steps) for n in range(size.workflows))
-        )
-    }
+    return {"total_s": await _timed(_all(peer.run("sleep", f"sleep-{n}", size.steps) for n in range(size.workflows)))}
 
 
 async def waiting(peer: Peer, folder: Path, size: Size) -> Metrics:
@@ -145,9 +137,7 @@ def gaps(times: list[float]) -> list[float]:
 
 
 def latencies(seconds: list[float]) -> Metrics:
-    return {f"p{round(100 * q)}_ms": 1e3 * quantile(seconds, q) for q in (0.5, 0.99)} | {
-        "max_ms": 1e3 * max(seconds)
-    }
+    return {f"p{round(100 * q)}_ms": 1e3 * quantile(seconds, q) for q in (0.5, 0.99)} | {"max_ms": 1e3 * max(seconds)}
 
 
 def drivers() -> dict[str, Driver]:

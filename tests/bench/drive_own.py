@@ -33,9 +33,7 @@ async def long_journal(peer: Any, folder: Path, size: Size) -> Metrics:
     while written < size.steps:
         await asyncio.sleep(0.1)
         written += len(await peer.bodies())
-    await asyncio.sleep(
-        0.5
-    )  # the last bodies have run, but may not be recorded yet: replay would run them again
+    await asyncio.sleep(0.5)  # the last bodies have run, but may not be recorded yet: replay would run them again
     return {"write_s": time.perf_counter() - started}
 
 
@@ -111,9 +109,7 @@ async def beside_busy_loop(peer: Peer, folder: Path, size: Size) -> Metrics:
 
 async def _always_runnable() -> None:
     while True:
-        until = (
-            time.perf_counter() + 50e-6
-        )  # some work of its own each turn, so that the loop is never in select()
+        until = time.perf_counter() + 50e-6  # some work of its own each turn, so that the loop is never in select()
         while time.perf_counter() < until:
             pass
         await asyncio.sleep(0)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import databases
+from support import postgres_servers
 
 import durable
 from bench import durable_adapter, postgres
 
-absent = databases.absent
+absent = postgres_servers.absent
 server = postgres.server
 
 

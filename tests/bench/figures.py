@@ -72,13 +72,9 @@ def draw(document: dict[str, Any], folder: Path) -> list[Path]:
     with mpl.rc_context(STYLE):
         for name, peers in summarise(document["runs"]).items():
             if any(WORKLOADS[name].headline in metrics for metrics in peers.values()):
-                written.append(
-                    _bars(WORKLOADS[name], document["runs"], peers, folder / f"{name.lower()}.svg")
-                )
+                written.append(_bars(WORKLOADS[name], document["runs"], peers, folder / f"{name.lower()}.svg"))
         for curve in CURVES.values():
-            points = [
-                point for point in document["points"] if point.get("curve") == curve.name and point["metrics"]
-            ]
+            points = [point for point in document["points"] if point.get("curve") == curve.name and point["metrics"]]
             if points:
                 written.append(_curve(curve, points, folder / f"curve-{curve.name}.svg"))
     return written
@@ -95,28 +91,20 @@ def _bars(workload: Workload, runs: Sequence[dict[str, Any]], peers: dict[str, A
         axes.barh(place, head["median"], height=0.62, color=COLOURS[peer], alpha=0.85)
         axes.plot([head["low"], head["high"]], [place, place], color=GREY, linewidth=1.5)
         values = [
-            r["metrics"][workload.headline]
-            for r in runs
-            if r["workload"] == workload.name and r["peer"] == peer and r["metrics"]
+            r["metrics"][workload.headline] for r in runs if r["workload"] == workload.name and r["peer"] == peer and r["metrics"]
         ]
         axes.plot(values, [place] * len(values), "|", color=GREY, markersize=9)
         label = f"{human(head['median'])} {workload.unit}"
-        axes.annotate(
-            label, (head["high"], place), xytext=(8, 0), textcoords="offset points", va="center", color=GREY
-        )
+        axes.annotate(label, (head["high"], place), xytext=(8, 0), textcoords="offset points", va="center", color=GREY)
     lowest = min(peers[peer][workload.headline]["low"] for peer in shown)
     highest = max(peers[peer][workload.headline]["high"] for peer in shown)
     axes.set_xscale("log")
-    floor = 10 ** math.floor(
-        math.log10(lowest) - 0.3
-    )  # a log bar has no zero to start from: a round number then
+    floor = 10 ** math.floor(math.log10(lowest) - 0.3)  # a log bar has no zero to start from: a round number then
     axes.set_xlim(floor, highest * 6)  # room for the labels
     axes.xaxis.set_minor_formatter("")  # on a short axis each of its marks would be labelled, one over the other
     axes.set_yticks(range(len(shown)), [LABELS[peer] for peer in shown])
     axes.invert_yaxis()
-    axes.set_xlabel(
-        f"{workload.unit}, log scale ({'more' if workload.higher_is_better else 'less'} is better)"
-    )
+    axes.set_xlabel(f"{workload.unit}, log scale ({'more' if workload.higher_is_better else 'less'} is better)")
     axes.set_title(workload.title, loc="left", fontsize=11)
     figure.savefig(path, transparent=True, metadata={"Date": None})
     return path
@@ -136,9 +124,7 @@ def _curve(curve: Curve, points: Sequence[dict[str, Any]], path: Path) -> Path:
         if own:
             xs = sorted(own)
             ys = [statistics.median(own[x]) for x in xs]
-            axes.fill_between(
-                xs, [min(own[x]) for x in xs], [max(own[x]) for x in xs], color=colour, alpha=0.2
-            )
+            axes.fill_between(xs, [min(own[x]) for x in xs], [max(own[x]) for x in xs], color=colour, alpha=0.2)
             axes.plot(xs, ys, color=colour, marker=MARKERS[peer], markersize=6, linewidth=2)
             axes.annotate(
                 LABELS[peer],

@@ -23,9 +23,7 @@ class LoopbackClient:
         """Status and body. Raises `OSError` or `asyncio.IncompleteReadError` when the server goes away."""
         while self._idle and self._idle[-1][0].at_eof():  # the server has closed it for being idle
             self._idle.pop()[1].close()
-        connection = (
-            self._idle.pop() if self._idle else await asyncio.open_connection("127.0.0.1", self._port)
-        )
+        connection = self._idle.pop() if self._idle else await asyncio.open_connection("127.0.0.1", self._port)
         reader, writer = connection
         kind = "content-type: application/json\r\n" if body else ""
         head = f"{method} {path} HTTP/1.1\r\nhost: 127.0.0.1\r\n{kind}content-length: {len(body)}\r\n\r\n"
@@ -47,9 +45,7 @@ class LoopbackClient:
 async def _answer(reader: asyncio.StreamReader) -> tuple[int, bytes]:
     head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
     status = int(head[0].split(" ", 2)[1])
-    headers = {
-        name.lower(): value.strip() for name, _, value in (line.partition(":") for line in head[1:] if line)
-    }
+    headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in head[1:] if line)}
     if headers.get("transfer-encoding", "") == "chunked":
         return status, await _chunks(reader)
     return status, await reader.readexactly(int(headers.get("content-length", "0")))

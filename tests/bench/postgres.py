@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from databases import Server, programs
+from support.postgres_servers import Server, programs
 
 
 def about(version: str) -> dict[str, str]:

@@ -20,9 +20,7 @@ from pathlib import Path
 
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
-_libc = (
-    ctypes.CDLL(None) if sys.platform == "linux" else None
-)  # loaded here: nothing may be loaded between fork and exec
+_libc = ctypes.CDLL(None) if sys.platform == "linux" else None  # loaded here: nothing may be loaded between fork and exec
 
 
 def die_with_parent() -> None:

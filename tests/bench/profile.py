@@ -73,8 +73,8 @@ async def _until_all_there(files: Sequence[Path]) -> None:
 def part(file: str, name: str) -> str:
     """The part of the program that a profiled function belongs to."""
     if "/durable/" in file and "bench" not in file:
-        inside = file.rpartition("/durable/")[2].removesuffix(".py")
-        return f"durable/{inside.partition('/')[0]}"
+        inside = file.rpartition("/durable/")[2].removesuffix(".py").split("/")
+        return f"durable/{inside[1] if len(inside) > 2 else inside[0]}"  # the innermost package
     if "/asyncio/" in file or "_asyncio" in name or "_contextvars" in name:
         return "asyncio"
     if "Rdict" in name or "WriteBatch" in name:

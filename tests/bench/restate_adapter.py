@@ -49,12 +49,8 @@ def about() -> dict[str, str]:
 
 def _binary() -> Path:
     system = platform.system().lower()
-    machine = {"x86_64": "x64", "amd64": "x64", "aarch64": "arm64"}.get(
-        platform.machine().lower(), platform.machine()
-    )
-    return (
-        CACHE / f"node_modules/@restatedev/restate-server-{system}-{machine}/bin/restate-server"
-    ).resolve()
+    machine = {"x86_64": "x64", "amd64": "x64", "aarch64": "arm64"}.get(platform.machine().lower(), platform.machine())
+    return (CACHE / f"node_modules/@restatedev/restate-server-{system}-{machine}/bin/restate-server").resolve()
 
 
 def _install() -> str | None:
@@ -141,9 +137,7 @@ class Adapter:
     async def _attach(self, workflow_id: str) -> None:
         """Wait for a result. Just restarted, the server may answer "unavailable" for a moment: ask again."""
         while True:
-            status, answer = await self._ingress.request(
-                "GET", f"/restate/workflow/steps/{workflow_id}/attach"
-            )
+            status, answer = await self._ingress.request("GET", f"/restate/workflow/steps/{workflow_id}/attach")
             if status == 200:
                 return
             if status not in (429, 500, 502, 503):

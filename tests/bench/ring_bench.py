@@ -14,9 +14,9 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any
 
-from durable.membership.member import NodeId
-from durable.routing.partitions import PARTITIONS, PartitionRing, first_hash, partition_of
-from durable.routing.ring import HashRing
+from durable.cluster.membership.member import NodeId
+from durable.cluster.routing.partitions import PARTITIONS, PartitionRing, first_hash, partition_of
+from durable.cluster.routing.ring import HashRing
 
 NODES, POSITIONS, KEYS = 100, 150, 20_000
 THREE, THREE_OF_UHASHRING = 5_000, 500
@@ -164,4 +164,3 @@ def _spread(say: Callable[[str], None]) -> dict[str, dict[str, Any]]:
         kind: {"node_1_to_10": round(of(ten), 4), "others": [round(of(some), 4) for some in names]}
         for kind, of in (("keys", of_keys), ("partitions", of_partitions))
     }
-

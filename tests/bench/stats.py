@@ -117,9 +117,7 @@ def table(runs: Sequence[Run]) -> str:
 
 
 def _line(peer: str, median: str, low: str, high: str, unit: str, runs: str, disk: str, note: str) -> str:
-    return (
-        f"      {peer:14} {median:>10} {low:>10} {high:>10}  {unit:8} {runs:>4} {disk:>11}  {note}".rstrip()
-    )
+    return f"      {peer:14} {median:>10} {low:>10} {high:>10}  {unit:8} {runs:>4} {disk:>11}  {note}".rstrip()
 
 
 def _others(metrics: Mapping[str, Mapping[str, float]], headline: str) -> str:
@@ -128,21 +126,13 @@ def _others(metrics: Mapping[str, Mapping[str, float]], headline: str) -> str:
 
 
 def _why_not(runs: Sequence[Run], workload: str, peer: str) -> str:
-    errors = [
-        run["error"]
-        for run in runs
-        if run["workload"] == workload and run["peer"] == peer and run.get("error")
-    ]
+    errors = [run["error"] for run in runs if run["workload"] == workload and run["peer"] == peer and run.get("error")]
     return f"no figure: {errors[-1].splitlines()[-1] if errors else 'nothing measured'}"
 
 
 def faults(document: Mapping[str, Any]) -> list[str]:
     """What is wrong with a result file, in words; nothing when it is well formed."""
-    found = [
-        f"missing: {key}"
-        for key in ("schema", "created", "machine", "peers", "runs", "points")
-        if key not in document
-    ]
+    found = [f"missing: {key}" for key in ("schema", "created", "machine", "peers", "runs", "points") if key not in document]
     if found:
         return found
     if document["schema"] != SCHEMA_VERSION:

@@ -12,7 +12,9 @@ from collections.abc import Callable
 from typing import Any
 from unittest.mock import patch
 
-from durable.figures.measures import (
+from durable.cluster.membership import gossip
+from durable.cluster.membership.tuning import Tuning
+from durable.sim.experiments.swim_measurements import (
     agreement_s,
     first_detection_rounds,
     join_s,
@@ -20,9 +22,7 @@ from durable.figures.measures import (
     pauses,
     spread_s,
 )
-from durable.figures.swarm import Swarm
-from durable.membership import gossip
-from durable.membership.tuning import Tuning
+from durable.sim.experiments.swim_swarm import Swarm
 from durable.sim.network import Faults
 
 SIZES = (3, 5, 10, 30, 100, 300, 1_000)
@@ -53,9 +53,7 @@ def measure(largest: int, runs: int, say: Callable[[str], None]) -> dict[str, An
         ],
         "join": [_join(loss, runs, say) for loss in (0.0, LOSS)],
         "hours": [_hour(seed, say) for seed in range(max(1, runs // 40))],
-        "pauses": [
-            _pauses(pause_s, lifeguard, max(1, runs // 160), say) for lifeguard in (True, False) for pause_s in PAUSES_S
-        ],
+        "pauses": [_pauses(pause_s, lifeguard, max(1, runs // 160), say) for lifeguard in (True, False) for pause_s in PAUSES_S],
         "slow": [_slow(many, lifeguard, max(1, runs // 160), say) for lifeguard in (True, False) for many in SLOW_AT_ONCE],
         "scarce": [_scarce(lifeguard, max(1, runs // 80), say) for lifeguard in (True, False)],
         "five": [_five(lifeguard, max(1, runs // 40), say) for lifeguard in (True, False)],
@@ -127,9 +125,7 @@ def _pauses(pause_s: float, lifeguard: bool, runs: int, say: Callable[[str], Non
 def _slow(many: int, lifeguard: bool, runs: int, say: Callable[[str], None]) -> Point:
     say(f"{many} of {PAUSED_AMONG} hardly ever run, {'with' if lifeguard else 'without'} Lifeguard")
     seen = [
-        pauses(
-            PAUSED_AMONG, seed, pause_s=SLOW_PAUSE_S, awake_s=SLOW_AWAKE_S, run_s=SLOW_FOR_S, lifeguard=lifeguard, at_once=many
-        )
+        pauses(PAUSED_AMONG, seed, pause_s=SLOW_PAUSE_S, awake_s=SLOW_AWAKE_S, run_s=SLOW_FOR_S, lifeguard=lifeguard, at_once=many)
         for seed in range(runs)
     ]
     return {

@@ -408,7 +408,7 @@ WRONG["card_reader"] = {
 
 GREATER = "def greater(a, b):\n    "
 RIGHT["greater_claim"] = [
-    "from durable.membership.member import supersedes as greater",
+    "from durable.cluster.membership.member import supersedes as greater",
     f"""{GREATER}
     for field in ("boot", "incarnation", "status"):
         if getattr(a, field) != getattr(b, field):
@@ -448,7 +448,7 @@ WRONG["find_the_cut"] = {
     "more than one cut, or a pause": 'link = "#dead-or-slow?seed=1&do=3000p.14000p&at=14100"',
 }
 
-TUNING = "from durable.membership.tuning import Tuning\n\ntuning = "
+TUNING = "from durable.cluster.membership.tuning import Tuning\n\ntuning = "
 RIGHT["timeouts"] = [
     f"{TUNING}Tuning(interval_s=0.1, suspect_timeout_s=2)",
     f"{TUNING}Tuning(interval_s=0.2, suspect_timeout_s=1.5, helpers=2)",
@@ -462,7 +462,7 @@ WRONG["timeouts"] = {
     "Line 3, `tuning = Tuning(interval_s=0)`: ValueError: interval_s is 0": f"{TUNING}Tuning(interval_s=0)",
 }
 
-OWNER = "from durable.routing.ring import HashRing, hash_of\n\ndef owner(key, nodes):\n    "
+OWNER = "from durable.cluster.routing.ring import HashRing, hash_of\n\ndef owner(key, nodes):\n    "
 RIGHT["few_keys"] = [
     f"""{OWNER}
     places = sorted((hash_of(f"{{node}} {{number}}"), node) for node in nodes for number in range(10))
@@ -492,7 +492,7 @@ WRONG["few_keys"] = {
 RIGHT["neighbour"] = [
     'neighbour = "mail-15"',
     """\
-from durable.routing.ring import hash_of
+from durable.cluster.routing.ring import hash_of
 
 number = 0
 while hash_of(f"customer of order-7, {number}") >> 56 != hash_of("order-7") >> 56:
@@ -766,7 +766,6 @@ WRONG["copies_needed"] = {
     "returns `None`, and not a number of disks": "def copies_needed(self):\n    len(self.members) // 2 + 1",
     "Line 2, `return len(members) // 2 + 1`: NameError": f"{NEEDED}len(members) // 2 + 1",
 }
-
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -219,7 +219,7 @@ def test_faults_get_the_messages_that_sphinx_gives(mine: MystBook) -> None:
     mine.write("part.txt", f"Text.\n\n{marker(11)}")
     faults = [
         f"```\n{marker(1)}```\n{marker(1)}% {marker(9)}`{marker(9).strip()}`\n\n{marker(1, 6, 7, 9)}<!-- @demo:num=2 -->",
-        f"## Title {marker(3)}See {marker(3)}<!- @demo:num=\"5\" -->",
+        f'## Title {marker(3)}See {marker(3)}<!- @demo:num="5" -->',
         *(f"```{{demo}} 4\n{each}\n```" for each in (":cell: nope", ":cell: twice", ":cell: 2", ":cell: 1", ":cel: 2", "Text.")),
         *(f"```{{demo}} 4\n:cell: 1\n{each}\n```" for each in (":output: 2", ":show: all", ":width: big", "1. Results")),
         "```{demo}\n```\n\n```{include} part.txt\n```",

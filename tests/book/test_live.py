@@ -10,8 +10,8 @@ import threading
 from pathlib import Path
 from types import SimpleNamespace
 
-import needs
 import pytest
+from support import skip_marks
 
 pytest.importorskip("jupyter_book", reason="the extra `book` is not installed")
 
@@ -110,10 +110,8 @@ def test_a_command_that_takes_too_long_ends_with_all_that_it_started(programs: P
     assert not [thread for thread in threading.enumerate() if isinstance(thread, terminal.Reader)], "somebody holds the output"
 
 
-@needs.posix
-def test_a_process_that_hides_from_the_end_of_its_command_is_an_error(
-    programs: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@skip_marks.posix
+def test_a_process_that_hides_from_the_end_of_its_command_is_an_error(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(terminal, "DRAIN_S", 0.5)
     with pytest.raises(TerminalError, match="left a process behind") as caught:
         run(programs, "python starts.py session")
@@ -160,7 +158,7 @@ def test_wrapping_changes_no_character_that_is_copied() -> None:
 
 
 def test_every_wrapped_line_is_whole_also_an_emphasised_one() -> None:
-    source = "a = 1\n\n\'\'\'x\ny\'\'\'\nlast = 2\n"
+    source = "a = 1\n\n'''x\ny'''\nlast = 2\n"
     for options in ({"hl_lines": [1, 2, 4, 5]}, {"hl_lines": [2, 3], "linenos": "inline"}):
         html = pygments.highlight(source, PythonLexer(), HtmlFormatter(nowrap=True, **options))
         lines = re.split(r'(?=<span class="bookstitch-line")', wrapped(html))[1:]

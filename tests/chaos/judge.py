@@ -36,8 +36,8 @@ from durable.errors import ReplayError
 from durable.journal import keys
 from durable.journal.entries import Command, Completion, EntryType, Status, StatusRow
 from durable.ports import Reader
+from durable.sim.trials.client_history import ClientCall
 from durable.storage.node import NodeStorage
-from durable.trials.story import ClientCall
 
 TAKEOVER_S = 10.0
 """A fault may still cause a body to run again for so long after it was taken back."""
@@ -92,7 +92,7 @@ class Rows:
 
 def read_copies(node: str, url: str) -> list[Copy]:
     """Every partition that the store of a stopped node holds a complete copy of, as a member of its replica set."""
-    from durable.copies import rows
+    from durable.cluster.replication import disk_rows as rows
     from durable.storage import open_store
 
     store = open_store(url)

@@ -28,7 +28,7 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(TESTS))
 
-from databases import Schema  # noqa: E402
+from support.postgres_servers import Schema  # noqa: E402
 
 from chaos.shapes import SHAPES  # noqa: E402
 from durable.journal import keys  # noqa: E402
@@ -88,9 +88,7 @@ class Chaos:
         park_after = self.draw.choice([0.0, 0.0, 0.01, 1.0])
         command = [sys.executable, "-m", "chaos.node", self.url, str(self.effects), str(self.count), str(park_after)]
         environment = dict(os.environ, PYTHONPATH=str(TESTS), PYTHONHASHSEED=str(self.draw.randrange(2**32)))
-        process = subprocess.Popen(
-            command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment, cwd=TESTS.parent
-        )
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment, cwd=TESTS.parent)
         deadline = time.monotonic() + (kill_after_s if from_birth or not mortal else LIFE_S_MAX)
         assert process.stdout is not None
         told = b""

@@ -26,7 +26,7 @@ from chaos.cluster_app import END
 from chaos.history import History
 from chaos.losses import Contradiction
 from durable import errors
-from durable.trials.story import ACCEPTED, CREATED, FINISHED, NOT_FOUND, REFUSED, UNFINISHED
+from durable.sim.trials.client_history import ACCEPTED, CREATED, FINISHED, NOT_FOUND, REFUSED, UNFINISHED
 
 T = TypeVar("T")
 AGAIN = (errors.ClusterError, errors.OutcomeUnknown, errors.Overloaded, TimeoutError, ConnectionError)

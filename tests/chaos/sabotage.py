@@ -14,16 +14,16 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from durable.copies.messages import Ack
-from durable.replication import following
-from durable.replication.owner import Owner
+from durable.cluster.replication import follower
+from durable.cluster.replication.messages import Ack
+from durable.cluster.replication.owner import Owner
 
 VARIABLE = "CHAOS_SABOTAGE"
 
 
 def apply(folder: Path) -> None:
     """Break R1 in this process, in favour of the nodes named in ``folder``."""
-    on_append, on_higher, watch = following.on_append, Owner.on_higher, Owner.watch
+    on_append, on_higher, watch = follower.on_append, Owner.on_higher, Owner.watch
 
     def exempt(node: str) -> bool:
         return (folder / node).exists()
@@ -35,7 +35,7 @@ def apply(folder: Path) -> None:
         if append.epoch >= replica.promised or append.generation != replica.generation or not exempt(sender):
             on_append(replica, sender, append)
             return
-        following.take_entries(replica, append.prev, append.entries, append.commit)
+        follower.take_entries(replica, append.prev, append.entries, append.commit)
         last = append.prev + len(append.entries)
         replica.home.send_synced(sender, Ack(replica.partition, replica.generation, append.epoch, last))
 
@@ -57,8 +57,8 @@ def apply(folder: Path) -> None:
         if not clings(owner.replica):
             watch(owner)
 
-    following.on_append = unchecked
-    following.on_prepare = deaf(following.on_prepare)
-    following.on_sync = deaf(following.on_sync)
+    follower.on_append = unchecked
+    follower.on_prepare = deaf(follower.on_prepare)
+    follower.on_sync = deaf(follower.on_sync)
     Owner.on_higher = insist
     Owner.watch = stay

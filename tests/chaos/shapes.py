@@ -162,5 +162,14 @@ def random_delay(ctx: Context) -> float:
 
 
 SHAPES: list[tuple[Any, int]] = [
-    (counter, 6), (saga, 3), (saga, 9), (fan_out, 4), (ping, 4), (timer, 3), (retry, 3), (children, 3), (month, 0), (race, 4),
+    (counter, 6),
+    (saga, 3),
+    (saga, 9),
+    (fan_out, 4),
+    (ping, 4),
+    (timer, 3),
+    (retry, 3),
+    (children, 3),
+    (month, 0),
+    (race, 4),
 ]

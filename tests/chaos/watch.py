@@ -19,9 +19,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
+from durable.cluster.replication.voter_status import Role
+from durable.cluster.routing.partitions import PARTITIONS, PartitionRing, first_hash
 from durable.errors import ClusterError
-from durable.replication.roles import Role
-from durable.routing.partitions import PARTITIONS, PartitionRing, first_hash
 
 REPLICAS = 3
 FAILOVER_BOUND_S = 3.0

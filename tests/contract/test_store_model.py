@@ -10,7 +10,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule
-from stores import DISK_ENGINES, open_engine
+from support.store_engines import DISK_ENGINES, open_engine
 
 from durable.ports import Batch, Snapshot, Store
 from durable.sim.disk import SimDisk
@@ -93,9 +93,7 @@ class StoreMachine(RuleBasedStateMachine):
         self.folder.cleanup()
 
 
-def _scan_of(
-    model: dict[bytes, bytes], prefix: bytes, start: bytes | None, reverse: bool
-) -> list[tuple[bytes, bytes]]:
+def _scan_of(model: dict[bytes, bytes], prefix: bytes, start: bytes | None, reverse: bool) -> list[tuple[bytes, bytes]]:
     rows = [(key, value) for key, value in sorted(model.items(), reverse=reverse) if key.startswith(prefix)]
     if start is None:
         return rows
@@ -120,9 +118,7 @@ class SimulatedMachine(StoreMachine):
         self.store = self.disk.open()
 
 
-_FEW = settings(
-    max_examples=10, stateful_step_count=25, deadline=None, suppress_health_check=list(HealthCheck)
-)
+_FEW = settings(max_examples=10, stateful_step_count=25, deadline=None, suppress_health_check=list(HealthCheck))
 
 TestMemoryAgainstADict = StoreMachine.TestCase
 TestMemoryAgainstADict.settings = settings(_FEW, max_examples=100)

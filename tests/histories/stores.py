@@ -20,7 +20,7 @@ from durable.errors import ClusterError
 from durable.journal import keys
 from durable.runtime import purging
 from durable.runtime.engine import Engine
-from durable.runtime.unattended import unattended
+from durable.runtime.offline import unattended
 from durable.sim.world import SimWorld
 from durable.storage import open_store
 from durable.testing.lives import _bury
@@ -50,7 +50,7 @@ class Store(ExitStack, ABC):
 
     @abstractmethod
     def call(self, work: Work) -> None:
-        """Run ``work`` with a face of the store."""
+        """Run ``work`` with a client of the store."""
 
     @abstractmethod
     def next_tick(self) -> None: ...
@@ -72,7 +72,7 @@ class Store(ExitStack, ABC):
 
     def one_id_per_node(self, prefix: str) -> list[str]:
         ids = [f"{prefix}-{number}" for number in range(100)]
-        return [next(filter(engine.tenures.runs, ids)) for engine in self.engines() if engine.here]
+        return [next(filter(engine.owned.runs, ids)) for engine in self.engines() if engine.here]
 
 
 class Folder(Store):
@@ -107,8 +107,8 @@ class Folder(Store):
             if self._node is not None:
                 await work(self._node)
             else:
-                async with unattended(self._folder) as face:
-                    await work(face)
+                async with unattended(self._folder) as client:
+                    await work(client)
 
         self._time.run(run())
 
@@ -190,10 +190,10 @@ class Postgres(Store):
     patience_s = 30.0
 
     def __init__(self, seed: int) -> None:
-        import databases
+        from support import postgres_servers
 
         super().__init__(seed)
-        self._schema = databases.Schema()
+        self._schema = postgres_servers.Schema()
         self._run = self.enter_context(asyncio.Runner()).run
         self._now_ms = round(time.time()) // TICK_S * TICK_S * 1000 + TICK_S * 500
         self._worker: Any = None

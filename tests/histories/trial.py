@@ -12,7 +12,7 @@ from random import Random
 from typing import Any
 
 from durable import DurableError, NodeConfig, WorkflowError
-from durable.desk.requests import ReplyTo
+from durable.client.requests import ReplyTo
 from histories import program
 from histories.model import Message, Model
 from histories.program import OUTSIDE, TICK_S
@@ -51,7 +51,7 @@ class Trial:
         store = self._store
         store.start(self._config)
         store.next_tick()
-        self._each(lambda face, order: face.submit(program.order, (order.model.steps, 0), order.id))
+        self._each(lambda client, order: client.submit(program.order, (order.model.steps, 0), order.id))
         while self._orders and self._tick < TICKS:
             self._check()
             self._interrupt()
@@ -74,11 +74,11 @@ class Trial:
             order.story.append(f"{self._tick}: {self._trouble or f'no longer {before}'}")
         if self._trouble == "full":
             self._hogs = store.one_id_per_node(f"hog-{self._tick}")
-            store.call(lambda face: asyncio.gather(*(face.submit(program.hog, workflow_id=each) for each in self._hogs)))
+            store.call(lambda client: asyncio.gather(*(client.submit(program.hog, workflow_id=each) for each in self._hogs)))
         elif self._trouble:
             store.stop(kill=self._trouble == "killed")
         elif before == "full":
-            store.call(lambda face: asyncio.gather(*(face.handle(each).terminate() for each in self._hogs)))
+            store.call(lambda client: asyncio.gather(*(client.handle(each).terminate() for each in self._hogs)))
         else:
             store.start(self._config)
         self._check()
@@ -87,7 +87,7 @@ class Trial:
         """Give each order at most one event. Now and then, kill a process the moment that all are acknowledged."""
         if self._is_up or self._store.while_down:
             events = {order.id: self._draw(order) for order in self._orders}
-            self._each(lambda face, order: self._tell(face.handle(order.id), order, events[order.id]))
+            self._each(lambda client, order: self._tell(client.handle(order.id), order, events[order.id]))
         if not self._trouble and self._random.random() < 0.25:
             self._store.crash()
         self._check()
@@ -143,13 +143,13 @@ class Trial:
     def _each(self, do: Callable[[Any, Order], Awaitable[object]]) -> None:
         """Do something for all orders at once. An error, or no answer, counts against that order."""
 
-        async def one(face: Any, order: Order) -> None:
+        async def one(client: Any, order: Order) -> None:
             try:
-                await asyncio.wait_for(do(face, order), self._store.patience_s)
+                await asyncio.wait_for(do(client, order), self._store.patience_s)
             except (DurableError, TimeoutError) as error:
                 self._report(order, f"the request ended with {error!r}")
 
-        self._store.call(lambda face: asyncio.gather(*(one(face, order) for order in list(self._orders))))
+        self._store.call(lambda client: asyncio.gather(*(one(client, order) for order in list(self._orders))))
 
     def _check(self) -> None:
         if not self._is_up:
@@ -158,9 +158,9 @@ class Trial:
             order.model.advance(has_slots=not self._trouble)
         differences: dict[str, str] = {}
 
-        async def compare(face: Any, order: Order) -> None:
+        async def compare(client: Any, order: Order) -> None:
             if not (self._trouble and order.model.cancelled_at is not None):  # its clean-up may wait for a slot
-                expected, found = _expected(order.model), await _look(face, order)
+                expected, found = _expected(order.model), await _look(client, order)
                 differences[order.id] = "" if found == expected else f"expected {expected}\n  found    {found}"
 
         for _ in self._store.settling():
@@ -187,12 +187,12 @@ def _expected(model: Model) -> tuple[Any, ...]:
     return model.status, model.seen, sorted(model.done), replies
 
 
-async def _look(face: Any, order: Order) -> tuple[Any, ...]:
-    handle, replies = face.handle(order.id), {}
+async def _look(client: Any, order: Order) -> tuple[Any, ...]:
+    handle, replies = client.handle(order.id), {}
     status = await handle.status()
     for key in order.model.replies:
         try:
-            reply = await face._desk.ask(ReplyTo(order.id, 0.0, key))
+            reply = await client._desk.ask(ReplyTo(order.id, 0.0, key))
             replies[key] = "waiting" if reply is None else "refused" if "refusal" in json.loads(reply) else "replied"
         except WorkflowError:
             replies[key] = "refused"

@@ -32,8 +32,8 @@ from hypothesis import strategies as st
 
 from durable.errors import EncodingError
 from durable.journal.codec import ANY, encode_value, undeclared_type, value_type
-from durable.journal.forms import is_native
-from durable.journal.hints import named_members
+from durable.journal.json_forms import is_native
+from durable.journal.type_introspection import named_members
 
 T = TypeVar("T")
 ZURICH = ZoneInfo("Europe/Zurich")
@@ -474,7 +474,11 @@ def test_the_bytes_are_the_same_in_every_process() -> None:
     outputs = {
         subprocess.run(
             [sys.executable, "-c", program],
-            cwd=here, env=dict(os.environ, PYTHONHASHSEED=seed), capture_output=True, text=True, check=True,
+            cwd=here,
+            env=dict(os.environ, PYTHONHASHSEED=seed),
+            capture_output=True,
+            text=True,
+            check=True,
         ).stdout
         for seed in ("1", "2")
     }

@@ -1,4 +1,4 @@
-"""Whatever the network and the processes do: the laws of `durable.sim.checks` hold, and when it ends, the
+"""Whatever the network and the processes do: the laws of `durable.sim.invariants` hold, and when it ends, the
 truth is believed.
 
 Hypothesis chooses the faults and shrinks what breaks to a few steps; the world's seed decides the rest.
@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from durable.address import NodeAddress
-from durable.membership.member import Claim, MemberStatus, NodeId
-from durable.membership.messages import Packet
-from durable.membership.swim import Swim
-from durable.sim.checks import Membership, NothingUnhandled, hold_in_the_end
+from durable.cluster.membership.member import Claim, MemberStatus, NodeId
+from durable.cluster.membership.messages import Packet
+from durable.cluster.membership.swim import Swim
+from durable.sim.invariants import Membership, NothingUnhandled, hold_in_the_end
 from durable.sim.network import Faults
 from durable.sim.world import SimWorld
 
@@ -104,9 +104,7 @@ class Members(RuleBasedStateMachine):
 
 
 TestMembers = Members.TestCase
-TestMembers.settings = settings(
-    max_examples=40, stateful_step_count=20, deadline=None, suppress_health_check=list(HealthCheck)
-)
+TestMembers.settings = settings(max_examples=40, stateful_step_count=20, deadline=None, suppress_health_check=list(HealthCheck))
 
 CLAIMS = st.builds(
     lambda name, status, incarnation, boot, origin: Claim(

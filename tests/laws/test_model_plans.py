@@ -19,7 +19,7 @@ from pydantic.alias_generators import to_camel
 
 import durable
 from durable import EncodingError
-from durable.journal import forms, models
+from durable.journal import json_forms, pydantic_values
 from durable.journal.codec import encode_value, value_type
 
 pytestmark = pytest.mark.filterwarnings("ignore:Pydantic serializer warnings", "ignore:The .* attribute with value")
@@ -143,7 +143,7 @@ def test_a_plan_writes_and_refuses_what_pydantic_would(data):
     kind, values = data.draw(classes())
     for value in data.draw(st.lists(values, min_size=4, max_size=4)):
         planned = outcome(value, value_type(kind))
-        with mock.patch.object(models, "_plan", return_value=None):
+        with mock.patch.object(pydantic_values, "_plan", return_value=None):
             assert planned == outcome(value, value_type(kind))
 
 
@@ -170,7 +170,7 @@ class Chain(pydantic.BaseModel):
 def test_a_model_of_plain_fields_is_written_without_pydantic():
     order = Order(at="2026-01-01T09:00:00+01:00", lines=[Line(price="9.90")])
     wanted = order.model_dump_json().encode()
-    with mock.patch.object(models, "read", side_effect=AssertionError), mock.patch.object(models, "_WAYS", None):
+    with mock.patch.object(pydantic_values, "read", side_effect=AssertionError), mock.patch.object(pydantic_values, "_WAYS", None):
         assert encode_value(order) == wanted
 
 
@@ -210,9 +210,9 @@ ITEMS = st.recursive(
 
 @given(st.lists(ITEMS, max_size=4), st.integers(0, 30))
 def test_a_list_is_judged_alike_item_by_item_and_type_by_type(items, room):
-    one_by_one = forms.room_after(items, room)
-    with mock.patch.object(forms, "_FEW", 0):
-        assert forms.room_after(items, room) == one_by_one
+    one_by_one = json_forms.room_after(items, room)
+    with mock.patch.object(json_forms, "_FEW", 0):
+        assert json_forms.room_after(items, room) == one_by_one
 
 
 def test_a_result_is_read_once_and_is_a_copy():
@@ -227,6 +227,6 @@ def test_a_result_is_read_once_and_is_a_copy():
         got = await ctx.call(fetch)
         return got == kept and got.lines is not kept.lines
 
-    with mock.patch.object(models, "_encode", wraps=models._encode) as encode, durable.open("memory:") as runtime:
+    with mock.patch.object(pydantic_values, "_encode", wraps=pydantic_values._encode) as encode, durable.open("memory:") as runtime:
         assert runtime.submit(once).result()
     assert encode.call_count == 2  # one to write it, and one to hand its JSON to pydantic

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from trees import WITH_MANY, WITH_ONE, World, tree
+from support.random_workflows import WITH_MANY, WITH_ONE, World, tree
 
 from durable.journal.codec import pack, unpack_row
-from durable.workflows.replaying import replay
+from durable.workflows.replayer import replay
 
 TESTS = Path(__file__).resolve().parent.parent
 LEAVES = ["call", "fails", "sleep", "asyncio-sleep", "receive", "receive-timeout", "send", "child", "detached", "state", "random"]

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from trees import START_MS, TREES, World, commands_of, start_of, tree
+from support.random_workflows import START_MS, TREES, World, commands_of, start_of, tree
 
 from durable.errors import NonDeterminismError
 from durable.journal import failures
 from durable.journal.entries import Command, Completion, EntryType, Row, Status
 from durable.workflows.machine import WorkflowMachine
-from durable.workflows.replaying import replay
+from durable.workflows.replayer import replay
 
 LAW = settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
 CANCELS = st.one_of(st.none(), st.integers(0, 6))

@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from twins import Twins
+from support.shared_store_nodes import Twins
 
 from durable import Context, RetryPolicy, function, workflow
 from durable.errors import MailRefused
@@ -85,11 +85,11 @@ def test_whatever_moves_every_execution_ends_once_as_it_would_have(seed: int) ->
         watched(twins, witness)
         twins.give("a", "b", "c")
         mover = asyncio.ensure_future(shuffle(twins, random.Random(seed)))
-        sums = [await twins.face.submit(summing, 6, workflow_id=f"sum-{number}") for number in range(4)]
-        works = [await twins.face.submit(busy, number, workflow_id=f"busy-{number}") for number in range(4)]
+        sums = [await twins.client.submit(summing, 6, workflow_id=f"sum-{number}") for number in range(4)]
+        works = [await twins.client.submit(busy, number, workflow_id=f"busy-{number}") for number in range(4)]
         results = await asyncio.wait_for(asyncio.gather(*(each.result() for each in [*works, *sums])), 3_000)
         mover.cancel()
-        listed = await twins.face.list(limit=1_000)
+        listed = await twins.client.list(limit=1_000)
         assert {each.status.value for each in listed if each.workflow != "moves-leaf"} == {"COMPLETED"}
         assert [each.workflow_id for each in listed] == sorted(
             (each.workflow_id for each in listed), key=lambda name: (keys.partition_of(name), name)
@@ -125,7 +125,7 @@ def test_a_refusal_travels_and_a_message_behind_it_is_refused_too() -> None:
         twins = Twins()
         twins.give("a")
         twins.move(keys.partition_of("moves-nobody"), "b")
-        handle = await twins.face.submit(refused, workflow_id="moves-refused-1")
+        handle = await twins.client.submit(refused, workflow_id="moves-refused-1")
         found: list[str] = await handle.result(timeout=60)
         await twins.close()
         return found

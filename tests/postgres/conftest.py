@@ -9,32 +9,33 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-import databases
-import nodes
 import pytest
+from support import memory_nodes, postgres_servers
 
 
 @pytest.fixture
-def db(monkeypatch: pytest.MonkeyPatch) -> databases.Schema:
-    monkeypatch.setattr(nodes, "PATIENCE_S", 180.0)
-    return databases.Schema()
+def db(monkeypatch: pytest.MonkeyPatch) -> postgres_servers.Schema:
+    monkeypatch.setattr(memory_nodes, "PATIENCE_S", 180.0)
+    return postgres_servers.Schema()
 
 
 @pytest.fixture
-def pooler() -> Iterator[Callable[..., databases.Pooler]]:
+def pooler() -> Iterator[Callable[..., postgres_servers.Pooler]]:
     """``pooler(*settings).before(db.url)`` is a URL that goes through PgBouncer."""
     with ExitStack() as started:
         yield lambda *settings, server=None: started.enter_context(
-            closing(databases.Pooler(server or databases.shared_server(), *settings))
+            closing(postgres_servers.Pooler(server or postgres_servers.shared_server(), *settings))
         )
 
 
 @pytest.fixture
-def server() -> Iterator[Callable[..., databases.Server]]:
+def server() -> Iterator[Callable[..., postgres_servers.Server]]:
     """``server(*settings)`` starts a server that belongs to this test alone."""
-    databases.require()
+    postgres_servers.require()
     with ExitStack() as started:
-        yield lambda *settings, **options: started.enter_context(closing(databases.Server("fsync=off", *settings, **options)))
+        yield lambda *settings, **options: started.enter_context(
+            closing(postgres_servers.Server("fsync=off", *settings, **options))
+        )
 
 
 @pytest.fixture
@@ -42,7 +43,7 @@ def spawn() -> Iterator[Callable[[str], subprocess.Popen[str]]]:
     started: list[subprocess.Popen[str]] = []
 
     def start(url: str) -> subprocess.Popen[str]:
-        command = [sys.executable, "-m", "durable", "worker", "--store", url, "--app", "postgres_app.py"]
+        command = [sys.executable, "-m", "durable", "worker", "--store", url, "--app", "support/postgres_app.py"]
         environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
         started.append(worker := subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True))
         assert "worker" in (line := worker.stdout.readline()) and "hunter2" not in line

@@ -9,20 +9,20 @@ from contextlib import asynccontextmanager, closing
 from typing import Any
 
 import pytest
-from databases import Schema, Server, require
-from nodes import asynchronous
+from support.memory_nodes import asynchronous
+from support.postgres_servers import Schema, Server, require
 
 import durable
 
 require()
 import asyncpg
-import postgres_app as app
 import psycopg
 import psycopg2.extras
 import sqlalchemy
 from psycopg.rows import dict_row
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from support import postgres_app as app
 
 from durable import postgres
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from databases import Schema, require
+from support.postgres_servers import Schema, require
 
 import durable
 from durable.cli import main

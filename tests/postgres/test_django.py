@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from children import output_of
-from databases import Pooler, Schema, require, wait_for
+from support.child_processes import output_of
+from support.postgres_servers import Pooler, Schema, require, wait_for
 
 import durable
 
@@ -35,7 +35,7 @@ class Shop:
         self.start()
 
     def start(self) -> None:
-        command = [sys.executable, "-m", "durable", "worker", "--store", self.told["DATABASE"], "--app", "postgres_django"]
+        command = [sys.executable, "-m", "durable", "worker", "--store", self.told["DATABASE"], "--app", "support.django_app"]
         told = {"PYTHONPATH": str(Path(__file__).parents[1]), "FOLDER": str(self.folder)}
         self.worker = subprocess.Popen(command, env=os.environ | self.told | told)
 

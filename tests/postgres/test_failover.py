@@ -9,14 +9,14 @@ import signal
 from typing import Any
 
 import pytest
-from databases import Server, require
-from nodes import asynchronous, until
+from support.memory_nodes import asynchronous, until
+from support.postgres_servers import Server, require
 
 import durable
 
 require()
-import postgres_app as app
 import psycopg
+from support import postgres_app as app
 
 from durable import postgres
 from durable.postgres import database
@@ -72,7 +72,7 @@ async def test_a_repeated_commit_waits_for_the_synchronous_standby(server: Any) 
         async with worker._for_session._turn, worker._for_desk._turn:  # no lease is renewed, and the client's submit stays queued
             primary.configure("synchronous_standby_names", "absent")
             primary.connection.execute("checkpoint")  # the checkpointer is the process that puts this setting into effect
-            submits = [asyncio.ensure_future(face.submit(app.pg_collects)) for face in (worker, client)]
+            submits = [asyncio.ensure_future(caller.submit(app.pg_collects)) for caller in (worker, client)]
             await until(lambda: one(primary, WAITING_FOR_STANDBY) == 2)
             primary.stop("immediate")
             primary.start()

@@ -12,20 +12,20 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-import crash_worker
 import pytest
-from databases import Schema, require, wait_for
-from nodes import asynchronous, until
-from resumed import assert_all_alike
-from shapes import SHAPES
+from support import crash_worker
+from support.crash_and_resume import assert_all_alike
+from support.memory_nodes import asynchronous, until
+from support.postgres_servers import Schema, require, wait_for
+from support.workflow_shapes import SHAPES
 
 import durable
 from durable.errors import Unreachable
 from durable.journal import keys
 
 require()
-import postgres_app as app
 import psycopg
+from support import postgres_app as app
 
 from durable.postgres import columns, log
 

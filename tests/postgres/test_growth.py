@@ -7,16 +7,16 @@ import time
 from typing import Any
 
 import pytest
-from databases import Schema, require, wait_for
-from nodes import Gate, asynchronous, until
+from support.memory_nodes import Gate, asynchronous, until
+from support.postgres_servers import Schema, require, wait_for
 
 import durable
 from durable import Context, NodeConfig
 
 require()
-import postgres_app as app
+from support import postgres_app as app
 
-from durable.postgres import near, session
+from durable.postgres import row_cache, worker_session
 
 
 @pytest.mark.slow
@@ -56,7 +56,7 @@ def test_a_takeover_reads_no_more_beside_a_million_finished_executions(db: Schem
 
 @asynchronous
 async def test_nothing_stays_in_memory_and_timers_still_fire(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(near, "LINGER_S", 0.0)
+    monkeypatch.setattr(row_cache, "LINGER_S", 0.0)
     async with durable.open(db.url, NodeConfig(park_after=0)) as worker:
         sleeper = await worker.submit(app.pg_sleeps, 3600)
         await asyncio.gather(*await asyncio.gather(*(worker.submit(app.pg_steps, 3) for _ in range(300))))
@@ -70,7 +70,7 @@ async def test_nothing_stays_in_memory_and_timers_still_fire(db: Schema, monkeyp
 @asynchronous
 async def test_twenty_workers_that_start_at_once_get_their_shares(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
     """Five seconds are twenty beats. Counting those keeps a busy machine from failing the test."""
-    beats, beat = [], session.Session.beat
+    beats, beat = [], worker_session.Session.beat
 
     async def counted(self: Any) -> None:
         beats.append(self)
@@ -78,11 +78,11 @@ async def test_twenty_workers_that_start_at_once_get_their_shares(db: Schema, mo
 
     url, began = Schema(migrated=False).url, time.perf_counter()
     workers = await asyncio.gather(*(durable.open(url) for _ in range(20)))
-    monkeypatch.setattr(session.Session, "beat", counted)
+    monkeypatch.setattr(worker_session.Session, "beat", counted)
     try:
         await until(lambda: sorted(worker.counts["partitions"] for worker in workers) == [12] * 4 + [13] * 16)
         print(f"shared after {time.perf_counter() - began:.1f} s")
-        assert len(beats) / 20 * session.BEAT_S <= 5
+        assert len(beats) / 20 * worker_session.BEAT_S <= 5
     finally:
         await asyncio.gather(*(worker.close() for worker in workers))
 

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from children import child
-from databases import Pooler, Schema, require, wait_for
+from support.child_processes import child
+from support.postgres_servers import Pooler, Schema, require, wait_for
 
 import durable
 from durable import Context
@@ -25,7 +25,7 @@ from durable.journal import keys
 from durable.storage import open_read_only, open_store
 
 require()
-import postgres_app as app
+from support import postgres_app as app
 
 RELEASED = Path(__file__).parents[1] / "released"
 BIG = "x" * 1_500_000

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from children import output_of
-from databases import Schema, require
+from support.child_processes import output_of
+from support.postgres_servers import Schema, require
 
 import durable
 from durable.cli import main

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from databases import Schema
-from nodes import asynchronous, reached, until
+from support.memory_nodes import asynchronous, reached, until
+from support.postgres_servers import Schema
 
 import durable
 from durable import Context, NodeConfig, Status, WorkflowCancelled, function, postgres, workflow

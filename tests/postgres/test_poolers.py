@@ -6,19 +6,19 @@ from contextlib import ExitStack
 from typing import Any
 
 import pytest
-from databases import Schema, require
-from nodes import asynchronous, until
+from support.memory_nodes import asynchronous, until
+from support.postgres_servers import Schema, require
 
 import durable
 
 require()
-import postgres_app as app
 import psycopg
+from support import postgres_app as app
 
 from durable import postgres
 from durable.postgres import poolers
 from durable.postgres.database import Database
-from durable.postgres.line import Line
+from durable.postgres.reconnecting import ReconnectingConnection
 
 STATE = """
     select array(select name || '=' || setting from pg_settings where name !~ 'application_name|plpgsql'),
@@ -89,7 +89,7 @@ def test_a_worker_that_is_killed_behind_a_pooler_is_replaced(db: Schema, pooler:
 @asynchronous
 async def test_session_mode_is_recognised_across_two_poolers(pooler: Any, settings: list[str], verdict: bool) -> None:
     """A load balancer may give each connection another pooler, and then no two of them ever meet in one session."""
-    line = Line(Database(pooler(*settings).url))
+    line = ReconnectingConnection(Database(pooler(*settings).url))
     await line.open()
     line.database = Database(pooler(*settings).url)
     try:

@@ -6,15 +6,15 @@ import asyncio
 from typing import Any
 
 import pytest
-from databases import Schema, require
-from nodes import asynchronous, until
+from support.memory_nodes import asynchronous, until
+from support.postgres_servers import Schema, require
 
 import durable
 
 require()
-import postgres_app as app
+from support import postgres_app as app
 
-from durable.postgres import chores
+from durable.postgres import query_batching
 
 REFUSE = """
     create function durable.refuse() returns trigger language plpgsql as $$ begin raise 'not so' using errcode = '{}'; end $$;
@@ -27,8 +27,8 @@ def errors_in(caplog: Any) -> list[str]:
 
 def test_pauses_double_up_to_a_minute_and_begin_afresh_after_a_quiet_time(monkeypatch: pytest.MonkeyPatch) -> None:
     times = iter([0, 1, 3, 7, 15, 31, 63, 123, 400])
-    monkeypatch.setattr(chores, "monotonic_s", lambda: next(times))
-    backoff = chores.Backoff()
+    monkeypatch.setattr(query_batching, "monotonic_s", lambda: next(times))
+    backoff = query_batching.Backoff()
     assert [backoff.next_s() for _ in range(9)] == [1, 2, 4, 8, 16, 32, 60, 60, 1]
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from databases import Schema
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
+from support.postgres_servers import Schema
 
 from durable.journal import keys
 from durable.journal.codec import pack

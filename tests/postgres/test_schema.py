@@ -7,16 +7,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from children import output_of
-from databases import Schema, require
-from nodes import asynchronous
+from support.child_processes import output_of
+from support.memory_nodes import asynchronous
+from support.postgres_servers import Schema, require
 
 import durable
 from durable.cli import main
 
 require()
-import postgres_app as app
 import psycopg
+from support import postgres_app as app
 
 from durable import postgres
 from durable.postgres import log, schema

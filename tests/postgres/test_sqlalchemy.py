@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from children import child, output_of
-from databases import Schema, require
+from support.child_processes import child, output_of
+from support.postgres_servers import Schema, require
 
 import durable
 from durable import Context

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from databases import Pooler, Schema, Server, require, wait_for
+from support.postgres_servers import Pooler, Schema, Server, require, wait_for
 
 import durable
 from durable import Context

@@ -6,9 +6,9 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from children import child, output_of
-from nodes import asynchronous
-from stores import LOG_ENGINES
+from support.child_processes import child, output_of
+from support.memory_nodes import asynchronous
+from support.store_engines import LOG_ENGINES
 
 import durable
 from durable import Context, Status, StoreError, StoreLocked, workflow

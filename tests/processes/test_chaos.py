@@ -11,7 +11,7 @@ import os
 
 import pytest
 from chaos import cluster, control
-from stores import LEVELDB, NO_LEVELDB
+from support.store_engines import LEVELDB, NO_LEVELDB
 
 SECONDS = 20.0
 SEED = "CHAOS_SEED"

@@ -13,8 +13,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from resumed import assert_all_alike, crash_and_resume
-from shapes import SHAPES
+from support.crash_and_resume import assert_all_alike, crash_and_resume
+from support.workflow_shapes import SHAPES
 
 from durable import NodeConfig
 from durable.testing import check_replay, crash_everywhere
@@ -56,9 +56,7 @@ def test_the_shape_survives_even_a_process_that_crashes_over_and_over(name: str)
 def test_the_shape_survives_under_other_settings_of_the_node(name: str, config: NodeConfig) -> None:
     shape = SHAPES[name]
     given = () if shape.input is None else (shape.input,)
-    crash_everywhere(
-        shape.workflow, *given, sends=shape.sends, cancel_after=shape.cancel_after, config=config
-    ).check()
+    crash_everywhere(shape.workflow, *given, sends=shape.sends, cancel_after=shape.cancel_after, config=config).check()
 
 
 @SWEEP

@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import pytest
-from resumed import assert_all_alike, crash_and_resume
-from scenes import NOTEBOOKS, SCENES, Staged, staged, take_out, uncovered
+from support.crash_and_resume import assert_all_alike, crash_and_resume
+from support.demo_workflows import NOTEBOOKS, SCENES, Staged, staged, take_out, uncovered
 
 from durable.testing import crash_everywhere
 from durable.workflows.registry import REGISTRY

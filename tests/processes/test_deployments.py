@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import pytest
 import yaml
-from fleets import DURABLE, SECRET, Fleet, eventually
+from support.node_processes import DURABLE, SECRET, Fleet, eventually
 
 DEPLOY = Path(__file__).resolve().parents[2] / "book" / "examples" / "deploy"
 pytestmark = [

@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import failover_app
 import pytest
+from support import failover_app
 
 from durable import errors
 from durable.cluster import ClusterNode, LocalCluster
@@ -84,7 +84,7 @@ class Bench:
 
 def on_cluster(n: int, body: Callable[[Bench, Any], Awaitable[None]], tmp_path: Path, **changes: Any) -> None:
     async def run() -> None:
-        async with asyncio.timeout(120), LocalCluster(n, app="failover_app", data=tmp_path / "data", **changes) as cluster:
+        async with asyncio.timeout(120), LocalCluster(n, app="support.failover_app", data=tmp_path / "data", **changes) as cluster:
             client = await cluster.client()
             try:
                 await body(Bench(cluster, tmp_path), client)

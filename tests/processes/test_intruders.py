@@ -21,12 +21,12 @@ from pathlib import Path
 import pytest
 
 from durable.cluster import ClusterConfig, ClusterNode, LocalCluster, MemberStatus, NodeAddress, NodeView, ask_node
+from durable.cluster.membership.member import Claim, NodeId
+from durable.cluster.membership.messages import Packet, Ping, decode, encode
 from durable.errors import ProtocolError, Unreachable
-from durable.membership.member import Claim, NodeId
-from durable.membership.messages import Packet, Ping, decode, encode
-from durable.transports.seal import HELLO_BYTES, Sealed, Secrets
-from durable.transports.sockets import SocketTransport
-from durable.transports.tcp import FRAME_BYTES_MAX
+from durable.net.transports.encryption import HELLO_BYTES, Sealed, Secrets
+from durable.net.transports.sockets import SocketTransport
+from durable.net.transports.tcp import FRAME_BYTES_MAX
 from durable.world import SystemEntropy
 
 pytestmark = pytest.mark.slow

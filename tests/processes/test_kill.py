@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from chaos.kill import run
-from stores import DISK_ENGINES
+from support.store_engines import DISK_ENGINES
 
 THOROUGH = [pytest.param(engine, 6, marks=pytest.mark.slow) for engine in (*DISK_ENGINES, "postgresql")]
 

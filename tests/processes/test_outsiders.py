@@ -9,7 +9,7 @@ from datetime import date
 from pathlib import Path
 
 import pytest
-from everystore import STORES, running
+from support.every_store import STORES, running
 
 import durable
 

@@ -17,12 +17,12 @@ from signal import SIGTERM
 from typing import Any
 
 import pytest
-from fleets import DURABLE, PATIENCE_S, SECRET, Fleet, eventually, order
+from support.node_processes import DURABLE, PATIENCE_S, SECRET, Fleet, eventually, order
 
 import durable
 from durable.cluster import ClusterClient
 from durable.errors import TooManyClients
-from durable.system import KILL, raise_file_limit
+from durable.os_compat import KILL, raise_file_limit
 
 pytestmark = [
     pytest.mark.slow,

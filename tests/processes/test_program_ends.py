@@ -12,7 +12,7 @@ import pytest
 
 pytestmark = pytest.mark.slow
 
-PROGRAM = Path(__file__).parents[1] / "ending_program.py"
+PROGRAM = Path(__file__).parents[1] / "support" / "ending_program.py"
 WAYS = {
     "asyncio.run": signal.SIGINT,
     "a block around the runtime": signal.SIGINT,

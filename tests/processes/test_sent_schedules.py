@@ -6,9 +6,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-import databases
 import pytest
-from nodes import asynchronous, own_schedules, reached
+from support import postgres_servers
+from support.memory_nodes import asynchronous, own_schedules, reached
 
 import durable
 from durable import Status
@@ -35,7 +35,7 @@ async def report(ctx: durable.Context) -> None: ...
 @asynchronous
 async def test_the_owner_gets_the_schedules_of_others(store: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     own_schedules(monkeypatch)
-    where = str(tmp_path) if store == "folder" else databases.Schema().url
+    where = str(tmp_path) if store == "folder" else postgres_servers.Schema().url
     durable.schedule("early", report, every=1)
     durable.schedule("shared", report, every=60)
     with subprocess.Popen([sys.executable, "-c", OWNER, where], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as owner:

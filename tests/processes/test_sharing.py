@@ -19,11 +19,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from children import Child, child, output_of
+from support.child_processes import Child, child, output_of
 
 import durable
 from durable import StoreLocked
-from durable.storage.card import Card, read_card
+from durable.storage.host_file import HostFile, read_card
 
 pytestmark = pytest.mark.slow
 
@@ -74,7 +74,7 @@ WORKER = """
 """
 
 
-def card_of(folder: Path) -> Card:
+def card_of(folder: Path) -> HostFile:
     """Wait until somebody hosts."""
     ends = time.monotonic() + PATIENCE_S
     while (card := read_card(folder)) is None or not card.port or not Path(f"/proc/{card.pid}").exists():

@@ -23,7 +23,7 @@ import pytest
 
 import durable
 from durable import Status
-from durable.storage.card import read_card
+from durable.storage.host_file import read_card
 
 pytestmark = pytest.mark.slow
 
@@ -57,7 +57,8 @@ DJANGO = {
 
         os.environ.setdefault("DJANGO_SETTINGS_MODULE", "shop.settings")
         application = get_wsgi_application()
-        """ + DJANGO_START,
+        """
+    + DJANGO_START,
     "shop/urls.py": """
         from django.http import JsonResponse
         from django.urls import path
@@ -162,8 +163,15 @@ def test_a_flask_app_takes_orders_in_many_threads_and_has_them_after_a_restart(s
         (FASTAPI_APP, "uvicorn --workers 4 --port PORT app:app"),
         (FASTAPI_APP, "gunicorn -w 4 -k uvicorn_worker.UvicornWorker -b 127.0.0.1:0 app:app"),
     ],
-    ids=["processes", "processes and threads", "forked after it was opened", "gevent", "gevent after import", "async",
-         "async under gunicorn"],
+    ids=[
+        "processes",
+        "processes and threads",
+        "forked after it was opened",
+        "gevent",
+        "gevent after import",
+        "async",
+        "async under gunicorn",
+    ],
 )
 def test_an_app_with_many_processes_has_one_folder(app: str, command: str, shop: Path) -> None:
     server, *arguments = command.replace("PORT", str(free_port())).split()
@@ -357,7 +365,7 @@ def test_the_forked_workers_of_celery_share_a_folder(shop: Path) -> None:
 
 QUITS_WHILE_IT_CLOSES = """
     import asyncio, os, signal, sys, threading, durable
-    from durable.runtime.opening import _users
+    from durable.opening import _users
 
     @durable.function(once=True)
     async def pay() -> None:

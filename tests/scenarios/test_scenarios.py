@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from durable.figures.transcript import play
+from durable.sim.experiments.swim_transcripts import play
 
 TRANSCRIPTS = sorted(Path(__file__).parent.glob("*.txt"))
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import nodes
 import pytest
-from delayed import DelayedLog
+from support import memory_nodes
+from support.delayed_log import DelayedLog
 
 from durable.world import IN_BROWSER
 
@@ -22,17 +22,17 @@ LOGS = ["local", pytest.param("delayed", marks=pytest.mark.slow), *([] if IN_BRO
 @pytest.fixture(autouse=True, params=LOGS)
 def _log(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     if request.param == "delayed":
-        monkeypatch.setattr(nodes, "make_log", lambda store: DelayedLog(store, seed=len(request.node.name)))
+        monkeypatch.setattr(memory_nodes, "make_log", lambda store: DelayedLog(store, seed=len(request.node.name)))
     if request.param != "postgres":
         yield
         return
-    import databases
+    from support import postgres_servers
 
-    databases.shared_server()
-    from mirrored import Mirrors
+    postgres_servers.shared_server()
+    from support.postgres_mirror import Mirrors
 
     mirrors = Mirrors(monkeypatch)
-    monkeypatch.setattr(nodes, "make_node", mirrors.worker)
-    monkeypatch.setattr(nodes, "PATIENCE_S", 180.0)
+    monkeypatch.setattr(memory_nodes, "make_node", mirrors.worker)
+    monkeypatch.setattr(memory_nodes, "PATIENCE_S", 180.0)
     yield
     mirrors.close()

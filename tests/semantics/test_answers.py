@@ -8,7 +8,7 @@ from subprocess import CalledProcessError
 from typing import Any
 
 import pytest
-from nodes import asynchronous, open_node
+from support.memory_nodes import asynchronous, open_node
 
 import durable
 from durable import Context, RetryPolicy, WorkflowFailed, function, workflow

@@ -9,12 +9,12 @@ from functools import partial
 from typing import Any, TypedDict, Unpack
 
 import pytest
-from nodes import asynchronous, open_node
+from support.memory_nodes import asynchronous, open_node
 
 from durable import Context, RetryPolicy, function, workflow
 from durable.journal.entries import Command, Completion, EntryType, Row, Start, Status
 from durable.testing import check_replay
-from durable.workflows.replaying import replay
+from durable.workflows.replayer import replay
 
 
 @function("args-fetch")
@@ -72,7 +72,8 @@ CALLS: dict[str, tuple[Callable[[Context], Any], Any]] = {
     "a keyword behind a place": (lambda ctx: ctx.call(mixed, 1, last=3), [1, 2, [], 3, {}]),
     "everything": (lambda ctx: ctx.call(mixed, 1, 4, 5, 6, last=3, first=7), [1, 4, [5, 6], 3, {"first": 7}]),
     "keywords with a type each": (
-        lambda ctx: ctx.call(typed_keywords, "a", since=date(2025, 1, 2)), "a {'since': datetime.date(2025, 1, 2)}"
+        lambda ctx: ctx.call(typed_keywords, "a", since=date(2025, 1, 2)),
+        "a {'since': datetime.date(2025, 1, 2)}",
     ),
     "a place by name": (lambda ctx: ctx.call(mixed, 1, second=3), [1, 3, [], 9, {}]),
 }

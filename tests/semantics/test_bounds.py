@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from nodes import asynchronous, held, open_node, turns, until
+from support.memory_nodes import asynchronous, held, open_node, turns, until
 
 from durable import (
     Context,
@@ -39,9 +39,7 @@ async def echo(ctx: Context, text: str) -> str:
 @pytest.mark.slow
 async def test_ten_thousand_submits_past_the_bound_are_refused_whole() -> None:
     async with await open_node(max_pending=500, park_after=60.0, max_waiting_in_memory=10_000) as runtime:
-        tried = await asyncio.gather(
-            *(runtime.submit(wait, n, workflow_id=f"w{n}") for n in range(10_000)), return_exceptions=True
-        )
+        tried = await asyncio.gather(*(runtime.submit(wait, n, workflow_id=f"w{n}") for n in range(10_000)), return_exceptions=True)
         refused = [answer for answer in tried if isinstance(answer, Overloaded)]
         accepted = [answer for answer in tried if not isinstance(answer, BaseException)]
         assert len(accepted) == 500
@@ -198,7 +196,7 @@ async def test_as_completed_over_coroutines_points_to_first() -> None:
 
 @asynchronous
 async def test_a_failing_store_stops_the_node_with_its_error_and_loses_nothing() -> None:
-    from stores import FailingStore
+    from support.store_engines import FailingStore
 
     from durable import NodeStorage, StoreFull
     from durable.runtime.runtime import NodeRuntime

@@ -8,7 +8,7 @@ import sys
 import weakref
 
 import pytest
-from nodes import asynchronous, held, open_node, reached, turns, until
+from support.memory_nodes import asynchronous, held, open_node, reached, turns, until
 
 from durable import (
     Context,

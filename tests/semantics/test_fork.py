@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from nodes import Gate, asynchronous, open_node, reached, turns, until
+from support.memory_nodes import Gate, asynchronous, open_node, reached, turns, until
 
 from durable import (
     Context,
@@ -428,7 +428,14 @@ async def echoes(ctx: Context, text: str) -> str:
 WAYS = {
     way.__name__: way
     for way in (
-        by_argument, by_keyword, by_what_is_made_of_it, by_message, by_channel, by_state, by_checkpoint, by_child,
+        by_argument,
+        by_keyword,
+        by_what_is_made_of_it,
+        by_message,
+        by_channel,
+        by_state,
+        by_checkpoint,
+        by_child,
     )
 }
 

@@ -7,7 +7,7 @@ import contextvars
 from typing import Any
 
 import pytest
-from nodes import Gate, asynchronous, held, open_node, reached, until
+from support.memory_nodes import Gate, asynchronous, held, open_node, reached, until
 
 from durable import (
     Context,
@@ -86,6 +86,7 @@ async def test_no_slot_is_lost_over_retries_timeouts_and_cancels() -> None:
 @asynchronous
 async def test_two_nodes_in_one_process_keep_their_executions_apart() -> None:
     async with await open_node() as one, await open_node() as two:
+
         @workflow("fn-apart")
         async def apart(ctx: Context, n: int) -> int:
             await ctx.sleep(0.001)

@@ -8,10 +8,10 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from nodes import asynchronous, open_node, reached, until
+from support.memory_nodes import asynchronous, open_node, reached, until
 
 from durable import Context, NodeRuntime, WorkflowCancelled, WorkflowError, WorkflowFailed, function, workflow
-from durable.desk.requests import ReplyTo
+from durable.client.requests import ReplyTo
 from durable.journal.entries import Status
 from durable.storage import InMemoryStore
 from durable.world import SystemClock

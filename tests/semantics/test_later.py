@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from nodes import Gate, asynchronous, open_node, own_schedules, reached
+from support.memory_nodes import Gate, asynchronous, open_node, own_schedules, reached
 
 from durable import (
     Context,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from nodes import asynchronous, open_node, until
+from support.memory_nodes import asynchronous, open_node, until
 
 from durable import Context, Status, WorkflowCancelled, WorkflowFailed, function, workflow
 from durable.testing import crash_everywhere

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextvars import ContextVar
 
 import pytest
-from nodes import Gate, asynchronous, held, open_node, until
+from support.memory_nodes import Gate, asynchronous, held, open_node, until
 
 from durable import Context, Observer, RetryPolicy, WorkflowCancelled, WorkflowFailed, function, workflow
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import anyio
 import pytest
-from nodes import asynchronous, open_node
+from support.memory_nodes import asynchronous, open_node
 
 import durable
 from durable import Context, FunctionTimeout, NodeRuntime, NotAllowedHere, function, workflow

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from nodes import asynchronous, held, open_node, reached, turns, until
+from support.memory_nodes import asynchronous, held, open_node, reached, turns, until
 
 from durable import Context, MailRefused, Status, workflow
 

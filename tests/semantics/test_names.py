@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from nodes import asynchronous, open_node, until
+from support.memory_nodes import asynchronous, open_node, until
 
 from durable import Context, workflow
 from durable.errors import EncodingError

@@ -7,7 +7,7 @@ import gc
 from typing import Any
 
 import pytest
-from nodes import asynchronous, held, open_node, reached, turns, until
+from support.memory_nodes import asynchronous, held, open_node, reached, turns, until
 
 from durable import Context, Status, WorkflowCancelled, WorkflowFailed, function, workflow
 

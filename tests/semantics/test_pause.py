@@ -6,11 +6,11 @@ import asyncio
 from typing import Any
 
 import pytest
-from nodes import Gate, asynchronous, held, open_node, reached, turns, until
+from support.memory_nodes import Gate, asynchronous, held, open_node, reached, turns, until
 
 from durable import Context, NodeStorage, RetryPolicy, Status, WorkflowCancelled, function, workflow
 from durable.journal.entries import CANCEL, Completion
-from durable.runtime import batches
+from durable.runtime import write_barrier
 
 
 @asynchronous
@@ -277,7 +277,7 @@ HOGS: list[Gate] = []
 @asynchronous
 async def test_a_cancel_ends_a_pause_in_the_moment_in_which_it_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Before it is, a node that takes over finds it paused: nothing that was to wait behind the pause runs."""
-    monkeypatch.setattr(batches, "PIECE_BYTES", 0)
+    monkeypatch.setattr(write_barrier, "PIECE_BYTES", 0)
     HOGS[:] = [Gate()]
     log = held()
     async with await open_node(log=log, max_concurrent_workflows=1) as runtime:

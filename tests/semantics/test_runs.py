@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from nodes import Gate, asynchronous, held, open_node, reached, turns, until
+from support.memory_nodes import Gate, asynchronous, held, open_node, reached, turns, until
 
 import durable
 from durable import Context, Status, WorkflowCancelled, function, workflow

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from nodes import asynchronous, open_node
+from support.memory_nodes import asynchronous, open_node
 
 from durable import Context, EncodingError, workflow
-from durable.runtime import receiving
+from durable.runtime import message_acceptance
 from durable.storage import InMemoryStore
 
 
@@ -99,7 +99,7 @@ async def test_a_message_goes_to_the_receive_that_it_fits() -> None:
 
 @asynchronous
 async def test_a_receive_keeps_the_latest_wrong_messages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(receiving, "SET_ASIDE_MAX", 2)
+    monkeypatch.setattr(message_acceptance, "SET_ASIDE_MAX", 2)
     async with await open_node(park_after=0.0) as node:
         handle = await node.submit(waits, "int")
         await handle.send("begin")

@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from nodes import Gate, asynchronous, open_node, reached, until
-from steered import OUTSIDE, failed, family, fresh_outside, pages, saga, step, step_once, steps, stubborn, totals
+from support.memory_nodes import Gate, asynchronous, open_node, reached, until
+from support.steering_workflows import OUTSIDE, failed, family, fresh_outside, pages, saga, step, step_once, steps, stubborn, totals
 
 import durable
 from durable import (

@@ -8,7 +8,7 @@ import time
 from typing import Any
 
 import pytest
-from nodes import Gate, asynchronous, held, open_node, reached, turns, until
+from support.memory_nodes import Gate, asynchronous, held, open_node, reached, turns, until
 
 from durable import (
     Context,

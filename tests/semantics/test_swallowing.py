@@ -10,7 +10,7 @@ import sys
 from collections.abc import Awaitable, Callable
 
 import pytest
-from nodes import asynchronous, open_node, reached, until
+from support.memory_nodes import asynchronous, open_node, reached, until
 
 from durable import Context, Status, WorkflowCancelled, workflow
 

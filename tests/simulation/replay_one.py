@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import sys
 
-from durable.figures.swarm import Swarm
-from durable.membership.member import NodeId
+from durable.cluster.membership.member import NodeId
+from durable.sim.experiments.swim_swarm import Swarm
 from durable.sim.network import Faults
-from durable.trials.runs import play
+from durable.sim.trials.seed_runner import play
 
 
 def life_of_cores(seed: int) -> str:

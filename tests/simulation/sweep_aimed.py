@@ -1,9 +1,9 @@
 """Aimed storms by the hundred.
 
-    python tests/simulation/sweep_aimed.py "two logs" --first 1000 --seeds 500
-    python tests/simulation/sweep_aimed.py mixed --seeds 200                 # among all other faults
-    python tests/simulation/sweep_aimed.py overlap --first 7 --seeds 1 --trace
-    python tests/simulation/sweep_aimed.py overlap --planted "a zombie is followed"
+python tests/simulation/sweep_aimed.py "two logs" --first 1000 --seeds 500
+python tests/simulation/sweep_aimed.py mixed --seeds 200                 # among all other faults
+python tests/simulation/sweep_aimed.py overlap --first 7 --seeds 1 --trace
+python tests/simulation/sweep_aimed.py overlap --planted "a zombie is followed"
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ import pytest
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[2]), str(Path(__file__).resolve().parents[1])]
 
-from aimedstorms import MIXED, PLOTS, play_aimed  # noqa: E402
-from plantedbugs import PLANTED  # noqa: E402
+from support.aimed_faults import MIXED, PLOTS, play_aimed  # noqa: E402
+from support.planted_bugs import PLANTED  # noqa: E402
 
-from durable.trials.runs import play  # noqa: E402
+from durable.sim.trials.seed_runner import play  # noqa: E402
 
 
 def main() -> int:

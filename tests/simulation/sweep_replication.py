@@ -1,7 +1,7 @@
 """Random worlds of the replication core by the thousand.
 
-    python tests/simulation/sweep_replication.py moving --first 1000 --seeds 5000
-    python tests/simulation/sweep_replication.py crashing --mutation zombie
+python tests/simulation/sweep_replication.py moving --first 1000 --seeds 5000
+python tests/simulation/sweep_replication.py crashing --mutation zombie
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[2]), str(Path(__file__).resolve().parents[1])]
 
-from replicamutations import world_class  # noqa: E402
-from replicaplots import PLOTS, plotted  # noqa: E402
-from replicaworld import KINDS, Violation  # noqa: E402
+from support.replica_mutations import world_class  # noqa: E402
+from support.replica_scenarios import PLOTS, plotted  # noqa: E402
+from support.replica_world import KINDS, Violation  # noqa: E402
 
 
 def main() -> int:

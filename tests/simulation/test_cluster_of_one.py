@@ -11,15 +11,15 @@ from collections.abc import Iterator
 from unittest.mock import ANY
 
 import pytest
-from replicacluster import FSYNC_S, Cluster
+from support.replica_cluster import FSYNC_S, Cluster
 
-from durable.cluster.host import Host
-from durable.cluster.stamps import LIFE
-from durable.copies.rows import applied_key, log_key
+from durable.cluster.partition_host import Host
+from durable.cluster.replication.disk_rows import applied_key, log_key
+from durable.cluster.stale_disk import LIFE
 from durable.ports import Batch
 from durable.sim.process import SimProcess
+from durable.sim.trials.workloads import FEW, make_runner
 from durable.sim.world import SimWorld
-from durable.trials.workloads import FEW, make_runner
 
 PARTITION = 3
 SYNC_S = 2.0

@@ -28,11 +28,11 @@ from durable import Context, current_call, function, workflow
 from durable.cluster.config import PRESETS, ClusterConfig
 from durable.errors import DurableError
 from durable.journal.keys import JOURNAL, of, partition_of
-from durable.sim.checks import Law, NothingUnhandled
+from durable.sim.invariants import Law, NothingUnhandled
 from durable.sim.process import SimProcess
+from durable.sim.trials.journal_invariants import Journals
+from durable.sim.trials.workloads import FEW, make_runner
 from durable.sim.world import SimWorld
-from durable.trials.journals import Journals
-from durable.trials.workloads import FEW, make_runner
 
 pytestmark = pytest.mark.slow
 

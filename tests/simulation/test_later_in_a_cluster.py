@@ -9,11 +9,11 @@ from typing import Any
 from weakref import WeakSet
 
 import pytest
-from nodes import own_schedules
+from support.memory_nodes import own_schedules
 
 from durable import Context, Limit, ReplayError, Status, function, schedule, workflow
+from durable.sim.trials.workloads import make_runner
 from durable.sim.world import SimWorld
-from durable.trials.workloads import make_runner
 from durable.workflows.registry import REGISTRY
 
 
@@ -38,7 +38,7 @@ def test_three_nodes_keep_one_schedule_through_the_death_of_its_owner(monkeypatc
     with SimWorld(1, make_node=partial(make_runner, tuning={})) as world:
         world.start_converged(3)
         world.run(30.0)
-        [owner] = [name for name in world.machines if world.node(name)._host.engine.tenures.runs("schedule:often")]
+        [owner] = [name for name in world.machines if world.node(name)._host.engine.owned.runs("schedule:often")]
         other = next(name for name in world.machines if name != owner)
         node = world.node(other)
         delayed = world.call(other, node.submit(calls_limited, delay=40))
@@ -61,7 +61,7 @@ def test_a_schedule_that_one_node_declares_reaches_its_owner(monkeypatch: pytest
         world.run(10.0)
         first = next(iter(world.machines))
         node = world.node(first)
-        monkeypatch.setattr(REGISTRY, "_listeners", WeakSet([node._host._declarer, node._host.engine.newcomers]))
+        monkeypatch.setattr(REGISTRY, "_listeners", WeakSet([node._host._declarer, node._host.engine.late_code]))
 
         async def declare(target: Any) -> None:
             for number in range(9):

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from durable.cluster import ClusterNode
-from durable.membership.member import MemberStatus, NodeId
-from durable.sim.beliefs import Beliefs
-from durable.sim.checks import Membership, NothingUnhandled, hold_in_the_end, missing
+from durable.cluster.membership.member import MemberStatus, NodeId
+from durable.sim.invariants import Membership, NothingUnhandled, hold_in_the_end, missing
+from durable.sim.membership_monitor import Beliefs
 from durable.sim.network import Faults
 from durable.sim.world import SimWorld
 
@@ -95,9 +95,7 @@ def test_two_halves_that_buried_each_other_find_each_other(make: Callable[..., M
 
 
 @pytest.mark.parametrize("wait_s", [0.0, 2.5, 12.0, 60.0])
-def test_a_restart_is_let_in_at_once_and_not_killed_by_rumours_of_its_former_life(
-    make: Callable[..., Made], wait_s: float
-) -> None:
+def test_a_restart_is_let_in_at_once_and_not_killed_by_rumours_of_its_former_life(make: Callable[..., Made], wait_s: float) -> None:
     world, beliefs, agree = make(int(wait_s))
     world.crash("node-2")
     world.run(wait_s)

@@ -12,7 +12,10 @@ from collections import defaultdict
 
 import pytest
 
-from durable.figures.measures import (
+from durable.cluster.membership import gossip
+from durable.cluster.membership.messages import Ping
+from durable.cluster.membership.tuning import Tuning
+from durable.sim.experiments.swim_measurements import (
     agreement_s,
     first_detection_rounds,
     join_s,
@@ -20,10 +23,7 @@ from durable.figures.measures import (
     pauses,
     spread_s,
 )
-from durable.figures.swarm import Swarm
-from durable.membership import gossip
-from durable.membership.messages import Ping
-from durable.membership.tuning import Tuning
+from durable.sim.experiments.swim_swarm import Swarm
 from durable.sim.records import Sent
 
 LAN = Tuning(interval_s=0.1, suspect_timeout_s=0.5)
@@ -133,8 +133,7 @@ def test_and_many_without_it_where_rumours_are_scarce(monkeypatch: pytest.Monkey
 
     def buried(lifeguard: bool) -> int:
         runs = [
-            pauses(50, seed, pause_s=2.0, awake_s=(0.05, 0.2), run_s=150.0, lifeguard=lifeguard, one=False)
-            for seed in range(3)
+            pauses(50, seed, pause_s=2.0, awake_s=(0.05, 0.2), run_s=150.0, lifeguard=lifeguard, one=False) for seed in range(3)
         ]
         return sum(run.false_deaths for run in runs)
 

@@ -10,7 +10,7 @@ no calls to the dead        two halves that buried each other never meet
 one rumour, one ride        the last member hears of it late, or never
 one order of probes         a crash is noticed late
 acks not believed           the load of an idle member
-another's incarnation       a law of `durable.sim.checks`
+another's incarnation       a law of `durable.sim.invariants`
 ==========================  ==================================================================================
 """
 
@@ -20,12 +20,12 @@ from random import Random
 
 import pytest
 
-from durable.figures.measures import first_detection_rounds, message_load, spread_s
-from durable.figures.swarm import Swarm
-from durable.membership import gossip, member, probe, probeorder, view
-from durable.membership.member import MemberStatus, NodeId
-from durable.membership.swim import Swim
-from durable.sim.checks import Law, LawBroken, Membership, missing
+from durable.cluster.membership import gossip, member, probe, probe_order, view
+from durable.cluster.membership.member import MemberStatus, NodeId
+from durable.cluster.membership.swim import Swim
+from durable.sim.experiments.swim_measurements import first_detection_rounds, message_load, spread_s
+from durable.sim.experiments.swim_swarm import Swarm
+from durable.sim.invariants import Law, LawBroken, Membership, missing
 from durable.sim.network import Faults
 from durable.sim.world import SimWorld
 
@@ -114,7 +114,7 @@ def test_without_calls_to_the_dead_two_halves_never_meet(monkeypatch: pytest.Mon
 def test_one_ride_a_rumour_leaves_somebody_in_the_dark(monkeypatch: pytest.MonkeyPatch) -> None:
     quick = max(spread_s(64, seed) for seed in range(4))
     monkeypatch.setattr(gossip, "rides_max", lambda members: 1)
-    monkeypatch.setattr("durable.membership.outbox.rides_max", lambda members: 1)
+    monkeypatch.setattr("durable.cluster.membership.outbox.rides_max", lambda members: 1)
     assert max(spread_s(64, seed) for seed in range(4)) > 2 * quick
 
 
@@ -127,7 +127,7 @@ def test_a_fixed_order_of_probes_makes_members_probe_together(monkeypatch: pytes
         return sum(found) / len(found)
 
     at_random = mean()
-    monkeypatch.setattr(probeorder.ProbeOrder, "insert", lambda self, node_id: self._order.append(node_id))
+    monkeypatch.setattr(probe_order.ProbeOrder, "insert", lambda self, node_id: self._order.append(node_id))
     monkeypatch.setattr(Random, "shuffle", lambda self, order: order.sort())
     assert mean() > 2 * at_random
 

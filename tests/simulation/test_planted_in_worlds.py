@@ -1,7 +1,7 @@
 """The tests of the tests, in whole worlds: a rule is broken in a node that is otherwise the one of production, and a law says so.
 
-Each rule of the protocol is broken once, and each of the shell's; the laws are those of every world. `tests/plantedbugs.py` has the
-bugs, `tests/aimedstorms.py` the faults that strike where a broken rule shows.
+Each rule of the protocol is broken once, and each of the shell's; the laws are those of every world.
+`tests/support/planted_bugs.py` has the bugs, `tests/support/aimed_faults.py` the faults that strike where a broken rule shows.
 
 Longer: ``python tests/simulation/sweep_aimed.py "two logs" --planted "the longest log wins"``.
 """
@@ -9,10 +9,10 @@ Longer: ``python tests/simulation/sweep_aimed.py "two logs" --planted "the longe
 from __future__ import annotations
 
 import pytest
-from aimedstorms import PLOTS, play_aimed
-from plantedbugs import PLANTED
+from support.aimed_faults import PLOTS, play_aimed
+from support.planted_bugs import PLANTED
 
-from durable.trials.runs import Played, play
+from durable.sim.trials.seed_runner import Played, play
 
 pytestmark = pytest.mark.slow
 

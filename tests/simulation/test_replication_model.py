@@ -2,8 +2,8 @@
 
 What is committed stays, and is in every later owner's log; an epoch has one owner; a promise that was safe is kept; logs are
 prefixes of their owner's; nothing follows a seal in its generation; a generation begins with one base; rows are what the
-committed entries make. `tests/replicaworld.py` holds the laws, `tests/replicamutations.py` the broken rules, and
-`tests/replicaplots.py` worlds in which the rare ones show.
+committed entries make. `tests/support/replica_world.py` holds the laws, `tests/support/replica_mutations.py` the broken rules, and
+`tests/support/replica_scenarios.py` worlds in which the rare ones show.
 
 Longer: ``python tests/simulation/sweep_replication.py moving --seeds 10000``.
 """
@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
-from replicamutations import world_class
-from replicaplots import PLOTS, plotted
-from replicaworld import KINDS, ReplicaWorld, Violation
+from support.replica_mutations import world_class
+from support.replica_scenarios import PLOTS, plotted
+from support.replica_world import KINDS, ReplicaWorld, Violation
 
 pytestmark = pytest.mark.slow
 

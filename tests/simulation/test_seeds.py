@@ -12,15 +12,15 @@ from dataclasses import replace
 
 import pytest
 
+from durable.cluster.membership.swim import Swim
+from durable.cluster.membership.view import View
 from durable.cluster.node import ClusterNode
-from durable.membership.swim import Swim
-from durable.membership.view import View
 from durable.sim import __main__ as command
-from durable.sim.checks import hold_in_the_end
 from durable.sim.faults import FAULTS, Storm
+from durable.sim.invariants import hold_in_the_end
+from durable.sim.trials.clients import Clients
+from durable.sim.trials.seed_runner import SCENES, play
 from durable.sim.world import SimWorld
-from durable.trials.clients import Clients
-from durable.trials.runs import SCENES, play
 
 SEEDS = 12
 
@@ -40,7 +40,7 @@ def test_a_seed_is_the_same_whoever_plays_it() -> None:
     """The journal names the line of each operation: the author's, and not that of who started the loop."""
     played = []
     for above in ("", "\n" * 1000):
-        code = compile(above + 'played.append(play(2, seconds=5.0, faults=1))', "elsewhere.py", "exec")
+        code = compile(above + "played.append(play(2, seconds=5.0, faults=1))", "elsewhere.py", "exec")
         exec(code, {"__name__": "__main__", "played": played, "play": play})
     assert played[0].digest == played[1].digest
 
@@ -112,7 +112,6 @@ def test_a_failing_seed_is_reported_with_the_command_that_replays_it(monkeypatch
     with contextlib.redirect_stdout(said):
         assert command.main(again) == 0
     assert f"digest {broken.digest}" in said.getvalue()
-
 
 
 @pytest.mark.slow

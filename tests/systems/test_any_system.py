@@ -10,15 +10,15 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from children import child
+from support.child_processes import child
 
 import durable
-from durable import system
+from durable import os_compat
 from durable.cluster import LocalCluster
+from durable.cluster.local import parent
 from durable.errors import StoreError, StoreLocked
-from durable.playground import parent
 from durable.storage import open_store
-from durable.ui.phrases import moment
+from durable.ui.formatting import moment
 
 pytestmark = pytest.mark.slow
 
@@ -73,9 +73,9 @@ def test_a_cluster_finishes_an_order_whose_owner_was_killed(tmp_path: Path, monk
 
 
 ECHO = """
-import os, sys, durable.system
-pipe = durable.system.inherited_pipe()
-for line in durable.system.take_stdin():
+import os, sys, durable.os_compat
+pipe = durable.os_compat.inherited_pipe()
+for line in durable.os_compat.take_stdin():
     os.write(pipe, line)
 """
 
@@ -84,30 +84,30 @@ for line in durable.system.take_stdin():
 def test_a_child_answers_through_its_pipe_except_while_it_is_paused(for_database: bool) -> None:
     async def main() -> None:
         ours, theirs = os.pipe()
-        process = await system.start_python("-c", ECHO, stdin=subprocess.PIPE, pipe=theirs)
+        process = await os_compat.start_python("-c", ECHO, stdin=subprocess.PIPE, pipe=theirs)
         os.close(theirs)
-        heard, close = await system.read_pipe(ours)
+        heard, close = await os_compat.read_pipe(ours)
         assert process.stdin is not None
         try:
             process.stdin.write(b"\x1a\r one\n")
             assert await heard.readline() == b"\x1a\r one\n"
-            system.set_paused(process, True)
+            os_compat.set_paused(process, True)
             process.stdin.write(b"two\n")
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(heard.readline(), 0.3)
-            system.set_paused(process, False)
+            os_compat.set_paused(process, False)
             assert await heard.readline() == b"two\n"
         finally:
             process.kill()
         assert await process.wait() != 0 and await heard.read() == b""
         close()
 
-    system.run(asyncio.wait_for(main(), PATIENCE_S), for_database=for_database)
+    os_compat.run(asyncio.wait_for(main(), PATIENCE_S), for_database=for_database)
 
 
 PARENT = """
     import os, subprocess, sys
-    code = f"import time, durable.system as s; s.die_with_parent({os.getpid()}); print('ready', flush=True); time.sleep(600)"
+    code = f"import time, durable.os_compat as s; s.die_with_parent({os.getpid()}); print('ready', flush=True); time.sleep(600)"
     subprocess.run([sys.executable, "-c", code], stdout=sys.stdout)
 """
 
@@ -120,12 +120,12 @@ def test_a_child_ends_with_its_parent() -> None:
 
 
 STOPPED = """
-    import asyncio, signal, durable.system
+    import asyncio, signal, durable.os_compat
 
     async def main():
         heard = asyncio.Queue()
-        durable.system.on_stop_signals(lambda: heard.put_nowait("stop"))
-        for number in durable.system.STOP_SIGNALS:
+        durable.os_compat.on_stop_signals(lambda: heard.put_nowait("stop"))
+        for number in durable.os_compat.STOP_SIGNALS:
             signal.raise_signal(number)
             print(await heard.get(), flush=True)
 
@@ -141,7 +141,7 @@ def test_each_signal_to_stop_reaches_the_event_loop() -> None:
 def test_lines_that_are_appended_at_the_same_time_are_all_kept(tmp_path: Path) -> None:
     def add(name: bytes) -> None:
         for _ in range(100):
-            system.append(tmp_path / "lines", name + b"\n")
+            os_compat.append(tmp_path / "lines", name + b"\n")
 
     async def main() -> None:
         await asyncio.gather(*(asyncio.to_thread(add, name) for name in (b"a", b"b", b"c")))

@@ -6,9 +6,9 @@ import os
 from pathlib import Path
 
 import pytest
-from children import child, output_of
+from support.child_processes import child, output_of
 
-from durable.system import LINUX
+from durable.os_compat import LINUX
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.name == "nt", reason="Windows cannot imitate macOS")]
 

@@ -9,8 +9,8 @@ from bookstitch.stage import parsed
 from cases import Case
 from cluster import NAMES
 
-from durable.membership.member import NodeId
-from durable.replication.replica import Replica
+from durable.cluster.membership.member import NodeId
+from durable.cluster.replication.replica import Replica
 
 CUT, CUT_MS = "0c1.5000c1", 11_000  # what the chapter shows: node-1 is alone for five seconds
 DEATH, DEATH_MS = "0k2", 8_000

@@ -1,4 +1,4 @@
-from durable.routing.ring import hash_of
+from durable.cluster.routing.ring import hash_of
 
 
 def owner(key, nodes):

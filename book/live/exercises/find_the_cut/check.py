@@ -9,7 +9,7 @@ from bookstitch.stage import Stage, parsed
 from exercises.runs import moment
 from four_nodes import VICTIM
 
-from durable.membership.member import MemberStatus
+from durable.cluster.membership.member import MemberStatus
 
 LATER_MS = 100_000  # by then, a node that nobody hears has been buried
 

@@ -9,7 +9,7 @@ from typing import Any
 from bookstitch.cell import Wrong
 
 from durable.address import NodeAddress
-from durable.membership.member import SUPERSEDES, Claim, MemberStatus, NodeId, supersedes
+from durable.cluster.membership.member import SUPERSEDES, Claim, MemberStatus, NodeId, supersedes
 
 ADDRESSES = (NodeAddress("10.0.0.3"), NodeAddress("10.0.0.9"))
 COUNTERS = (0, 1, 2, 9, 10)  # 10 catches code that compares digits

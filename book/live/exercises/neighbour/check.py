@@ -6,8 +6,8 @@ from types import ModuleType
 
 from bookstitch.cell import Wrong
 
-from durable.membership.member import NodeId
-from durable.routing.partitions import PartitionRing, partition_of
+from durable.cluster.membership.member import NodeId
+from durable.cluster.routing.partitions import PartitionRing, partition_of
 
 ORDER = "order-7"
 NODES_MAX = 20  # 16 already part order-7 from every other partition

@@ -1,6 +1,6 @@
 from itertools import count
 
-from durable.routing.partitions import partition_of
+from durable.cluster.routing.partitions import partition_of
 
 ids = (f"order-{number}" for number in count(8))
 neighbour = next(each for each in ids if partition_of(each) == partition_of("order-7"))

@@ -1,3 +1,3 @@
-from durable.routing.partitions import partition_of
+from durable.cluster.routing.partitions import partition_of
 
 neighbour = "order-8"

@@ -7,8 +7,8 @@ from types import ModuleType
 from bookstitch.cell import Wrong
 from whose_key import ORDERS, by_ring
 
+from durable.cluster.routing.partitions import partition_of
 from durable.errors import NotOwner, Unreachable
-from durable.routing.partitions import partition_of
 
 YESTERDAY = ("node-1", "node-2", "node-3", "node-4", "node-5")
 TODAY = by_ring(("node-1", "node-3", "node-4", "node-5", "node-6"))

@@ -6,9 +6,9 @@ from types import ModuleType
 
 from bookstitch.cell import Wrong
 
-from durable.figures.swarm import Swarm
-from durable.membership.member import MemberStatus
-from durable.membership.tuning import Tuning
+from durable.cluster.membership.member import MemberStatus
+from durable.cluster.membership.tuning import Tuning
+from durable.sim.experiments.swim_swarm import Swarm
 
 SEEDS = range(1, 21)
 INTERVAL_MIN_S = 0.1

@@ -1,0 +1,95 @@
+"""Checks a client's arguments before any request is sent, so that the error names the bad argument.
+
+The checks are on the caller's side, so the error is the same on every store, and no unreadable request leaves this process.
+
+>>> check_text("key", 7, or_none=True)
+Traceback (most recent call last):
+TypeError: key is 7; it must be a str, or None
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from typing import NoReturn, TypeAlias
+
+from durable.errors import WorkflowError
+from durable.journal import bounds, keys
+from durable.journal.entries import FAILURES, OPEN, Status
+from durable.workflows.operation import plain, seconds
+
+Since: TypeAlias = float | timedelta | datetime | None
+"""A moment, or how long ago it was."""
+NUMBER_MAX = 2**63 - 1
+"""The largest number that every process can read."""
+
+
+def check_text(name: str, value: object, *, or_none: bool = False) -> None:
+    """Raises `TypeError` if it is not a `str`, and `EncodingError` if it cannot be encoded as UTF-8."""
+    if value is not None or not or_none:
+        plain(name, value, "a str, or None" if or_none else "a str")
+
+
+def check_name(name: str, value: str | None, *, or_none: bool = False) -> None:
+    """Like `check_text`, for a channel, a key or a request id. Also raises `ValueTooLarge`."""
+    check_text(name, value, or_none=or_none)
+    bounds.check_name(name, value or "")
+
+
+def refuse_keywords(unknown: Mapping[str, object]) -> NoReturn:
+    """Raises `TypeError` for the keywords that ``submit`` does not have. They are usually meant for the workflow."""
+    raise TypeError(
+        f"submit has no argument {', '.join(map(repr, unknown))}. A workflow takes one input: submit(workflow, value). Put several "
+        "values into one dataclass or dict, and give the id as workflow_id."
+    )
+
+
+def check_id(value: object) -> None:
+    """Raises `TypeError` if it is not a `str`, and `WorkflowError` if it is not a valid workflow id."""
+    if not isinstance(value, str):
+        raise TypeError(f"workflow_id is {value!r}; it must be a str")
+    keys.id_bytes(value)
+
+
+def check_number(name: str, value: object, least: int = -NUMBER_MAX) -> None:
+    """Raises `TypeError` if it is not an `int`, and `ValueError` below ``least`` or above `NUMBER_MAX`."""
+    if not isinstance(value, int) or isinstance(value, bool):
+        raise TypeError(f"{name} is {value!r}; it must be an int")
+    if not least <= value <= NUMBER_MAX:
+        raise ValueError(f"{name} is {value}; it must be {least:,} to {NUMBER_MAX:,}")
+
+
+def checked_seconds(duration: float | timedelta) -> float:
+    """Return a duration in seconds, as a float. Raises `WorkflowError` if it is not a duration."""
+    value = seconds(duration)
+    try:
+        return float(value)
+    except OverflowError:
+        raise WorkflowError("the duration is longer than a float can say: give seconds or a timedelta") from None
+
+
+def checked_statuses(status: Status | str | None) -> list[Status] | None:
+    """Return the statuses that a filter stands for: one by its name, or the group "open" or "failed". Raises `ValueError`."""
+    if status in ("open", "failed"):
+        return [each for each in Status if each in (OPEN if status == "open" else FAILURES)]
+    try:
+        return None if status is None else [Status(status)]
+    except ValueError:
+        raise ValueError(f"status is {status!r}; it must be open, failed, or one of {', '.join(Status.__members__)}") from None
+
+
+def checked_moment(name: str, moment: datetime) -> int:
+    """Return milliseconds since 1970. Raises `ValueError` unless it is a datetime with a time zone."""
+    if not isinstance(moment, datetime) or moment.utcoffset() is None:
+        raise ValueError(f"{name} is {moment!r}; it must be a datetime with a time zone")
+    return max(0, round(moment.timestamp() * 1000))
+
+
+def checked_since(since: Since) -> int:
+    """Return `durable.client.requests.Search.since_ms`."""
+    if since is None or isinstance(since, datetime):
+        return 0 if since is None else checked_moment("since", since)
+    if (ago_s := checked_seconds(since)) <= 0:
+        raise ValueError(f"since is {since!r}; it must be a positive duration, or a datetime")
+    return -math.ceil(min(ago_s * 1000, NUMBER_MAX))

@@ -1,0 +1,295 @@
+"""`Client`, the typed API over a desk: Python values in, handles and Python values out.
+
+A single node, a member of a cluster and a remote caller all offer this API; only the `Desk` behind it differs. The client does the
+caller's share of the work. It encodes values, so one that cannot be recorded fails here. It chooses the ids that make a request
+safe to repeat. And it turns results and errors back into their types.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Any, Never, TypeVar, overload
+
+from msgspec.structs import replace
+
+from durable.client.arguments import (
+    NUMBER_MAX,
+    Since,
+    check_id,
+    check_name,
+    check_number,
+    check_text,
+    checked_moment,
+    checked_seconds,
+    checked_since,
+    checked_statuses,
+    refuse_keywords,
+)
+from durable.client.desk import Desk
+from durable.client.handle import WorkflowHandle
+from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
+from durable.client.requests import Count, Export, Listing, Purge, Search, Submit
+from durable.errors import DurableError, NotRegistered, WorkflowError
+from durable.journal.codec import ANY, MISSING, ValueType, encode_value
+from durable.journal.entries import Status, WorkflowMetadata
+from durable.journal.retry import LONGEST_DELAY_S
+from durable.ports import Entropy
+from durable.workflows.observer import Observers
+from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
+from durable.workflows.workflow_definition import Workflow
+
+I = TypeVar("I")  # noqa: E741
+R = TypeVar("R")
+RETRIED_AT_ONCE = 200
+_ENDED_SCHEDULE = SCHEDULE_WORKFLOW, Status.CANCELLED
+SUBMIT_CHECKS: list[Callable[[], None]] = []
+"""Run in the context of each submit, which they refuse by raising. `durable.pydantic_ai` adds one."""
+LISTED = 100
+"""The default size of a page of `Client.list`."""
+log = logging.getLogger("durable")
+
+
+class Client:
+    """Submits, lists, purges and exports executions. ``runs_code`` says that workflow code must be registered in this process;
+    a client may name a workflow that only the cluster's nodes have.
+    """
+
+    _observers: Observers | None = None
+
+    def __init__(self, desk: Desk, entropy: Entropy, value_bytes_max: int, *, runs_code: bool = True) -> None:
+        self._desk = desk
+        self._entropy = entropy
+        self._value_bytes_max = value_bytes_max
+        self._runs_code = runs_code
+
+    @overload
+    async def submit(
+        self,
+        workflow: Workflow[I, R],
+        input: I = ...,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
+    ) -> WorkflowHandle[R]: ...
+    @overload
+    async def submit(
+        self,
+        workflow: str,
+        input: Any = ...,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
+    ) -> WorkflowHandle[Any]: ...
+    async def submit(
+        self,
+        workflow: Workflow[Any, Any] | str,
+        input: Any = MISSING,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
+        **unknown: Never,
+    ) -> WorkflowHandle[Any]:
+        """Start an execution; returns when it is durable.
+
+        A submit is safe to repeat: the same id, workflow and input return the existing execution. The same id with another
+        workflow or input raises `WorkflowAlreadyExists`. Also raises `Overloaded` past ``max_pending``, `NotRegistered`, or
+        `EncodingError` if the input cannot be recorded or does not fit. In these cases, nothing is started.
+
+        With ``delay`` (seconds) or ``at``, the execution sleeps before its code begins. A repeated submit does not move that time.
+        """
+        if unknown:
+            refuse_keywords(unknown)
+        request, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._needs_code())
+        if delay is not None or at is not None:
+            request = delayed(request, delay, at)
+        if self._observers is not None:
+            request = replace(request, trace=self._observers.tell("submitted", request.workflow, request.workflow_id, ""))
+        await self._desk.ask(request)  # calls `LocalDesk.submit` with the request's fields, here or on the owner's node
+        return WorkflowHandle(self, request.workflow_id, result_type)
+
+    def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
+        """Return a handle, without checking that the execution exists. If it does not, the handle raises `WorkflowNotFound`."""
+        check_id(workflow_id)
+        return WorkflowHandle(self, workflow_id, ANY)
+
+    async def schedules(self) -> Schedules:
+        """Return the schedules in the store, by name. Raises a `ClusterError` if part of a cluster does not answer."""
+        from durable.workflows.schedules import Schedule, keep_time
+
+        found = await self.list(workflow=keep_time.name, limit=100_000)
+        for error in found.missing.values():
+            raise error
+        return Schedules(sorted(map(Schedule.of, found), key=lambda each: each.name))
+
+    async def list(
+        self,
+        *,
+        status: Status | str | None = None,
+        workflow: str | None = None,
+        limit: int | None = None,
+        after: str | None = None,
+    ) -> Executions:
+        """Return a page of executions, by partition and id: at most ``limit``, by default 100.
+
+        If there are others, the page's ``more`` is its last id: pass that as ``after`` to get the next page. If you gave neither
+        ``limit`` nor ``after``, a warning in the log says so too.
+
+        If part of a cluster is down, it returns what it can reach, and names the other partitions in ``missing``. Raises
+        `NoQuorum` if no partition answers.
+        """
+        wanted = Status(status) if status else None
+        check_text("workflow", workflow, or_none=True)
+        check_number("limit", size := LISTED if limit is None else limit, least=0)
+        check_text("after", after, or_none=True)
+        page = first_page(await self._desk.ask(Listing(None, wanted, workflow, min(size + 1, NUMBER_MAX), after)), size)
+        if page.more is not None and limit is None and after is None:
+            log.warning("list() returns only the first %d executions: pass a limit, or its `more` as `after` for the next", size)
+        return page
+
+    async def latest(
+        self,
+        limit: int = 20,
+        *,
+        status: Status | str | None = None,
+        workflow: str | None = None,
+        text: str | None = None,
+        since: Since = None,
+        until: datetime | None = None,
+        before: str | None = None,
+    ) -> Latest:
+        """Return the newest executions that match: failures by when they failed, and all others by when they were created.
+
+        ``status`` is a status, "open" (pending, running, waiting or paused), or "failed" (failed or diverged). ``text`` is looked
+        for in the id, the input and the error, ignoring case. ``since`` is a moment, or how long ago.
+
+        One call does a bounded amount of work, so it may return fewer than ``limit`` although older ones match. As long as the
+        answer's ``more`` is not None, pass it as ``before`` to continue.
+        """
+        check_number("limit", limit, least=1)
+        for name, value in (("workflow", workflow), ("text", text), ("before", before)):
+            check_text(name, value, or_none=True)
+        ends = [] if before is None else [mark_of(before)]
+        if until is not None:
+            ends.append((checked_moment("until", until), ""))
+        request = Search(None, checked_statuses(status), workflow, text, checked_since(since), min(ends, default=None), limit)
+        return Latest(await self._desk.ask(request))
+
+    async def totals(self) -> Totals:
+        """Count all executions, the open ones, and the failed ones."""
+        return await self._desk.ask(Count(None))
+
+    async def retry(
+        self,
+        *,
+        status: Status | str = "FAILED",
+        workflow: str | None = None,
+        text: str | None = None,
+        since: Since = None,
+        until: datetime | None = None,
+        from_start: bool = False,
+    ) -> Retried:
+        """Retry every execution that matches, once, oldest first. See `latest` for the filters, and `WorkflowHandle.retry`.
+
+        If a child's parent also matches, the child is left to it. Any other child is refused, except the run of a schedule,
+        because its parent may have compensated for the failure. So is a schedule that was ended. One refusal does not stop
+        the others: see `Retried.refused`.
+        """
+        if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
+            raise ValueError(f"status is {status!r}; only FAILED and CANCELLED executions can be retried")
+        retried, parents, ended_schedules, before = Retried(), dict[str, str | None](), set[str](), None
+        search = partial(self.latest, RETRIED_AT_ONCE, status=status, workflow=workflow, text=text, since=since, until=until)
+        while True:
+            page = await search(before=before)
+            parents |= {one.workflow_id: one.parent for one in page}
+            ended_schedules |= {one.workflow_id for one in page if (one.workflow, one.status) == _ENDED_SCHEDULE}
+            retried.missing |= page.missing
+            if (before := page.more) is None:
+                break
+
+        async def retry_one(workflow_id: str) -> None:
+            if workflow_id in ended_schedules:
+                retried.refused[workflow_id] = WorkflowError("it is a schedule that was ended. Declare it, or retry it by its id.")
+                return
+            if (parent := parents[workflow_id]) is not None and not parent.startswith(SCHEDULE_ID):
+                retried.refused[workflow_id] = WorkflowError(
+                    f"its parent {parent!r} may have dealt with the failure. Retry the parent, or retry this child by its id."
+                )
+                return
+            try:
+                await self.handle(workflow_id).retry(from_start=from_start)
+            except DurableError as error:
+                retried.refused[workflow_id] = error
+
+        ids = [each for each, parent in reversed(parents.items()) if parent not in parents or parent in ended_schedules]
+        for first in range(0, len(ids), RETRIED_AT_ONCE):
+            await asyncio.gather(*map(retry_one, ids[first : first + RETRIED_AT_ONCE]))
+        retried.extend(workflow_id for workflow_id in ids if workflow_id not in retried.refused)
+        return retried
+
+    async def purge(self, older_than: float | timedelta = 0.0, *, request_id: str | None = None) -> Purged:
+        """Delete finished executions that ended more than ``older_than`` seconds ago. Returns (and logs) their ids.
+
+        A purged id stays taken for an hour, so that a repeated submit does not run it again. If part of a cluster is down,
+        this deletes what it can reach, and names the other partitions in ``missing``. A repetition with the same
+        ``request_id`` also returns the ids that were deleted the first time.
+        """
+        check_name("request_id", request_id, or_none=True)
+        request_id = self._entropy.random_bytes(8).hex() if request_id is None else request_id
+        purged = await self._desk.ask(Purge(None, checked_seconds(older_than), request_id))
+        return purged if isinstance(purged, Purged) else Purged(purged, request_id)
+
+    async def export(self, workflow_id: str) -> str:
+        """The execution's current run as JSON lines, for `durable.testing` and ``durable replay``."""
+        check_id(workflow_id)
+        return await self._desk.ask(Export(workflow_id))
+
+    def _needs_code(self) -> bool:
+        """Whether a workflow that is submitted by name must be registered in this process."""
+        return self._runs_code
+
+    def _glance(self, workflow_id: str) -> WorkflowMetadata | str:
+        """Return the metadata for a repr without waiting, or the reason why there is none."""
+        return "ask it: await handle.metadata()"
+
+
+def delayed(request: Submit, delay: float | timedelta | None, at: datetime | None) -> Submit:
+    """Check the time at which an execution is to begin, and put it into its request. A time in the past means at once."""
+    if delay is not None:
+        if at is not None:
+            raise ValueError("give either delay or at, not both")
+        if (delay_s := checked_seconds(delay)) > LONGEST_DELAY_S:
+            raise ValueError(f"delay is {delay!r}; it must be at most 100 years")
+        return replace(request, delay_ms=round(max(0, delay_s) * 1000))
+    if at is not None and (not isinstance(at, datetime) or at.utcoffset() is None):
+        raise ValueError(f"at is {at!r}; it must be a datetime with a time zone")
+    return request if at is None else replace(request, at_ms=max(0, round(at.timestamp() * 1000)))
+
+
+def submission(
+    workflow: Workflow[Any, Any] | str, input: Any, workflow_id: str | None, entropy: Entropy, value_bytes_max: int, runs_code: bool
+) -> tuple[Submit, ValueType[Any]]:
+    """Check and encode a submit. Returns the request, and the type of the result."""
+    for check in SUBMIT_CHECKS:
+        check()
+    try:
+        definition = REGISTRY.workflow(workflow)
+    except NotRegistered:
+        if runs_code or not isinstance(workflow, str):
+            raise
+        check_name("workflow", workflow)
+        name, module, version, result_type = workflow, "", None, ANY
+        input_json = encode_value(None if input is MISSING else input, f"{name}: input", value_bytes_max)
+    else:
+        name, module, version, result_type = definition.name, definition.module, definition.version, definition.output_type
+        input_json = definition.encode_input(input, value_bytes_max)
+    if workflow_id is None:
+        workflow_id = f"{name}-{entropy.random_bytes(8).hex()}"
+    check_id(workflow_id)
+    return Submit(name, version, input_json, workflow_id, module, is_default=version is None and input is MISSING), result_type

@@ -1,0 +1,248 @@
+"""The client and the handle for callers that are not async. They have the same methods, and each call blocks its thread until it
+is answered.
+
+Every method calls the async one of the same name. ``_wait`` decides where that runs: see `durable.runtime.background_thread`.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine, Iterator
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, overload
+
+from durable.client.arguments import Since, check_id, refuse_keywords
+from durable.client.base import Client
+from durable.client.following import Entries, Heartbeat, Position, Recorded, States
+from durable.client.handle import WorkflowHandle
+from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals
+from durable.journal.codec import ANY, MISSING, ValueType
+from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
+from durable.journal.journal import Journal
+from durable.notebook_hooks import Displayed
+from durable.workflows.operation import seconds
+from durable.workflows.workflow_definition import Workflow
+
+I = TypeVar("I")  # noqa: E741
+R = TypeVar("R")
+T = TypeVar("T")
+
+
+class BlockingClient(ABC):
+    """`Client` without ``await``. Any thread may call it except its own event loop's thread, where it raises `NotAllowedHere`."""
+
+    @abstractmethod
+    def _wait(self, ask: Callable[[Client], Coroutine[Any, Any, T]], timeout_s: float | None = None) -> T:
+        """Ask on the event loop of the client, and wait for the answer. ``timeout_s`` is how long the answer itself may take."""
+
+    @overload
+    def submit(
+        self,
+        workflow: Workflow[I, R],
+        input: I = ...,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
+    ) -> BlockingHandle[R]: ...
+    @overload
+    def submit(
+        self,
+        workflow: str,
+        input: Any = ...,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
+    ) -> BlockingHandle[Any]: ...
+    def submit(
+        self,
+        workflow: Workflow[Any, Any] | str,
+        input: Any = MISSING,
+        workflow_id: str | None = None,
+        *,
+        delay: float | timedelta | None = None,
+        at: datetime | None = None,
+        **unknown: Never,
+    ) -> BlockingHandle[Any]:
+        """Start an execution; returns when it is durable. See `NodeRuntime.submit`."""
+        if unknown:
+            refuse_keywords(unknown)
+        handle: WorkflowHandle[Any] = self._wait(lambda client: client.submit(workflow, input, workflow_id, delay=delay, at=at))
+        return BlockingHandle(self, handle.workflow_id, handle._result_type)
+
+    def handle(self, workflow_id: str) -> BlockingHandle[Any]:
+        """Return a handle, without checking that the execution exists. If it does not, the handle raises `WorkflowNotFound`."""
+        check_id(workflow_id)
+        return BlockingHandle(self, workflow_id, ANY)
+
+    def schedules(self) -> Schedules:
+        """Return the schedules in the store, by name. See `NodeRuntime.schedules`."""
+        return self._wait(lambda client: client.schedules())
+
+    def list(
+        self,
+        *,
+        status: Status | str | None = None,
+        workflow: str | None = None,
+        limit: int | None = None,
+        after: str | None = None,
+    ) -> Executions:
+        """Return a page of executions: at most ``limit``, by default 100. To get the next, pass its ``more`` as ``after``."""
+        return self._wait(lambda client: client.list(status=status, workflow=workflow, limit=limit, after=after))
+
+    def latest(
+        self,
+        limit: int = 20,
+        *,
+        status: Status | str | None = None,
+        workflow: str | None = None,
+        text: str | None = None,
+        since: Since = None,
+        until: datetime | None = None,
+        before: str | None = None,
+    ) -> Latest:
+        """Return the newest executions that match. See `NodeRuntime.latest`."""
+        return self._wait(
+            lambda client: client.latest(
+                limit, status=status, workflow=workflow, text=text, since=since, until=until, before=before
+            )
+        )
+
+    def totals(self) -> Totals:
+        """Count all executions, the open ones, and the failed ones."""
+        return self._wait(lambda client: client.totals())
+
+    def retry(
+        self,
+        *,
+        status: Status | str = "FAILED",
+        workflow: str | None = None,
+        text: str | None = None,
+        since: Since = None,
+        until: datetime | None = None,
+        from_start: bool = False,
+    ) -> Retried:
+        """Retry every execution that matches. See `NodeRuntime.retry`."""
+        return self._wait(
+            lambda client: client.retry(
+                status=status, workflow=workflow, text=text, since=since, until=until, from_start=from_start
+            )
+        )
+
+    def purge(self, older_than: float | timedelta = 0.0, *, request_id: str | None = None) -> Purged:
+        """Delete finished executions that ended more than ``older_than`` seconds ago, and return their ids.
+
+        See `NodeRuntime.purge`.
+        """
+        return self._wait(lambda client: client.purge(older_than, request_id=request_id))
+
+    def export(self, workflow_id: str) -> str:
+        """The execution's current run as JSON lines, for `durable.testing` and ``durable replay``."""
+        return self._wait(lambda client: client.export(workflow_id))
+
+
+class BlockingHandle(Displayed, Generic[R]):
+    """One execution: `WorkflowHandle` without ``await``."""
+
+    def __init__(self, client: BlockingClient, workflow_id: str, result_type: ValueType[Any]) -> None:
+        self._client = client
+        self._result_type = result_type
+        self.workflow_id = workflow_id
+
+    def _ask(self, ask: Callable[[WorkflowHandle[R]], Coroutine[Any, Any, T]], timeout_s: float | None = None) -> T:
+        return self._client._wait(lambda client: ask(WorkflowHandle(client, self.workflow_id, self._result_type)), timeout_s)
+
+    def result(self, timeout: float | timedelta | None = None) -> R:
+        """Wait for the result.
+
+        Raises what `WorkflowHandle.result` raises: `WorkflowFailed` (its ``__cause__`` is what the workflow raised),
+        `WorkflowCancelled`, and `TimeoutError` after ``timeout`` seconds; the execution continues.
+        """
+        return self._ask(lambda handle: handle.result(timeout), None if timeout is None else seconds(timeout))
+
+    def status(self) -> Status:
+        """Return the status now, without waiting for the end. Raises `WorkflowNotFound`."""
+        return self._ask(lambda handle: handle.status())
+
+    def metadata(self) -> WorkflowMetadata:
+        """Raises `WorkflowNotFound`."""
+        return self._ask(lambda handle: handle.metadata())
+
+    def journal(self) -> Journal:
+        """The operations of the current run, in the order in which the code made them."""
+        return self._ask(lambda handle: handle.journal())
+
+    def state(self) -> dict[str, Any]:
+        """Return ``ctx.state`` as it was last recorded."""
+        return next(self.states())
+
+    def states(self) -> Iterator[dict[str, Any]]:
+        """Yield the `state` now and whenever it changes. See `WorkflowHandle.states`."""
+        return self._follow(States().feed)
+
+    def follow(self) -> Iterator[JournalEntry | Heartbeat]:
+        """Yield operations and heartbeats as they are recorded. See `WorkflowHandle.follow`."""
+        return self._follow(Entries().feed)
+
+    def _follow(self, feed: Callable[[Recorded], Iterator[T]]) -> Iterator[T]:
+        yield from feed(recorded := self.rows_after())
+        while not recorded.is_last:
+            yield from feed(recorded := self.rows_after(recorded.position, None))
+
+    def rows_after(self, position: Position | None = None, timeout: float | timedelta | None = 20.0) -> Recorded:
+        """Wait for what the execution records next. See `WorkflowHandle.rows_after`."""
+        return self._ask(lambda handle: handle.rows_after(position, timeout))
+
+    def ask(
+        self, channel: str, value: Any = None, *, type: Any = Any, timeout: float | timedelta | None = None, key: str | None = None
+    ) -> Any:
+        """Send a question, and return the reply. See `WorkflowHandle.ask`."""
+        return self._ask(lambda handle: handle.ask(channel, value, type=type, timeout=timeout, key=key))
+
+    def send(self, channel: str, value: Any = None, key: str | None = None) -> None:
+        """Send a message; returns when it is durable in the mailbox. Sending again with the same ``key`` does nothing. Raises
+        `MailRefused`.
+        """
+        self._ask(lambda handle: handle.send(channel, value, key))
+
+    def cancel(self) -> None:
+        """Ask the execution to stop; returns when the request is recorded. Does nothing if it has finished."""
+        self._ask(lambda handle: handle.cancel())
+
+    def pause(self) -> None:
+        """Stop running the workflow's code. Running functions finish, and their results are recorded."""
+        self._ask(lambda handle: handle.pause())
+
+    def resume(self) -> None:
+        """Continue after `pause`."""
+        self._ask(lambda handle: handle.resume())
+
+    def terminate(self, reason: str = "") -> None:
+        """End the execution at once, without running its code. See `WorkflowHandle.terminate`."""
+        self._ask(lambda handle: handle.terminate(reason))
+
+    def retry(self, *, from_start: bool = False, force: bool = False, request_id: str | None = None) -> None:
+        """Let a failed or cancelled execution continue. See `WorkflowHandle.retry`."""
+        self._ask(lambda handle: handle.retry(from_start=from_start, force=force, request_id=request_id))
+
+    def forget(self) -> None:
+        """Purge this execution. Raises `WorkflowError` unless it has finished."""
+        self._ask(lambda handle: handle.forget())
+
+    def fork(self, at: int, workflow_id: str | None = None) -> BlockingHandle[R]:
+        """Start a new execution from the journal before operation ``at``; from there it runs afresh. See `WorkflowHandle.fork`."""
+        forked = self._ask(lambda handle: handle.fork(at, workflow_id))
+        return BlockingHandle(self._client, forked.workflow_id, self._result_type)
+
+    if not TYPE_CHECKING:  # a type checker would take it for an invitation
+
+        def __await__(self):
+            raise TypeError(
+                f"{self!r} cannot be awaited: its runtime blocks, because durable.open(...) was called without `await`. If this "
+                "was a submit, the execution has started. Leave out the `await`, and call handle.result() for the result. To "
+                "await every call instead, write `runtime = await durable.open(...)`."
+            )
+
+    def __repr__(self) -> str:
+        return f"BlockingHandle({self.workflow_id!r})"

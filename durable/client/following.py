@@ -1,0 +1,112 @@
+"""The caller's side of following an execution: batches of rows come in, and states or journal entries come out.
+
+A pure core, shared by the async handle and the blocking one. The other side is `durable.runtime.watchers`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import count
+from typing import Any, NamedTuple
+
+import msgspec
+
+from durable.journal.codec import ANY
+from durable.journal.entries import CANCEL, INSTANT, OPEN, Command, EntryType, JournalEntry, Row, Start, Status
+from durable.journal.journal import cancel_entry, entry_of
+
+
+class Position(msgspec.Struct, frozen=True, array_like=True):
+    """How much of an execution a watcher has seen."""
+
+    edition: tuple[bytes, int, int]
+    """The incarnation, the run and the number of retries. While these stay the same, the journal only grows."""
+    rows: int
+    status: Status
+    heartbeats: int
+    """A checksum of the heartbeats."""
+
+
+class Recorded(msgspec.Struct, frozen=True, array_like=True):
+    """The rows and heartbeats that an execution has recorded after a position."""
+
+    position: Position
+    """Where to continue."""
+    rows: list[Row]
+    """If the first is a `Start`, they replace all earlier rows: a new run has begun, or a retry has rewritten the journal."""
+    heartbeats: dict[int, bytes]
+    """The JSON of each call's last heartbeat, by sequence number."""
+    more: bool = False
+    """Whether more rows are ready than would fit."""
+
+    @property
+    def status(self) -> Status:
+        """The execution's status at `position`."""
+        return self.position.status
+
+    @property
+    def is_last(self) -> bool:
+        """Whether the execution has finished or diverged, and all of its rows have been read."""
+        return not self.more and self.status not in OPEN
+
+
+class Heartbeat(NamedTuple):
+    """The progress that a running function has reported with ``current_call().heartbeat(details)``."""
+
+    sequence_number: int
+    name: str
+    details: Any
+
+
+class States:
+    """Rebuilds ``ctx.state`` from rows."""
+
+    def __init__(self) -> None:
+        self._state: dict[str, bytes] = {}
+        self._told: dict[str, bytes] | None = None
+
+    def feed(self, recorded: Recorded) -> Iterator[dict[str, Any]]:
+        """Yield the state if it is up to date and differs from the last one yielded."""
+        for row in recorded.rows:
+            if isinstance(row, Start):
+                self._state = dict(row.state)
+            elif isinstance(row, Command) and row.entry_type is EntryType.STATE:
+                if row.input_json:
+                    self._state[row.name] = row.input_json
+                else:
+                    self._state.pop(row.name, None)
+        if not recorded.more and self._state != self._told:
+            self._told = dict(self._state)
+            yield {key: ANY.decode(value) for key, value in self._state.items()}
+
+
+class Entries:
+    """Turns rows into journal entries. It keeps only the operations that have no answer yet."""
+
+    def __init__(self) -> None:
+        self._begin()
+
+    def _begin(self) -> None:
+        self._made = 0
+        self._answers = count()
+        self._open: dict[int, Command] = {}
+        self._heartbeats: dict[int, bytes] = {}
+
+    def feed(self, recorded: Recorded) -> Iterator[JournalEntry | Heartbeat]:
+        for row in recorded.rows:
+            if isinstance(row, Start):
+                self._begin()
+            elif isinstance(row, Command):
+                if row.entry_type not in INSTANT:
+                    self._open[self._made] = row
+                yield entry_of(self._made, row, None, ())
+                self._made += 1
+            elif row.sequence_number == CANCEL:
+                yield cancel_entry(row, self._made, next(self._answers))
+            elif (command := self._open.pop(row.sequence_number, None)) is not None:
+                yield entry_of(row.sequence_number, command, (next(self._answers), row), ())
+        if not recorded.more:
+            for number, details in sorted(recorded.heartbeats.items() - self._heartbeats.items()):
+                if number in self._open:
+                    yield Heartbeat(number, self._open[number].name, ANY.decode(details))
+            self._heartbeats = recorded.heartbeats

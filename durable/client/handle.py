@@ -1,0 +1,261 @@
+"""A handle: one execution, seen from outside.
+
+It holds nothing but the id. Every request goes to the desk of the execution's owner, which answers only from durable state.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncGenerator, Callable, Generator, Iterator
+from contextlib import aclosing
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+import msgspec
+
+from durable.client.arguments import check_id, check_name, check_number, check_text, checked_seconds
+from durable.client.following import Entries, Heartbeat, Position, Recorded, States
+from durable.client.requests import (
+    Cancel,
+    Fork,
+    JournalOf,
+    Metadata,
+    OutcomeOf,
+    Pause,
+    PurgeOne,
+    ReplyTo,
+    Resume,
+    Retry,
+    RowsAfter,
+    RowsBefore,
+    SendMessage,
+    Terminate,
+    random_key,
+)
+from durable.errors import (
+    DurableError,
+    EncodingError,
+    JournalCorrupted,
+    OutcomeUnknown,
+    WorkflowCancelled,
+    WorkflowError,
+    WorkflowFailed,
+)
+from durable.journal import failures
+from durable.journal.codec import ValueType, encode_value, undeclared_type
+from durable.journal.entries import JournalEntry, Row, Status, StatusRow, WorkflowMetadata
+from durable.journal.journal import Journal, entries
+from durable.notebook_hooks import Displayed
+from durable.workflows.operation import seconds
+from durable.workflows.questions import Asked, Reply
+
+if TYPE_CHECKING:
+    from durable.client.base import Client
+
+R = TypeVar("R")
+T = TypeVar("T")
+
+
+class WorkflowHandle(Displayed, Generic[R]):
+    """One execution. ``await handle`` is ``await handle.result()``."""
+
+    def __init__(self, client: Client, workflow_id: str, result_type: ValueType[Any]) -> None:
+        self._client = client
+        self._result_type = result_type
+        self.workflow_id = workflow_id
+
+    def __await__(self) -> Generator[Any, Any, R]:
+        return self.result().__await__()
+
+    async def result(self, timeout: float | timedelta | None = None) -> R:
+        """Wait for the result.
+
+        Raises `WorkflowFailed` (its ``__cause__`` is what the workflow raised), `WorkflowCancelled`, `NonDeterminismError`
+        or `JournalCorrupted` if the execution has stopped. Raises `TimeoutError` after ``timeout`` seconds, but the
+        execution continues.
+        """
+        request = OutcomeOf(self.workflow_id, None if timeout is None else seconds(timeout))
+        row = await self._client._desk.ask(request)  # calls `LocalDesk.outcome`, here or on the owner's node
+        if row is None:
+            raise TimeoutError(f"{self.workflow_id!r} has not finished within {timeout}; it goes on")
+        value: R = result_of(self.workflow_id, row, self._result_type)
+        return value
+
+    async def status(self) -> Status:
+        """Return the status now, without waiting for the end. Raises `WorkflowNotFound`."""
+        return (await self.metadata()).status
+
+    async def metadata(self) -> WorkflowMetadata:
+        """Raises `WorkflowNotFound`."""
+        return await self._client._desk.ask(Metadata(self.workflow_id))
+
+    async def journal(self) -> Journal:
+        """The operations of the current run, in the order in which the code made them."""
+        return entries(*await self._client._desk.ask(JournalOf(self.workflow_id)))
+
+    async def state(self) -> dict[str, Any]:
+        """Return ``ctx.state`` as it was last recorded, in plain JSON values. None of the workflow's code runs for this."""
+        async with aclosing(self.states()) as states:
+            return await anext(states)
+
+    def states(self) -> AsyncGenerator[dict[str, Any], None]:
+        """Yield the `state` now and whenever it changes, until the execution finishes or diverges.
+
+        A slow reader skips states that are out of date, but always gets the last one.
+        """
+        return self._follow(States().feed)
+
+    def follow(self) -> AsyncGenerator[JournalEntry | Heartbeat, None]:
+        """Yield each operation when it is made and again when it completes, and the heartbeats of running functions.
+
+        It begins with the current run's first entry, begins again after a retry or ``continue_as_new``, and ends like `states`.
+        ``continue_as_new`` deletes a run's entries, so a reader can miss the last ones.
+        """
+        return self._follow(Entries().feed)
+
+    async def _follow(self, feed: Callable[[Recorded], Iterator[T]]) -> AsyncGenerator[T, None]:
+        position, is_last = None, False
+        while not is_last:
+            recorded = await self.rows_after(position, None)
+            position, is_last = recorded.position, recorded.is_last
+            for each in feed(recorded):
+                yield each
+
+    async def rows_after(self, position: Position | None = None, timeout: float | timedelta | None = 20.0) -> Recorded:
+        """Wait until the rows, the heartbeats or the recorded status have moved past the ``position`` of an earlier answer.
+
+        Without a position, it answers at once. After ``timeout``, the answer is empty and has the same position.
+        """
+        if not isinstance(position, Position | None):
+            raise TypeError(f"position is {position!r}; it must be the position of an earlier answer, or None")
+        timeout_s = None if timeout is None or position is None else checked_seconds(timeout)
+        recorded = await self._client._desk.ask(RowsAfter(self.workflow_id, timeout_s, position))
+        if recorded is not None:
+            return recorded
+        assert position is not None
+        return Recorded(position, [], {})
+
+    async def ask(
+        self, channel: str, value: Any = None, *, type: Any = Any, timeout: float | timedelta | None = None, key: str | None = None
+    ) -> Any:
+        """Send a question to ``ctx.receive_question``, and return the reply as a value of ``type``.
+
+        Raises `TimeoutError` after ``timeout`` seconds. The question then stays in the mailbox, and asking again with the same
+        ``key`` waits for the same reply. Also raises `MailRefused`, `EncodingError` if the workflow expects another type, and
+        `WorkflowError` if the execution stops or begins a new run without replying.
+        """
+        check_name("channel", channel)
+        check_name("key", key, or_none=True)
+        client, reply_type, timeout_s = self._client, undeclared_type(type), None if timeout is None else checked_seconds(timeout)
+        key = key or random_key(client._entropy)
+        asked = Asked(key, msgspec.Raw(encode_value(value, f"question to {self.workflow_id}/{channel}", client._value_bytes_max)))
+        await client._desk.ask(SendMessage(self.workflow_id, channel, msgspec.json.encode(asked), key))
+        reply_json = await client._desk.ask(ReplyTo(self.workflow_id, timeout_s, key))
+        if reply_json is None:
+            raise TimeoutError(f"{self.workflow_id!r} has not replied within {timeout_s:g} s. To wait on, ask with key={key!r}")
+        reply = Reply.of(reply_json)
+        if reply.refusal:
+            raise (WorkflowError if reply.is_lost else EncodingError)(reply.refusal)
+        return reply_type.decode(bytes(reply.value), f"the reply of {self.workflow_id}")
+
+    async def send(self, channel: str, value: Any = None, key: str | None = None) -> None:
+        """Send a message from outside; returns when it is durable in the mailbox. Raises `MailRefused`.
+
+        Sending again with the same ``key`` does nothing, unless the first message is set aside because it does not fit, or the
+        run that received it has been retried from the start.
+        """
+        check_name("channel", channel)
+        check_name("key", key, or_none=True)
+        value_json = encode_value(value, f"message to {self.workflow_id}/{channel}", self._client._value_bytes_max)
+        await self._client._desk.ask(SendMessage(self.workflow_id, channel, value_json, key))
+
+    async def cancel(self) -> None:
+        """Ask the execution to stop; returns when the request is recorded. Does nothing if it has finished.
+
+        A cancel does not wait for a free slot. Only the functions that clean up after it do.
+        """
+        await self._client._desk.ask(Cancel(self.workflow_id))
+
+    async def pause(self) -> None:
+        """Stop running the workflow's code. Running functions finish, and their results are recorded."""
+        await self._client._desk.ask(Pause(self.workflow_id))
+
+    async def resume(self) -> None:
+        """Continue after `pause`."""
+        await self._client._desk.ask(Resume(self.workflow_id))
+
+    async def terminate(self, reason: str = "") -> None:
+        """End the execution at once, as CANCELLED, with the reason as its error. Does nothing if it has finished.
+
+        None of its code runs, so nothing is cleaned up or rolled back. Its functions and attached children are cancelled.
+        """
+        check_text("reason", reason)
+        encode_value(reason, "reason", self._client._value_bytes_max)
+        await self._client._desk.ask(Terminate(self.workflow_id, reason))
+
+    async def retry(self, *, from_start: bool = False, force: bool = False, request_id: str | None = None) -> None:
+        """Let a failed or cancelled execution continue under its own id. Returns when that is recorded.
+
+        Earlier results stay. The call that failed gets another attempt with the same idempotency key, and a child that failed is
+        retried in turn. Raises `WorkflowError` if the workflow has acted on the failure, for example with a refund. It also
+        refuses to repeat a ``once`` call whose outcome is unknown; ``force`` lifts only that refusal, and not for children.
+
+        ``from_start`` begins a new run instead, which does everything again with new keys. A second retry with the same
+        ``request_id`` does nothing.
+        """
+        check_name("request_id", request_id, or_none=True)
+        request_id = request_id or random_key(self._client._entropy)
+        await self._client._desk.ask(Retry(self.workflow_id, bool(from_start), request_id, bool(force)))
+
+    async def forget(self) -> None:
+        """Purge this execution, but not its children. Raises `WorkflowError` unless it has finished."""
+        await self._client._desk.ask(PurgeOne(self.workflow_id, random_key(self._client._entropy)))
+
+    async def fork(self, at: int, workflow_id: str | None = None) -> WorkflowHandle[R]:
+        """Start a new execution from the journal before operation ``at``; from there it runs afresh.
+
+        With a ``workflow_id``, it is safe to repeat: the same fork returns the existing execution. If anything else has
+        that id, it raises `WorkflowAlreadyExists`. Without one, every call makes a new fork.
+
+        Work that was in progress at that point runs again with new idempotency keys. Unread messages are not copied.
+        """
+        check_number("at", at)
+        new_id = f"{self.workflow_id}.fork-{self._client._entropy.random_bytes(4).hex()}" if workflow_id is None else workflow_id
+        check_id(new_id)
+        rows: list[Row] = []
+        problem: DurableError | None = None
+        try:
+            rows = await self._client._desk.ask(RowsBefore(self.workflow_id, at))
+        except (WorkflowError, JournalCorrupted) as error:
+            if workflow_id is None:
+                raise
+            problem = error  # this may repeat a fork whose origin is gone by now; the owner of the new id can tell
+        try:
+            await self._client._desk.ask(Fork(new_id, at, rows, _fork_request(self.workflow_id, at, new_id)))
+        except OutcomeUnknown as error:
+            again = f"The id is that of the new execution: fork({at}, workflow_id={new_id!r}) is recognised."
+            raise OutcomeUnknown(f"{error}. {again}", new_id) from error
+        except WorkflowError as error:
+            raise problem or error from None
+        return WorkflowHandle(self._client, new_id, self._result_type)
+
+    def __repr__(self) -> str:
+        return f"WorkflowHandle({self.workflow_id!r})"
+
+
+def _fork_request(workflow_id: str, at: int, new_id: str) -> str:
+    """Return a request id that depends only on the fork, not on who asks for it."""
+    return hashlib.blake2b(f"fork {at} {workflow_id}\0{new_id}".encode(), digest_size=12).hexdigest()
+
+
+def result_of(workflow_id: str, row: StatusRow, result_type: ValueType[Any]) -> Any:
+    """Return the result of an execution that has finished or diverged, or raise its exception."""
+    if row.status is Status.COMPLETED:
+        return result_type.decode(row.output_json or b"null", f"the result of {workflow_id}")
+    if row.status is Status.CANCELLED:
+        raise WorkflowCancelled(f"{workflow_id!r} was cancelled" + (f": {row.error.message}" if row.error else ""))
+    assert row.error is not None
+    cause = failures.told(row.error)
+    if row.status is Status.DIVERGED:
+        raise cause
+    raise WorkflowFailed(f"{workflow_id!r} failed: {row.error.error_type}: {row.error.message}") from cause

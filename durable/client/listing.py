@@ -1,0 +1,145 @@
+"""Listings of executions, and how to merge them across partitions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+import msgspec
+
+from durable.errors import DurableError
+from durable.journal import keys
+from durable.journal.entries import Command, WorkflowMetadata
+from durable.notebook_hooks import Displayed, DisplayedList
+
+if TYPE_CHECKING:
+    from durable.workflows.schedules import Schedule
+
+
+class Executions(DisplayedList, list[WorkflowMetadata]):
+    """The result of ``runtime.list``: a list that a notebook shows as a table.
+
+    ``missing`` has an error for each partition that did not answer in time, and whose executions are therefore not in the
+    list. It is always empty on a single node.
+    """
+
+    more: str | None = None
+    """If the limit has left executions out, pass this as ``after=`` to get the next ones. None if there are no more."""
+
+    def __init__(self, found: Iterable[WorkflowMetadata] = (), missing: Mapping[int, DurableError] | None = None) -> None:
+        super().__init__(found)
+        self.missing = dict(missing or {})
+
+    def __str__(self) -> str:
+        return str(self._figure())
+
+
+Mark: TypeAlias = tuple[int, str]
+"""An execution's place in a listing by time: its time in milliseconds since 1970, and its id."""
+
+
+class Found(msgspec.Struct):
+    """The answer to a search, in the form that crosses the network. `Latest` explains the fields."""
+
+    rows: list[WorkflowMetadata] = []
+    doing: dict[str, Command] = {}
+    stopped_at: Mark | None = None
+    """The last execution that was looked at, if there are older ones."""
+    missing: dict[int, Any] = {}
+    """Set only by the caller's own desk, so its errors never travel."""
+
+
+class Latest(Executions):
+    """The result of ``runtime.latest``: executions, newest first."""
+
+    def __init__(self, found: Found) -> None:
+        super().__init__(found.rows, found.missing)
+        self.doing = found.doing
+        """The operation that each open execution is waiting for, by id, if the end of its journal shows it."""
+        self.more = None if found.stopped_at is None else "{}:{}".format(*found.stopped_at)
+        """Pass it as ``before=`` to look further back. None if there is nothing older to look at."""
+        self.looked_until_ms = None if found.stopped_at is None else found.stopped_at[0]
+
+
+def mark_of(more: str) -> Mark:
+    """Parse `Latest.more`. Raises `ValueError`."""
+    parts = re.fullmatch(r"([0-9]{1,18}):([^\0]+)", more)
+    if parts is None:
+        raise ValueError(f"before is {more[:40]!r}; it must be the `more` of an earlier answer")
+    return int(parts[1]), parts[2]
+
+
+class Totals(Displayed, msgspec.Struct, frozen=True):
+    """How many executions there are. ``failed`` includes the diverged ones, and ``missing`` is as in `Executions`."""
+
+    all: int
+    open: int
+    failed: int
+    missing: dict[int, Any] = {}
+
+
+class Retried(DisplayedList, list[str]):
+    """The result of ``runtime.retry``: the ids of the executions that run again."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.refused: dict[str, DurableError] = {}
+        """The error for each id that matched and could not be retried."""
+        self.missing: dict[int, DurableError] = {}
+        """As in `Executions`."""
+
+
+class Purged(DisplayedList, list[str]):
+    """The result of ``runtime.purge``: the ids of the deleted executions.
+
+    ``missing`` has an error for each partition that did not answer in time; something may have been deleted there too.
+    Another purge with the same ``request_id`` also returns the ids that this one deleted.
+    """
+
+    def __init__(self, ids: Iterable[str], request_id: str = "", missing: Mapping[int, DurableError] | None = None) -> None:
+        super().__init__(ids)
+        self.request_id = request_id
+        self.missing = dict(missing or {})
+
+
+class Schedules(DisplayedList, list["Schedule"]):
+    """The result of ``runtime.schedules``: a list that a notebook shows as a table."""
+
+
+def first_page(found: Iterable[WorkflowMetadata], limit: int) -> Executions:
+    """Return at most ``limit`` executions, and note in ``more`` if there were others."""
+    page = found if isinstance(found, Executions) else Executions(found)
+    if len(page) > limit > 0:
+        page.more = page[limit - 1].workflow_id
+    del page[limit:]
+    return page
+
+
+def merge(listings: Iterable[Iterable[WorkflowMetadata]], limit: int) -> list[WorkflowMetadata]:
+    """Merge the listings of several owners by partition and id, as a single node would list them.
+
+    An execution whose partition has just moved may be in two of them. The higher epoch wins.
+    """
+    found: dict[str, WorkflowMetadata] = {}
+    for listing in listings:
+        for one in listing:
+            known = found.get(one.workflow_id)
+            if known is None or known.epoch < one.epoch:
+                found[one.workflow_id] = one
+    return sorted(found.values(), key=lambda one: (keys.partition_of(one.workflow_id), one.workflow_id.encode()))[:limit]
+
+
+def ranges(numbers: Iterable[int]) -> str:
+    """Format numbers as ranges.
+
+    >>> ranges([9, 3, 7, 8])
+    '3, 7-9'
+    """
+    runs: list[list[int]] = []
+    for number in sorted(numbers):
+        if runs and runs[-1][1] == number - 1:
+            runs[-1][1] = number
+        else:
+            runs.append([number, number])
+    return ", ".join(str(first) if first == last else f"{first}-{last}" for first, last in runs)

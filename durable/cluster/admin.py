@@ -1,0 +1,254 @@
+"""The questions that an operator asks a node, and their answers: for ``durable members``, ``health``, ``leave`` and ``remove``.
+
+**How it works.** Each question is one TCP connection, sealed with the cluster's key. It needs no link, so it is answered even by a
+node that has no room for clients. A `NodeView` is what one node believes; another node may believe something else.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from durable.address import NodeAddress
+from durable.cluster.membership.member import Member, MemberStatus, NodeId
+from durable.cluster.replication.lag import Progress
+from durable.cluster.replication.voter_status import Role
+from durable.errors import ClusterError, ProtocolError, Unreachable
+from durable.net.rpc.frames import DISMISS, HEALTH, VIEW
+from durable.net.transports.encryption import Sealed, Sealer, Secrets, Unsealed
+from durable.net.transports.sockets import SocketTransport
+from durable.notebook_hooks import Displayed
+from durable.ports import Transport
+from durable.world import SystemEntropy, begin_later
+
+SURVEY_S = 0.5
+"""How long nodes have to answer a survey, unless the caller says otherwise."""
+OLDER = "older"
+"""Stands for the version of a node that is too old to say which it runs."""
+
+
+class Copies(msgspec.Struct, frozen=True):
+    """Counts of the partitions on one node."""
+
+    owned: int
+    whole: int
+    """Complete, and kept up to date."""
+    lacking: int
+    """Meant to be here, and not usable yet."""
+    lagging: int = 0
+    """Complete once, but not kept up to date."""
+
+    def __str__(self) -> str:
+        rare = {"lagging": self.lagging, "to come": self.lacking}
+        return f"{self.owned} owned, {self.whole} whole" + "".join(f", {count} {what}" for what, count in rare.items() if count)
+
+
+class Contact(msgspec.Struct, frozen=True):
+    """What a node knows of a peer from the frames that the peer sends it."""
+
+    silent_s: float
+    """The seconds since the last readable frame if the next is overdue, otherwise 0."""
+    unreadable: str
+    """Why the last frame could not be read; empty if it could."""
+    version: str
+    """Empty until the peer has been heard."""
+    clock_s: float
+    """The peer's clock is at least this far ahead; if negative, at least this far behind."""
+
+
+class Report(msgspec.Struct, frozen=True):
+    """What one node contributes to the health of its cluster."""
+
+    waits_for: str = ""
+    """See `ClusterNode.waits_for`."""
+    refusals: Sequence[str] = ()
+    """The callers that it has turned away in the last minute, and why."""
+    no_udp: bool = False
+    """Whether peers reach it over TCP only."""
+    replicas: int = 0
+    roster: int = 0
+    """The version of the newest roster that it knows."""
+    owned: Sequence[Progress] = ()
+    adrift: Sequence[int] = ()
+    """The partitions whose copies on this node are not kept up to date."""
+    no_majority: Sequence[int] = ()
+    """The partitions for which it hears no majority of the replica set."""
+    contacts: Mapping[NodeId, Contact] = {}
+    """The live peers that keep journals."""
+    tcp_only: Sequence[NodeAddress] = ()
+    """The voters that gossip has given up, although their frames still arrive."""
+    hung_s: float = 0.0
+    """How long its current fsync has lasted if that is too long, otherwise 0."""
+    has_workflows: bool | None = None
+    """Whether any workflow is registered there. None if it is not meant to run any, or does not say."""
+    unknown_workflows: Sequence[str] = ()
+    """The workflows that it lacks, and that executions there are waiting for."""
+
+
+class Dismissal(msgspec.Struct, frozen=True):
+    """An order to take ``node`` out of the cluster. It goes to that node, or to any voter if the node ``is_dead``."""
+
+    cluster_name: str
+    node: NodeId
+    is_dead: bool
+
+
+class NodeView(Displayed, msgspec.Struct, frozen=True):
+    """What one node sees. A member's ``since`` is the number of seconds since its status last changed.
+
+    ``health`` runs from 0 for a node that is well to 8 for one whose probes keep failing. ``roles`` covers every member and every
+    voter, and ``copies`` is about the node itself; a node without a storage has neither. ``cluster_name`` is empty if the node is
+    too old to send it. ``cluster_id`` distinguishes clusters of the same name, and is empty until the node belongs to one.
+    """
+
+    node_id: NodeId
+    members: tuple[Member, ...]
+    dropped: Mapping[str, int]
+    health: int
+    cluster_name: str = ""
+    roles: Mapping[NodeId, Role] = {}
+    copies: Copies | None = None
+    cluster_id: bytes = b""
+    version: str = OLDER
+    report: Report | None = None
+    """Only in the answer to a `survey`."""
+
+    @property
+    def voters(self) -> list[NodeId]:
+        """The names in the roster."""
+        return sorted(node for node, role in self.roles.items() if role not in (Role.LEARNER, Role.MEMBER))
+
+    @property
+    def live(self) -> dict[NodeId, NodeAddress]:
+        """The members that seem to be alive, with their addresses."""
+        return {one.node_id: one.address for one in self.members if one.status.is_live}
+
+    @property
+    def stopped(self) -> list[NodeId]:
+        """The voters that have said goodbye."""
+        return [one.node_id for one in self.members if one.status is MemberStatus.LEFT and one.node_id in self.voters]
+
+    def status_of(self, member: Member) -> str:
+        """Return a member's status for people. A voter that has said goodbye is expected back, so it is STOPPED and not LEFT."""
+        return "STOPPED" if member.status is MemberStatus.LEFT and member.node_id in self.voters else member.status.name
+
+    def strange(self, cluster_name: str) -> str:
+        """Say why this node is not of the named cluster; empty if it is. Without a key, nothing else would notice."""
+        if self.cluster_name in ("", cluster_name):
+            return ""
+        return f"{self.node_id} is a node of the cluster {self.cluster_name!r}, and not of {cluster_name!r}"
+
+
+class Survey(NamedTuple):
+    """The views of the nodes that answered, the seeds first; and for each address that did not, the reason."""
+
+    views: list[NodeView]
+    silent: dict[NodeAddress, str]
+
+
+_decoder = msgspec.msgpack.Decoder(NodeView)
+
+
+async def ask_node(
+    address: NodeAddress | str, *, secret_key: str | Sequence[str] | None = None, cluster_name: str = "durable"
+) -> NodeView:
+    """Return the view of the node at ``address``.
+
+    Raises:
+        Unreachable: nobody answers there, or nobody with this key and cluster name.
+        ProtocolError: something else answers there.
+    """
+    to = NodeAddress.parse(address) if isinstance(address, str) else address
+    secrets = [part.strip() for part in secret_key.split(",")] if isinstance(secret_key, str) else list(secret_key or ())
+    view = await ask_through(SocketTransport(to, seal_of(secrets, cluster_name)), to)
+    if strange := view.strange(cluster_name):
+        raise Unreachable(strange)
+    return view
+
+
+async def ask_through(transport: Transport, to: NodeAddress, question: bytes = VIEW) -> NodeView:
+    """Like `ask_node`, through an existing transport."""
+    answer = await transport.ask(to, question)
+    try:
+        return _decoder.decode(answer)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise ProtocolError(f"{to} sent an unreadable view: {error}. Run one version of durable") from error
+
+
+async def survey(
+    transport: Transport, seeds: Iterable[NodeAddress], cluster_name: str, within_s: float = SURVEY_S, *, spread: bool = True
+) -> Survey:
+    """Ask the seeds for their reports, all at once. With ``spread``, also ask every live member that an answer names."""
+    asked: dict[NodeAddress, asyncio.Task[None]] = {}
+    views: dict[NodeAddress, NodeView] = {}
+    silent: dict[NodeAddress, str] = {}
+
+    def begin(addresses: Iterable[NodeAddress]) -> None:
+        for to in addresses:
+            if to not in asked:
+                silent[to] = f"{to} did not answer within {within_s:g} s"
+                asked[to] = begin_later(ask(to))
+
+    async def ask(to: NodeAddress) -> None:
+        try:
+            view = views[to] = await _ask_for_report(transport, to, cluster_name)
+        except (Unreachable, ProtocolError) as error:
+            silent[to] = str(error)
+        else:
+            del silent[to]
+            if spread:
+                begin(address for node, address in view.live.items() if node != view.node_id)
+                begin(view.report.tcp_only if view.report else ())
+
+    loop = asyncio.get_running_loop()
+    begin(seeds)
+    deadline = loop.time() + within_s
+    try:
+        while (waiting := [task for task in asked.values() if not task.done()]) and loop.time() < deadline:
+            await asyncio.wait(waiting, timeout=deadline - loop.time())
+    finally:
+        for task in asked.values():
+            task.cancel()
+        await asyncio.gather(*asked.values(), return_exceptions=True)
+    return Survey(_distinct(views[to] for to in asked if to in views), silent)
+
+
+def _distinct(views: Iterable[NodeView]) -> list[NodeView]:
+    """Keep one view of each node. A node may have two addresses, or a clone that was refused and so sees fewer members."""
+    best: dict[tuple[NodeId, bytes], NodeView] = {}
+    for view in views:
+        key = view.node_id, view.cluster_id
+        if key not in best or len(view.live) > len(best[key].live):
+            best[key] = view
+    return list(best.values())
+
+
+async def _ask_for_report(transport: Transport, to: NodeAddress, cluster_name: str) -> NodeView:
+    try:
+        view = await ask_through(transport, to, HEALTH)
+    except Unreachable:  # an older node hangs up on a question that it doesn't know
+        view = await ask_through(transport, to)
+        if view.version != OLDER:
+            view = await ask_through(transport, to, HEALTH)
+    if strange := view.strange(cluster_name):
+        raise Unreachable(strange)
+    return view
+
+
+async def dismiss(transport: Transport, to: NodeAddress, order: Dismissal) -> None:
+    """Give a node the order, and return when it has begun. Raises `ClusterError` if the node refuses, or does not answer."""
+    if refusal := msgspec.msgpack.decode(await transport.ask(to, DISMISS + msgspec.msgpack.encode(order)), type=str):
+        raise ClusterError(refusal)
+
+
+def encode_view(view: NodeView) -> bytes:
+    """Encode a view for the wire."""
+    return msgspec.msgpack.encode(view)
+
+
+def seal_of(secrets: Sequence[str], cluster_name: str) -> Sealer:
+    """Return the seal for a cluster's packets. Without secrets, it encrypts nothing."""
+    return Sealed(Secrets(secrets, cluster_name), SystemEntropy()) if secrets else Unsealed(cluster_name)

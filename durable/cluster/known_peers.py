@@ -1,0 +1,66 @@
+"""The members' addresses from this node's last run, so that it finds them even if its seeds are out of date.
+
+**Why it exists.** A list of seeds is written once, but nodes come and go. After a restart of the whole cluster, a node whose seeds
+have all left would wait for ever, or the cluster would come back as two halves that don't know each other.
+
+**How it works.** One row in the node's store holds the address of each member, and is rewritten when one changes. The node asks
+these addresses as well as its seeds.
+
+============================================  ==============================================
+a name that was heard of                      its address is
+============================================  ==============================================
+a member, alive, suspected, or found dead     kept, the newest
+stopped, and still on the roster              kept
+left for good                                 forgotten
+no longer a member, on the roster             kept: it is expected back
+neither                                       forgotten
+============================================  ==============================================
+
+**Limits.** `REMEMBERED_MAX` addresses, those of voters first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+
+import msgspec
+
+from durable.address import NodeAddress
+from durable.cluster.membership.joining import SEEDS_MAX
+from durable.cluster.membership.member import Member, MemberStatus, NodeId
+from durable.journal.keys import NODE
+from durable.ports import Batch
+
+KEY = NODE + b"remembered"
+REMEMBERED_MAX = 32
+"""A few are enough, because any member that lets a node in gives it the whole list."""
+
+_decode = msgspec.msgpack.Decoder(dict[NodeId, NodeAddress]).decode
+_encode = msgspec.msgpack.Encoder(order="sorted").encode
+
+
+class Remembered:
+    """The addresses that the node ``me`` remembers. ``row`` is the stored row, if any, and ``write`` stores a new one."""
+
+    def __init__(self, me: NodeId, row: bytes | None, write: Callable[[Batch], object]) -> None:
+        self._me = me
+        self._write = write
+        self._at: dict[NodeId, NodeAddress] = {} if row is None else _decode(row)
+
+    def beside(self, seeds: Sequence[NodeAddress]) -> list[NodeAddress]:
+        """Return the addresses to ask: the seeds, then as many remembered ones as fit."""
+        return list(dict.fromkeys((*seeds, *self._at.values())))[: max(len(seeds), SEEDS_MAX)]
+
+    def update(self, members: Iterable[Member], voters: Collection[NodeId]) -> None:
+        """Take note of new members or a new roster. ``voters`` is empty if no roster is known."""
+        at = {node: address for node, address in self._at.items() if node in voters or not voters}
+        for member in members:
+            if member.status is MemberStatus.LEFT and member.node_id not in voters:
+                at.pop(member.node_id, None)
+            elif member.node_id != self._me:
+                at[member.node_id] = member.address
+        kept = sorted(at, key=lambda node: (node not in voters, node))[:REMEMBERED_MAX]
+        at = {node: at[node] for node in kept}
+        if at != self._at:
+            self._at = at
+            self._write([(KEY, _encode(at))])

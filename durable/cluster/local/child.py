@@ -1,0 +1,157 @@
+"""The program in each process of a `LocalCluster`: one `ClusterNode`, controlled through a pipe.
+
+**How it works.** Orders arrive on standard input and reports leave on standard output, one JSON object per line. The first
+line gives the configuration, the app and the store. The node reports every change in its member list and its partitions at
+once, so the parent never has to poll.
+
+=======  =============================  =============================================================
+order    arguments                      the node
+=======  =============================  =============================================================
+join     ``seeds``                      contacts the seeds, and answers once it is admitted
+cut      ``peers``, ``deaf``, ``mute``  cuts itself off from exactly these peers (`FaultyTransport.cut`)
+disturb  ``loss``, ``delay_s``, ...     sends as if over a bad network (`FaultyTransport.faults`)
+stop                                    hands over its work, answers and exits, but stays a voter
+leave                                   leaves the cluster for good, answers and exits
+view                                    answers with its `NodeView`
+submit   a workflow's name, ...         submits the workflow, and answers with the id
+result   ``workflow_id``                waits for the result, and answers with it in JSON
+=======  =============================  =============================================================
+
+**Environment.** ``CLUSTER_NODE_ID`` holds the node's name, so a function's body can tell where it is running.
+
+**Exit.** When the parent ends for any reason, the pipe closes and the child exits. A stopped child (SIGSTOP) would not
+notice, so on Linux the kernel is also asked to kill it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+import threading
+from typing import IO, Any
+
+import msgspec
+
+from durable.address import NodeAddress
+from durable.cluster.admin import seal_of
+from durable.cluster.config import ClusterConfig
+from durable.cluster.local.app_loader import unpack_app
+from durable.cluster.local.faulty_transport import FaultyTransport
+from durable.cluster.node import ClusterNode
+from durable.errors import DurableError
+from durable.journal.codec import encode_value
+from durable.net.transports.sockets import SocketTransport
+from durable.os_compat import die_with_parent, take_stdin
+from durable.storage import open_store
+from durable.storage.node import NodeStorage
+from durable.workflows.registry import REGISTRY
+from durable.world import begin_later
+
+
+class Orders(msgspec.Struct):
+    """The first line of input. ``config`` holds the fields of a `ClusterConfig`."""
+
+    config: dict[str, Any]
+    store: str | None = None
+    app: dict[str, str] = {}
+
+
+def main() -> None:
+    """Read the configuration, and run until told otherwise."""
+    die_with_parent(os.getppid())
+    asyncio.run(_Child(take_stdin()).run())
+
+
+class _Child:
+    def __init__(self, source: IO[bytes]) -> None:
+        self._source = source
+        self._orders = msgspec.json.decode(source.readline(), type=Orders)
+        self._config = ClusterConfig(**self._orders.config)
+        seal = seal_of(self._config.secrets, self._config.cluster_name)
+        self._transport = FaultyTransport(SocketTransport(self._config.bind_address, seal, self._config.advertise_address))
+        self._node: ClusterNode | None = None
+        self._tasks: list[asyncio.Task[None]] = []
+
+    async def run(self) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            unpack_app(self._orders.app)
+            node = self._node = self._make_node()
+            address = await node.start()
+        except (OSError, DurableError, ValueError) as error:
+            _report(error=str(error))
+            return
+        threading.Thread(target=self._read_orders, args=(loop,), daemon=True).start()
+        _report(started=str(address), boot=node.members()[0].boot, members=_members(node))
+        self._tasks.append(begin_later(self._report_ownership(node)))
+        async for change in node.events():
+            was = change.was.name if change.was is not None else None
+            _report(changed=msgspec.to_builtins(change.member), was=was, members=_members(node))
+        try:
+            await node.closed()
+        except DurableError as error:
+            _report(error=str(error))
+        await asyncio.gather(*self._tasks)
+
+    def _make_node(self) -> ClusterNode:
+        storage = NodeStorage.make(open_store(self._orders.store)) if self._orders.store else None
+        return ClusterNode(self._config, storage, transport=self._transport)
+
+    async def _report_ownership(self, node: ClusterNode) -> None:
+        async for owned in node.ownership():
+            _report(owned=owned)
+
+    def _read_orders(self, loop: asyncio.AbstractEventLoop) -> None:
+        for line in self._source:
+            order = msgspec.json.decode(line)
+            loop.call_soon_threadsafe(self._begin, order)
+        os._exit(0)  # the parent is gone: nobody is left to tell
+
+    def _begin(self, order: dict[str, Any]) -> None:
+        self._tasks.append(begin_later(self._obey(order)))
+
+    async def _obey(self, order: dict[str, Any]) -> None:
+        assert self._node is not None
+        answer: Any = None
+        try:
+            match order["do"]:
+                case "join":
+                    await self._node.join(seeds=[NodeAddress.parse(seed) for seed in order["seeds"]])
+                case "cut":
+                    peers, deaf, mute = (map(NodeAddress.parse, order[name]) for name in ("peers", "deaf", "mute"))
+                    self._transport.cut(peers, deaf=deaf, mute=mute)
+                case "disturb":
+                    self._transport.faults(**order["faults"])
+                case "stop":
+                    await self._node.stop()
+                case "leave":
+                    await self._node.leave()
+                case "submit":
+                    definition = REGISTRY.workflow(order["workflow"])
+                    given = definition.decode_input(order["input"].encode())
+                    answer = (await self._node.submit(definition, given, order["workflow_id"])).workflow_id
+                case "result":
+                    result = await self._node.handle(order["workflow_id"]).result()
+                    answer = encode_value(result, order["workflow_id"]).decode()
+                case "view":
+                    answer = msgspec.to_builtins(self._node.view())
+        except DurableError as error:
+            _report(answers=order["number"], error=str(error))
+        except Exception as error:  # the parent is waiting for an answer
+            _report(answers=order["number"], error=f"{type(error).__name__}: {error}")
+        else:
+            _report(answers=order["number"], answer=answer)
+
+
+def _members(node: ClusterNode) -> Any:
+    return msgspec.to_builtins(node.members())
+
+
+def _report(**what: Any) -> None:
+    sys.stdout.buffer.write(msgspec.json.encode(what) + b"\n")
+    sys.stdout.buffer.flush()
+
+
+if __name__ == "__main__":
+    main()

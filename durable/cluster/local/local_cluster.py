@@ -1,0 +1,382 @@
+"""`LocalCluster`: real processes on this machine that you can start, kill, pause and partition. For notebooks and tests.
+
+**Why it exists.** The best way to understand a cluster is to break one. Each node is a separate process, so that it can be
+killed, and listens on a free loopback port.
+
+**How it works.** Each child (`durable.cluster.local.child`) reports every change in its node's view. Queries are answered from
+these reports, so a node that is gone still shows its last view.
+
+==================================  ==========================================================================================
+``kill``                            SIGKILL: the process gets no chance to do anything more
+``pause``, ``resume``               SIGSTOP, SIGCONT: it freezes, then continues as if nothing had happened
+``partition``, ``cut``, ``heal``    in the transport: every node is told which peers it is cut off from
+``disturb``                         in the transport: packets are lost or delayed, and links break
+``restart``                         a new process with the same name, port and folder: the node's next life
+``wipe``                            the process is killed, and its disk is lost
+==================================  ==========================================================================================
+
+With an ``app``, the nodes run its workflows, which `submit`, `handle` and `client` can reach. Each node has its own store,
+by default in a temporary folder.
+
+**Limits.** Children end when their parent does; paused ones do so only on Linux. A paused node learns of cuts and faults
+when it is resumed. All nodes share one clock.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Coroutine, Iterable, Sequence
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Self
+
+import msgspec
+
+from durable.address import NodeAddress
+from durable.client.handle import WorkflowHandle
+from durable.cluster.admin import NodeView
+from durable.cluster.client import ClusterClient
+from durable.cluster.config import PRESETS, ClusterConfig
+from durable.cluster.local.app_loader import App, pack_app
+from durable.cluster.local.observations import Observations
+from durable.cluster.local.parent import NodeProcess
+from durable.cluster.membership.joining import SEEDS_MAX
+from durable.cluster.membership.member import NodeId
+from durable.errors import ClusterError
+from durable.journal.codec import ANY, MISSING
+from durable.storage.engines import BY_SCHEME
+from durable.storage.urls import folder_of
+from durable.workflows.registry import REGISTRY
+from durable.workflows.workflow_definition import Workflow
+from durable.world import SystemEntropy, begin_later
+
+ENGINES = (*BY_SCHEME, "memory")
+NODES_MAX = 64
+
+
+class LocalCluster(Observations):
+    """A cluster of ``n`` processes, node-1 to node-n.
+
+    ::
+
+        async with LocalCluster(5, app=[process_order, charge]) as cluster:
+            handle = await cluster.submit(process_order, order, workflow_id="order-7")
+            await cluster.kill(cluster.owner("order-7"))
+            print(await handle.result())          # another node has taken it over
+
+    Args:
+        n: how many nodes to start, 1 to 64.
+        app: the code to run: one or more module names, or definitions from this notebook. Without it, nodes are only members.
+        preset: "lan" (fast, the default) or "default".
+        store: "rocksdb", "leveldb" or "memory"; or one per node, where the last also applies to any further nodes.
+        data: the parent of the nodes' folders. The default is a temporary folder, which is deleted at the end.
+        seeds: how many other nodes each one knows when it starts; it has to discover the rest. With an app, the first ``n``
+            nodes are the cluster's founders, and all know each other.
+        changes: other fields of `ClusterConfig`, the same for every node. Without a key or a name, a name is generated.
+
+    Raises:
+        ValueError: ``n``, the preset, the store or a field is out of range.
+    """
+
+    def __init__(
+        self,
+        n: int,
+        *,
+        app: App | None = None,
+        preset: str = "lan",
+        store: str | Sequence[str] = "rocksdb",
+        data: str | Path | None = None,
+        seeds: int = 3,
+        **changes: Any,
+    ) -> None:
+        if not 1 <= n <= NODES_MAX:
+            raise ValueError(f"n is {n}; it must be between 1 and {NODES_MAX}")
+        if preset not in PRESETS:
+            raise ValueError(f"preset is {preset!r}; it must be one of {', '.join(PRESETS)}")
+        self._engines = [store] if isinstance(store, str) else list(store)
+        if not self._engines or not set(self._engines) <= set(ENGINES):
+            raise ValueError(f"store is {store!r}; it must be one of {', '.join(ENGINES)}, or one for each node")
+        fixed = ClusterConfig(**{**PRESETS[preset], **changes, "node_id": "node-1"})
+        super().__init__(fixed.partitions, fixed.virtual_nodes_per_node)
+        self._n, self._seeds = n, seeds
+        self._fresh = partial(LocalCluster, n, app=app, preset=preset, store=store, seeds=seeds, **changes)
+        self._app = pack_app(app)
+        self._fields = {**PRESETS[preset], **changes}
+        if not fixed.secrets and "cluster_name" not in changes:  # a free port may recently have belonged to another cluster
+            self._fields["cluster_name"] = f"local-{SystemEntropy().random_bytes(4).hex()}"
+        self.cluster_name = str(self._fields.get("cluster_name", fixed.cluster_name))
+        """The name to give to `ask_node`, and to clients that you make yourself."""
+        self._data = folder_of(data) if data is not None else None
+        self._temporary: TemporaryDirectory[str] | None = None
+        self._founders: tuple[NodeId, ...] = ()
+        self._faults: dict[NodeId, dict[str, float]] = {}
+        self._untold: dict[NodeId, None] = {}
+        self._client: ClusterClient | None = None
+
+    def __repr__(self) -> str:
+        nodes = ", ".join(f"{process.node_id} {process.state}" for process in self._processes.values())
+        return f"<LocalCluster: {nodes or 'not started'}>"
+
+    async def __aenter__(self) -> Self:
+        await self.start()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def fresh(self) -> LocalCluster:
+        """Return a new cluster with the same arguments, not yet started. Its stores are temporary, even if this one's are not."""
+        return self._fresh()
+
+    # Views beyond those of `Observations`
+
+    def store_url(self, node: str) -> str:
+        """Return a node's store, in the form that `durable.open` takes."""
+        number = list(self._processes).index(self._process(node).node_id)
+        engine = self._engines[min(number, len(self._engines) - 1)]
+        return "memory:" if engine == "memory" else f"{engine}:{self._folder(node)}"
+
+    async def view(self, node: str) -> NodeView:
+        """Ask a node for its current view, including its counts of dropped packets."""
+        return msgspec.convert(await self._process(node).order("view"), NodeView)
+
+    # Actions
+
+    async def start(self) -> None:
+        """Start the nodes, and wait until they have found each other."""
+        self._began_s = asyncio.get_running_loop().time()
+        names = [NodeId(f"node-{number}") for number in range(1, self._n + 1)]
+        try:
+            await _all_or_none(self._launch(name, number=number) for number, name in enumerate(names))
+            self._processes = {name: self._processes[name] for name in names}  # not in the order in which they came up
+            self._founders = tuple(names[:SEEDS_MAX])
+            await asyncio.gather(*(self._join(name) for name in names))
+            await self.wait_converged()
+            if self._app:
+                await self.wait_owned()
+        except BaseException:
+            await self.close()
+            raise
+
+    async def add(self, node: str | None = None) -> NodeId:
+        """Start another node, and return its name once it has joined."""
+        taken = len(self._processes)
+        free = (f"node-{number}" for number in range(taken + 1, 2 * taken + 2) if f"node-{number}" not in self._processes)
+        name = NodeId(node or next(free))
+        if name in self._processes:
+            raise ValueError(f"{name} was started already; restart it, or give the new node another name")
+        if taken >= NODES_MAX:
+            raise ValueError(f"{NODES_MAX} nodes are the most that are started on one machine")
+        await self._launch(name, number=taken)
+        self._done(f"{name} joins")
+        await self._tell([name])
+        await self._join(name)
+        return name
+
+    async def kill(self, node: str) -> None:
+        """SIGKILL. Returns when the process is gone, which is before the others notice."""
+        self._done(f"{node} is killed")
+        await self._process(node).kill()
+        self._notify()
+
+    async def pause(self, node: str) -> None:
+        """SIGSTOP."""
+        self._done(f"{node} stands still")
+        self._process(node).pause()
+        self._notify()
+
+    async def resume(self, node: str) -> None:
+        """Send SIGCONT, and tell the node about any cuts and faults that it missed."""
+        process = self._process(node)
+        self._done(f"{node} goes on")
+        process.resume()
+        if process.node_id in self._untold:
+            await self._tell([process.node_id])
+        self._notify()
+
+    async def restart(self, node: str) -> None:
+        """Kill the node if it is running, and start it with the same name, address and folder. Returns once it is admitted."""
+        before = self._process(node)
+        self._done(f"{node} restarts")
+        await before.kill()
+        await self._launch(before.node_id, before.address)
+        await self._tell([before.node_id])
+        await self._join(before.node_id)
+
+    async def wipe(self, node: str) -> None:
+        """Kill a node and delete its store, as if its disk were lost. `restart` gives it an empty one."""
+        process = self._process(node)
+        self._done(f"{node} loses its disk")
+        await process.kill()
+        if not self.store_url(node).startswith("memory:"):
+            await asyncio.to_thread(shutil.rmtree, self._folder(node), ignore_errors=True)
+
+    async def stop(self, node: str) -> None:
+        """Stop a node as SIGTERM stops ``durable node``: it hands over, and stays a voter. Returns when its process is gone."""
+        await self._end_by(node, "stop")
+
+    async def leave(self, node: str) -> None:
+        """Make a node leave the cluster for good. Returns when its process is gone."""
+        await self._end_by(node, "leave")
+
+    async def _end_by(self, node: str, order: str) -> None:
+        process = self._process(node)
+        self._done(f"{node} {order}s")
+        await process.order(order)
+        await process.gone()
+        self._notify()
+
+    async def partition(self, groups: Sequence[Iterable[str]]) -> None:
+        """Cut the groups off from each other. Any nodes that are not listed form a group of their own."""
+        placed: dict[NodeId, int] = {}
+        for number, group in enumerate(groups, 1):
+            placed |= {self._process(node).node_id: number for node in group}
+        names = list(self._processes)
+        await self.cut((one, other) for one in names for other in names if placed.get(one, 0) != placed.get(other, 0))
+
+    async def cut(self, pairs: Iterable[tuple[str, str]], deaf: Iterable[tuple[str, str]] = ()) -> None:
+        """Cut exactly these pairs of nodes, both ways. In each pair in ``deaf``, the first stops hearing the second."""
+        both = [pair for one, other in pairs for pair in ((one, other), (other, one))]
+        self._cuts = {(self._process(one).node_id, self._process(other).node_id): None for one, other in both}
+        self._deaf = {(self._process(one).node_id, self._process(other).node_id): None for one, other in deaf}
+        self._done("the network parts" if both or self._deaf else "the network heals")
+        await self._tell(self._processes)
+        self._notify()
+
+    async def disturb(
+        self, node: str | None = None, *, loss: float = 0.0, delay_s: float = 0.0, breaks: float = 0.0, seed: int = 0
+    ) -> None:
+        """Make one node, or all of them, lose and delay outgoing packets. The defaults restore a good network.
+
+        Raises `ValueError` if a probability is not between 0 and 1, or the delay is negative.
+        """
+        if not (0 <= loss <= 1 and 0 <= breaks <= 1 and 0 <= delay_s < float("inf")):
+            raise ValueError(f"loss {loss} and breaks {breaks} must be within 0 and 1, delay_s {delay_s} not below 0")
+        names = list(self._processes) if node is None else [self._process(node).node_id]
+        for name in names:
+            self._faults[name] = {"loss": loss, "delay_s": delay_s, "breaks": breaks, "seed": seed}
+        await self._tell(names)
+
+    async def heal(self) -> None:
+        """Undo all cuts and disturbances. The nodes find each other again by themselves."""
+        self._faults.clear()
+        await self.cut([])
+
+    # Running workflows
+
+    async def client(self, node: str | None = None) -> ClusterClient:
+        """Return a new client, which the caller must close. Its seeds are all nodes, or only ``node``."""
+        doors = self.running if node is None else (self._process(node).node_id,)
+        addresses = [str(self._processes[name].address) for name in doors]
+        given = {name: self._fields[name] for name in ("secret_key", "cluster_name", "rpc_timeout") if name in self._fields}
+        client = ClusterClient(addresses, **given)
+        await client.open()
+        return client
+
+    async def submit(
+        self,
+        workflow: Workflow[Any, Any] | str,
+        input: Any = MISSING,
+        workflow_id: str | None = None,
+        *,
+        at: str | None = None,
+    ) -> WorkflowHandle[Any]:
+        """Like `NodeRuntime.submit`, through a client. With ``at``, that node calls `ClusterNode.submit`, and forwards the
+        request if it is not the owner.
+        """
+        client = await self._own_client()
+        if at is None:
+            return await client.submit(workflow, input, workflow_id)
+        definition = REGISTRY.workflow(workflow)
+        given = definition.encode_input(input)
+        order = {"workflow": definition.name, "input": given.decode(), "workflow_id": workflow_id}
+        return client.handle(await self._process(at).order("submit", **order))
+
+    async def result(self, workflow_id: str, *, at: str) -> Any:
+        """Wait for a result through `ClusterNode.handle` on the node ``at``, and return it as JSON values."""
+        return ANY.decode((await self._process(at).order("result", workflow_id=workflow_id)).encode(), workflow_id)
+
+    async def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
+        """Like `NodeRuntime.handle`, through whichever node answers."""
+        return (await self._own_client()).handle(workflow_id)
+
+    async def _own_client(self) -> ClusterClient:
+        if self._client is None:
+            self._client = await self.client()
+        return self._client
+
+    async def close(self) -> None:
+        """Kill all nodes. It is safe to close twice."""
+        try:
+            self._close_listeners()
+            if self._client is not None:
+                await self._client.close()
+                self._client = None
+        finally:
+            await asyncio.gather(*(process.kill() for process in self._processes.values()))
+            if self._temporary is not None:
+                self._temporary.cleanup()
+                self._temporary = None
+        self._notify()
+
+    # Internals
+
+    def _folder(self, node: str) -> Path:
+        if self._data is None:
+            self._temporary = TemporaryDirectory(prefix="durable-cluster-")
+            self._data = Path(self._temporary.name)
+        return self._data / node
+
+    async def _launch(self, name: NodeId, address: NodeAddress | None = None, number: int | None = None) -> None:
+        fields = {**self._fields, "node_id": name, "bind_address": str(address or NodeAddress("127.0.0.1", 0))}
+        ClusterConfig(**fields)  # so that an invalid field raises here
+        orders: dict[str, Any] = {"config": fields}
+        if self._app:
+            place = list(self._processes).index(name) if number is None else number
+            engine = self._engines[min(place, len(self._engines) - 1)]
+            orders |= {"app": self._app, "store": "memory:" if engine == "memory" else f"{engine}:{self._folder(name)}"}
+        self._processes[name] = await NodeProcess.start(name, orders, self._heard)
+
+    async def _join(self, name: NodeId) -> None:
+        """Join through reachable nodes. A founder also gets the other founders, which it needs if its store is empty."""
+        near = [other for other in self.running if other != name and self._joined(name, other)][: self._seeds]
+        founders = self._founders if self._app and name in self._founders else ()
+        told = dict.fromkeys([*founders, *near])
+        seeds = [str(self._processes[other].address) for other in told][:SEEDS_MAX]
+        await self._processes[name].order("join", seeds=seeds)
+
+    async def _tell(self, names: Iterable[NodeId]) -> None:
+        """Send these nodes their cuts and faults. A paused or dead node gets them when it is back."""
+        await asyncio.gather(*(self._tell_one(name) for name in list(names)))
+
+    async def _tell_one(self, name: NodeId) -> None:
+        process = self._processes[name]
+        self._untold[name] = None
+        others = {other.node_id: str(other.address) for other in self._processes.values()}
+        cuts = {
+            "peers": [address for other, address in others.items() if (name, other) in self._cuts],
+            "deaf": [address for other, address in others.items() if (name, other) in self._deaf],
+            "mute": [address for other, address in others.items() if (other, name) in self._deaf],
+        }
+        if process.state == "running":
+            try:
+                await process.order("cut", **cuts)
+                await process.order("disturb", faults=self._faults.get(name, {}))
+            except ClusterError:
+                if process.state == "running":
+                    raise
+                return  # it is gone or paused, and will be told when it restarts or resumes
+            self._untold.pop(name, None)
+
+
+async def _all_or_none(begun: Iterable[Coroutine[Any, Any, None]]) -> None:
+    """Run them concurrently. If one fails, cancel the others and wait for them to end before raising its error."""
+    tasks = [begin_later(one) for one in begun]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

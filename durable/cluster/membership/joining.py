@@ -1,0 +1,142 @@
+"""Joining a cluster: which nodes to ask, how long to keep asking, and what they check.
+
+**How it works.** A joiner sends `Join` to every seed, and retries after 1, 2, 4, ... periods (at most
+``exchange_interval_s``) until *each* has answered. If one answer were enough, two halves of a cluster that started at the
+same moment, each finding the other's seeds still down, would never meet.
+
+The seed runs the checks in `ADMISSION` in order, and refuses at the first that fails. (A packet with a different protocol
+version or cluster name is dropped before it gets this far. A joiner that belongs to another cluster of the same name is
+told `OTHER_CLUSTER`, and the rest of its packet is not read.)
+
+==================  =====  ==========================================================================
+reason              final  what the joiner is told
+==================  =====  ==========================================================================
+different settings  yes    which settings differ, with both values
+name in use         no     who has the name; the joiner is admitted once that member has left or died
+list full           no     how many members there are
+==================  =====  ==========================================================================
+
+A restart at the same address is not a conflict: its higher boot number supersedes the old entry at once.
+
+**Limits.** Whoever holds the cluster's key gets in: admission keeps out mistakes, not intruders
+(`durable.net.transports.encryption` does).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, TypeAlias
+
+from durable.cluster.membership.messages import Join, Refused
+
+if TYPE_CHECKING:
+    from durable.address import NodeAddress
+    from durable.cluster.membership.tuning import Tuning
+    from durable.cluster.membership.view import View
+
+SEEDS_MAX = 64
+
+
+def settings_that_differ(ours: Mapping[str, str], theirs: Mapping[str, str]) -> str:
+    """Describe the settings that differ. Returns an empty string if none do.
+
+    >>> settings_that_differ({"partitions": "256"}, {"partitions": "64"})
+    'partitions is 256 here and 64 there'
+    """
+    names = sorted({*ours, *theirs})
+    return ", ".join(
+        f"{name} is {ours.get(name, 'not set')} here and {theirs.get(name, 'not set')} there"
+        for name in names
+        if ours.get(name) != theirs.get(name)
+    )
+
+
+def _other_settings(view: View, tuning: Tuning, join: Join) -> str:
+    differ = settings_that_differ(tuning.settings, join.settings)
+    return f"this cluster was born with other settings: {differ}. Give the node the same settings" if differ else ""
+
+
+def _name_in_use(view: View, tuning: Tuning, join: Join) -> str:
+    name, address = join.joiner.node_id, join.joiner.address
+    holder = view.me if name == view.me.node_id else view.others.get(name)
+    if holder is None or holder.address == address or not holder.status.is_live:
+        return ""
+    return (
+        f"{name} is already a member, at {holder.address}, and not known to be dead. "
+        f"Give this node another name; if it has moved, it is let in once the old one is found dead"
+    )
+
+
+def _list_full(view: View, tuning: Tuning, join: Join) -> str:
+    full = len(view.others) + 1 >= tuning.members_max and join.joiner.node_id not in view.others
+    return f"the cluster has {tuning.members_max} members, and no room for more" if full else ""
+
+
+OTHER_CLUSTER = (
+    "they belong to two clusters of the same name, and share no executions. Either one of them was founded by mistake, with "
+    "--bootstrap on a new disk, or this folder is in the wrong place. Nothing was touched. See which of the two has your "
+    "executions (durable list); a node of the other can join it on an empty folder, without --bootstrap"
+)
+FINAL, NOT_YET = True, False
+_Row: TypeAlias = tuple[Callable[["View", "Tuning", Join], str], bool]
+
+ADMISSION: tuple[_Row, ...] = (
+    (_other_settings, FINAL),
+    (_name_in_use, NOT_YET),
+    (_list_full, NOT_YET),
+)
+"""The admission checks in order: a function that returns a reason to refuse, and whether that refusal is final."""
+
+
+def refusal(view: View, tuning: Tuning, join: Join) -> Refused | None:
+    """Return the refusal for a joiner, or None if it is admitted."""
+    for find_reason, final in ADMISSION:
+        if why := find_reason(view, tuning, join):
+            return Refused(join.sequence, why, final)
+    return None
+
+
+class Seeds:
+    """The seeds that have not answered yet."""
+
+    def __init__(self, interval_s: float, pause_max_s: float) -> None:
+        self._interval_s = interval_s
+        self._pause_max_s = pause_max_s
+        self._pause_s = interval_s
+        """The delay before the next attempt."""
+        self._waiting: dict[NodeAddress, int] = {}
+        """The sequence number of the latest Join sent to each seed."""
+
+    def __bool__(self) -> bool:
+        return bool(self._waiting)
+
+    def ask(self, seeds: Sequence[NodeAddress]) -> None:
+        """Start over with these seeds. Raises `ValueError` if there are more than 64."""
+        if len(seeds) > SEEDS_MAX:
+            raise ValueError(f"{len(seeds)} seeds are too many: a few suffice, {SEEDS_MAX} is the limit")
+        self._waiting = dict.fromkeys(seeds, 0)
+        self._pause_s = self._interval_s
+
+    def attempt(self, next_sequence: Callable[[], int]) -> list[tuple[NodeAddress, int]]:
+        """Return the seeds to ask now, each with a fresh sequence number."""
+        for seed in self._waiting:
+            self._waiting[seed] = next_sequence()
+        return list(self._waiting.items())
+
+    def next_pause_s(self) -> float:
+        """How long to wait before asking again. The delay doubles each time."""
+        pause_s = self._pause_s
+        self._pause_s = min(2 * pause_s, self._pause_max_s)
+        return pause_s
+
+    def answered(self, sequence: int) -> bool:
+        """Stop asking the seed that has answered. Returns False if no seed was sent this sequence number."""
+        for seed, asked in self._waiting.items():
+            if asked == sequence:
+                del self._waiting[seed]
+                return True
+        return False
+
+    def asked(self, sequence: int) -> bool:
+        """Whether this sequence number was sent to a seed that has not admitted us yet."""
+        return sequence in self._waiting.values()

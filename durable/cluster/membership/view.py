@@ -1,0 +1,256 @@
+"""One member's beliefs: the member list, the tombstones, the suspicions, and its own claim, which only it may raise.
+
+**Why it exists.** Every claim goes through `hear`, whichever message carried it, so beliefs change in one place.
+
+**How it works.** A claim is filtered through `HEARD` and compared by `SUPERSEDES` (`member`). The next step depends on its
+status:
+
+===========  ======================================================================================================
+recorded as  what else happens
+===========  ======================================================================================================
+ALIVE        any suspicion ends; a newcomer gets a random place in the probe order
+SUSPECT      a suspicion starts, and ends in DEAD if it times out; confirmations by other accusers are gossiped too
+DEAD         the member leaves the probe order, and after ``dead_timeout_s`` a tombstone replaces it
+LEFT         the same as for DEAD
+===========  ======================================================================================================
+
+`OWN_NAME` decides what to do with a claim about this member itself. Every change is gossiped, and reported as a `MemberChanged`.
+
+**Limits.** A tombstone keeps the last claim about a former member, so that old rumours cannot bring it back, and its
+address, so that it can be tried again. Beyond ``members_max`` tombstones the oldest is dropped, and a rumour about that
+member would then be believed until its suspicion timed out.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from durable.cluster.membership.effects import Effect, MemberChanged
+from durable.cluster.membership.health import Evidence, LocalHealth
+from durable.cluster.membership.member import Claim, Member, MemberStatus, NodeId, as_heard, rank, supersedes
+from durable.cluster.membership.suspicion import Suspicion, confirmations_wanted
+
+if TYPE_CHECKING:
+    from collections import Counter
+
+    from durable.cluster.membership.gossip import GossipQueue
+    from durable.cluster.membership.probe_order import ProbeOrder
+    from durable.cluster.membership.timers import Timers
+    from durable.cluster.membership.tuning import Tuning
+
+LATER_LIFE, THIS_LIFE = "a later boot", "this boot"
+HERE, ELSEWHERE = "at my address", "at another address"
+
+
+class Own(Enum):
+    """How a member responds to a claim about its own name."""
+
+    REFUTE = "raise the incarnation above the claim's"
+    OUTLIVE = "raise the boot number above the claim's"
+    GIVE_WAY = "stop: another process runs under this name"
+
+
+OWN_NAME: dict[tuple[str, str, bool], Own] = {
+    # (which life the claim is about, at which address, whether it is believed live): the response
+    (THIS_LIFE, HERE, True): Own.REFUTE,
+    (THIS_LIFE, HERE, False): Own.REFUTE,
+    (THIS_LIFE, ELSEWHERE, True): Own.GIVE_WAY,
+    (THIS_LIFE, ELSEWHERE, False): Own.OUTLIVE,
+    # This was our predecessor, and the clock has gone back since. We may raise the boot number.
+    (LATER_LIFE, HERE, True): Own.OUTLIVE,
+    (LATER_LIFE, HERE, False): Own.OUTLIVE,
+    (LATER_LIFE, ELSEWHERE, True): Own.GIVE_WAY,
+    (LATER_LIFE, ELSEWHERE, False): Own.OUTLIVE,
+}
+"""Only claims that outrank our own get this far; lesser ones are old news."""
+
+SUSPECT, REAP = "suspect", "reap"
+GOSSIP = ("gossip", "")
+
+
+class View:
+    """The beliefs of ``me``. The timers, the queue, the health and the effects are shared with `Swim`, which
+    owns the sending.
+    """
+
+    def __init__(
+        self,
+        me: Claim,
+        tuning: Tuning,
+        timers: Timers,
+        queue: GossipQueue,
+        order: ProbeOrder,
+        health: LocalHealth,
+        effects: list[Effect],
+        dropped: Counter[str],
+    ) -> None:
+        self.me = me
+        """This member's current claim about itself."""
+        self.others: dict[NodeId, Member] = {}
+        """The rest of the member list, including members that died or left within ``dead_timeout_s``."""
+        self.changes = 0
+        """Counts the changes to ``me`` and ``others``."""
+        self.tombstones: dict[NodeId, Member] = {}
+        """The members that have been removed from the list, oldest first."""
+        self.live = 1
+        """How many members are ALIVE or SUSPECT, including this one."""
+        self.displaced_by: Claim | None = None
+        """The claim of another process that has taken our name, if any."""
+        self.cluster_id = b""
+        """The id of the cluster whose journals this member keeps; empty until it belongs to one."""
+        self._suspicions: dict[NodeId, Suspicion] = {}
+        """One entry for each member whose status is SUSPECT."""
+        self._tuning = tuning
+        self._timers = timers
+        self._queue = queue
+        self._order = order
+        self._health = health
+        self._effects = effects
+        self._dropped = dropped
+
+    def known(self, node_id: NodeId) -> Member | None:
+        """The last belief about another member: in the list, or on its tombstone."""
+        return self.others.get(node_id) or self.tombstones.get(node_id)
+
+    def live_members(self) -> list[Member]:
+        """The other members that are ALIVE or SUSPECT, in the order in which they were added."""
+        return [member for member in self.others.values() if member.status.is_live]
+
+    def claims(self) -> tuple[Claim, ...]:
+        """The whole list as claims, this member first: what a JoinAck or an Exchange carries."""
+        return (self.me, *(self.claim_about(member) for member in self.others.values()))
+
+    def claim_about(self, member: Member) -> Claim:
+        """Express our belief about a member as a claim. A suspicion names its first accuser: passing it on is not confirming it."""
+        origin = self.me.node_id
+        if member.status is MemberStatus.LEFT:
+            origin = member.node_id
+        elif member.node_id in self._suspicions:
+            origin = self._suspicions[member.node_id].accusers[0]
+        return Claim(member.node_id, member.address, member.boot, member.incarnation, member.status, origin)
+
+    def hear(self, now: float, claim: Claim) -> None:
+        """Merge a claim, keeping the greater of it and what is already known."""
+        if claim.node_id == self.me.node_id:
+            self._hear_of_myself(now, claim)
+            return
+        entered = as_heard(claim)
+        if entered is None:
+            return
+        known = self.known(claim.node_id)
+        if known is None or supersedes(entered, known):
+            self._enter(now, entered)
+        elif entered.status is MemberStatus.SUSPECT and rank(entered) == rank(known):
+            self._confirm(entered)
+
+    def accuse(self, now: float, probed: Member) -> None:
+        """Suspect a member that has failed our probe. ``probed`` is its state at the ping, so a later refutation still wins."""
+        self.hear(now, self._about(probed, MemberStatus.SUSPECT))
+
+    def last_call(self, now: float, node_id: NodeId) -> bool:
+        """Handle an expired suspicion. Returns True if the suspect gets one more ping and gossip tick, False if it is dead."""
+        suspicion = self._suspicions[node_id]
+        if not suspicion.last_call(now + self._tuning.gossip_tick_s):
+            return False
+        self._timers.set((SUSPECT, node_id), suspicion.deadline)
+        return True
+
+    def bury(self, now: float, node_id: NodeId) -> None:
+        """Declare a suspect dead. This is the only way in which a member becomes DEAD in this view."""
+        self._enter(now, self._about(self.others[node_id], MemberStatus.DEAD))
+
+    def reap(self, now: float, node_id: NodeId) -> None:
+        """Replace a member with a tombstone, ``dead_timeout_s`` after it died or left."""
+        self.tombstones[node_id] = self.others.pop(node_id)
+        self.changes += 1
+        while len(self.tombstones) > self._tuning.members_max:
+            del self.tombstones[next(iter(self.tombstones))]
+
+    def leave(self) -> None:
+        """Claim LEFT for this member itself."""
+        self.me = replace(self.me, status=MemberStatus.LEFT)
+        self.changes += 1
+        self._queue.add(self.me)
+
+    def slept(self, slept_s: float, not_before: float) -> None:
+        """Discount this member's own stall from every suspicion. None of them expires before ``not_before``."""
+        for node_id, suspicion in self._suspicions.items():
+            suspicion.forgive(slept_s, not_before)
+            self._timers.set((SUSPECT, node_id), suspicion.deadline)
+
+    def _about(self, member: Member, status: MemberStatus) -> Claim:
+        return Claim(member.node_id, member.address, member.boot, member.incarnation, status, self.me.node_id)
+
+    def _enter(self, now: float, claim: Claim) -> None:
+        """Believe a claim that superseded what was known."""
+        before = self.others.get(claim.node_id)
+        if before is None and len(self.others) + 1 >= self._tuning.members_max:
+            self._dropped["list full"] += 1
+            return
+        self._forget_suspicion(claim.node_id)
+        self._timers.cancel((REAP, claim.node_id))
+        self.tombstones.pop(claim.node_id, None)
+        changed = before is None or (before.status, before.boot, before.address) != (
+            claim.status,
+            claim.boot,
+            claim.address,
+        )
+        since = now if changed or before is None else before.since
+        member = Member(claim.node_id, claim.address, claim.status, claim.incarnation, claim.boot, since)
+        self.others[claim.node_id] = member
+        self.changes += 1
+        self._count(before, member)
+        if claim.status is MemberStatus.SUSPECT:
+            self._suspect(now, claim)
+        elif not claim.status.is_live:
+            self._timers.set((REAP, claim.node_id), now + self._tuning.dead_timeout_s)
+        self._queue.add(claim)
+        if changed:
+            self._effects.append(MemberChanged(member, before.status if before else None))
+
+    def _count(self, before: Member | None, member: Member) -> None:
+        was_live = before is not None and before.status.is_live
+        if member.status.is_live and not was_live:
+            self.live += 1
+            self._order.insert(member.node_id)
+        elif was_live and not member.status.is_live:
+            self.live -= 1
+            self._order.remove(member.node_id)
+
+    def _suspect(self, now: float, claim: Claim) -> None:
+        wanted = confirmations_wanted(self.live) if self._tuning.lifeguard else 0
+        suspicion = Suspicion(now, claim.origin, wanted, self._tuning.suspect_timeout_s)
+        self._suspicions[claim.node_id] = suspicion
+        self._timers.set((SUSPECT, claim.node_id), suspicion.deadline)
+
+    def _confirm(self, claim: Claim) -> None:
+        suspicion = self._suspicions.get(claim.node_id)
+        if suspicion is not None and suspicion.confirm(claim.origin):
+            self._timers.set((SUSPECT, claim.node_id), suspicion.deadline)
+            self._queue.add(claim)
+
+    def _forget_suspicion(self, node_id: NodeId) -> None:
+        if self._suspicions.pop(node_id, None) is not None:
+            self._timers.cancel((SUSPECT, node_id))
+
+    def _hear_of_myself(self, now: float, claim: Claim) -> None:
+        if not supersedes(claim, self.me) or (claim.boot == self.me.boot and self.me.status is MemberStatus.LEFT):
+            return
+        life = LATER_LIFE if claim.boot > self.me.boot else THIS_LIFE
+        where = HERE if claim.address == self.me.address else ELSEWHERE
+        match OWN_NAME[life, where, claim.status.is_live]:
+            case Own.GIVE_WAY:
+                self.displaced_by = claim
+                return
+            case Own.OUTLIVE:
+                self.me = replace(self.me, boot=claim.boot + 1, incarnation=0)
+            case Own.REFUTE:
+                self.me = replace(self.me, incarnation=claim.incarnation + 1)
+                self._health.record(Evidence.REFUTED)
+        self.changes += 1
+        self._queue.add(self.me)
+        # Gossip at once, because the accuser's timer may be about to expire.
+        self._timers.set(GOSSIP, now)

@@ -1,0 +1,451 @@
+"""`Host`: the part of a node that keeps journals and runs workflows: one log, one engine, one desk.
+
+**How it works.** Three parts that don't know each other meet here. The `ReplicatedLog` says which partitions this node owns. The
+`Engine`, the same as on a single node, runs exactly those, and waits for the log. The `RemoteDesk` answers requests about any
+execution: locally if this node owns it, otherwise through its owner.
+
+==================  ==================================================================================================
+what happens        what follows
+==================  ==================================================================================================
+a partition won     the engine adopts it: replays what was unfinished, arms its timers, carries its envelopes
+a partition lost    the engine drops it at once, and discards late results of its functions
+a roster decided    its voters that seem alive are put on the ring
+an envelope leaves  it goes to the owner of its receiver's partition, until somebody has it durably
+==================  ==================================================================================================
+
+**Limits.** There are always 256 partitions, because a store's keys are laid out for that number. ``value_bytes_max`` is bounded by
+what a link can carry.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from durable.address import NodeAddress
+from durable.client.requests import SLICE_S, Post, Request
+from durable.cluster.admin import Copies, Report
+from durable.cluster.config import ClusterConfig
+from durable.cluster.departures import Departures
+from durable.cluster.events import EventStream
+from durable.cluster.founding import WITNESS_ALONE
+from durable.cluster.identity import STORE_ID_BYTES, claim, notice_copy, release, store_id
+from durable.cluster.known_peers import KEY, Remembered
+from durable.cluster.membership.joining import settings_that_differ
+from durable.cluster.membership.member import Member, NodeId
+from durable.cluster.peer_reports import PeerReports
+from durable.cluster.remote_desk import RemoteDesk
+from durable.cluster.replicated_log import ReplicatedLog
+from durable.cluster.replication import lag
+from durable.cluster.replication.disk_rows import PREFIX
+from durable.cluster.replication.messages import Epoch, Roster
+from durable.cluster.replication.node_replicas import Replication
+from durable.cluster.replication.voter_status import Role
+from durable.cluster.routing.partitions import PartitionRing
+from durable.cluster.routing.router import Router
+from durable.cluster.stale_disk import Stamps
+from durable.errors import (
+    ClusterError,
+    JoinRejected,
+    NoQuorum,
+    NotOwner,
+    ProtocolError,
+    StoreCorrupted,
+    StoreError,
+    StoreFull,
+    Unreachable,
+)
+from durable.journal.entries import Envelope, Failure, StatusRow
+from durable.journal.keys import PARTITIONS, STORE_ID
+from durable.net.rpc.endpoints import RpcClient, RpcServer
+from durable.net.rpc.frames import ANSWER, REPLICATION, REQUEST
+from durable.net.rpc.peers import Peers
+from durable.ports import Batch, Clock, Entropy, Link, Transport
+from durable.runtime.config import NodeConfig
+from durable.runtime.engine import Engine
+from durable.runtime.local_desk import LocalDesk
+from durable.runtime.schedule_registration import Declarer
+from durable.storage.diskstore import on_disk
+from durable.storage.folder import distrust
+from durable.storage.node import NodeStorage
+from durable.storage.syncer import Syncs
+from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
+
+log = logging.getLogger("durable")
+GRACE_S = 1.0
+
+
+class Host:
+    """The log, the engine and the desk of one node. It must be made on the event loop.
+
+    Args:
+        config, node_config: the settings of the node, and of its engine.
+        storage: the node's store.
+        transport, clock, entropy, syncer: the ports.
+        addresses: where each known member listens; the node keeps it up to date.
+        ring: the node's ring, which the router reads.
+        life: a number that no earlier start of this node had.
+    """
+
+    ran_alone: bool
+    """Whether the store was used without a cluster. Such a node ignores other clusters, whose copies would overwrite its rows."""
+    owned_now: dict[int, int]
+    """The partitions that the engine runs, each with the counter of its epoch."""
+    streams: list[EventStream[dict[int, int]]]
+    """The listeners that are told when ``owned_now`` changes."""
+    peers: Peers
+    """The links that this node has dialled. Replication and requests share them."""
+    remembered: Remembered
+    """The members' addresses, kept on disk for the next start."""
+    core: Replication
+    """The replication protocol. It decides, and ``log`` carries out its effects."""
+    log: ReplicatedLog
+    """Makes the engine's batches durable at a majority."""
+    pulses: PeerReports
+    """What this node knows of its peers' links, clocks, versions and disks."""
+    departures: Departures
+    """Stops this node, lets it leave, or removes another."""
+    engine: Engine
+    """Runs the workflows of the owned partitions."""
+    router: Router
+    """Guesses the owner of each partition."""
+    calls: RpcClient
+    """Sends requests to other nodes."""
+    server: RpcServer
+    """Answers the requests of other nodes and of clients."""
+    desk: RemoteDesk
+    """Answers this process's own requests, here or through ``calls``."""
+    on_roster: Callable[[], None]
+    """Called when a new roster is known."""
+    on_failed: Callable[[BaseException], None]
+    """Called when the disk has failed, and the node has to end."""
+
+    def __init__(
+        self,
+        config: ClusterConfig,
+        node_config: NodeConfig,
+        storage: NodeStorage,
+        *,
+        transport: Transport,
+        clock: Clock,
+        entropy: Entropy,
+        syncer: Syncs,
+        addresses: Mapping[NodeId, NodeAddress],
+        ring: PartitionRing,
+        life: int,
+    ) -> None:
+        if 2 * node_config.value_bytes_max > ReplicatedLog.batch_bytes_max:  # a message is in the journal and in the outbox
+            most = ReplicatedLog.batch_bytes_max // 2
+            raise ValueError(f"value_bytes_max is {node_config.value_bytes_max:,}; in a cluster it is {most:,} at most")
+        self._me = NodeId(config.node_id)
+        self._is_witness = config.witness
+        self._addresses = addresses
+        self._entropy = entropy
+        self._dropped = transport.dropped
+        self.ran_alone = storage.is_single()
+        self.streams, self.owned_now = [], {}
+        self.peers = Peers(transport)
+        self.remembered = Remembered(self._me, storage.store.get(KEY), self._keep)
+        self.core = Replication(
+            self._me,
+            store_id(storage.store, entropy),
+            tuning=config.replication(),
+            random=Random(int.from_bytes(entropy.random_bytes(16), "big")),
+            rows=storage.store.scan(PREFIX),
+            witness=config.witness,
+            busy=lambda: self.engine.busy(),
+            now=asyncio.get_running_loop().time(),
+        )
+        if self.core.roster is not None:
+            differ = settings_that_differ(config.replication().settings, self.core.roster.settings)
+            if differ:
+                raise JoinRejected(f"the cluster of this folder was born with other settings: {differ}. Give the node the same")
+        claim(storage.store, self.core)
+        notice_copy(storage.store, self.core)
+        stamps = Stamps(storage.store, self.core.home.store_id, life)
+        self.pulses = PeerReports(self.core, stamps, clock, self._link_to, self._set_back)
+        self.log = ReplicatedLog(self.core, storage.store, syncer, self._post, self, self.pulses)
+        self.departures = Departures(self.log, self.pulses)
+        self.engine = Engine(storage, node_config, self.log, clock, entropy, courier=self, elsewhere=self._elsewhere)
+        self._open_desks(config, ring)
+        self._declarer = Declarer(self.desk.ask, lambda: self.engine) if node_config.declare_schedules else None
+        if store := on_disk(storage.store):
+            store.on_sync_failed = lambda error: self._distrust(store.folder, entropy, error)
+        self.on_roster = lambda: None
+        self.on_failed = lambda error: None
+
+    def _open_desks(self, config: ClusterConfig, ring: PartitionRing) -> None:
+        self.router = Router(ring, self._me)
+        self.calls = RpcClient(self.peers)
+        local = LocalDesk(self.engine)
+        self.desk = RemoteDesk(
+            self.router,
+            self.calls,
+            self._addresses.get,
+            self._entropy,
+            local=local,
+            copy=self._final,
+            rpc_timeout_s=config.rpc_timeout,
+            replicas=config.replicas,
+            owners=self.owners,
+        )
+        self.engine.retention.start(local.ask, self.desk.ask)
+        self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final, relay=self._relay)
+
+    # Events from the transport
+
+    def frame(self, link: Link, data: bytes) -> None:
+        """Dispatch a frame by its first byte."""
+        kind = data[:1]
+        if kind == REPLICATION:
+            self._replication(data)
+        elif kind == REQUEST:
+            self.server.frame(link, data[1:])
+        elif kind == ANSWER:
+            self.calls.frame(link, data[1:])
+        else:
+            self._dropped["unknown frame"] += 1
+
+    def link_lost(self, link: Link) -> None:
+        self.peers.link_lost(link)
+        self.calls.link_lost(link)
+        self.server.link_lost(link)
+
+    def bootstrap(self) -> None:
+        """Found a cluster of this node alone. Raises `ClusterError` for a witness."""
+        if not self.core.home.electable and self.core.roster is None:
+            raise ClusterError(WITNESS_ALONE)
+        self.log.tell(self.core.bootstrap)
+
+    def _replication(self, data: bytes) -> None:
+        if self.ran_alone and self.core.roster is None:
+            self._dropped["it ran alone"] += 1
+            return
+        length = int.from_bytes(data[1:2])
+        sender = NodeId("")
+        try:
+            sender = NodeId(data[2 : 2 + length].decode())
+            self.log.receive(sender, data[2 + length :])
+        except (ProtocolError, UnicodeDecodeError) as error:
+            self._dropped["unreadable"] += 1
+            self.pulses.unreadable(sender, str(error))
+
+    async def _relay(self, to: NodeAddress, request: Request[Any]) -> Any:
+        """Pass a client's request on to a member that has no room for the client."""
+        if to not in self._addresses.values():
+            raise Unreachable(f"{self._me} knows no member at {to}. Nothing was sent")
+        return await self.calls.call(to, request, self.desk.rpc_timeout_s + SLICE_S)
+
+    def _link_to(self, node: NodeId) -> Link | None:
+        address = self._addresses.get(node)
+        return None if address is None else self.peers.open_link(address)
+
+    def _post(self, to: NodeId, frame: bytes) -> bool:
+        address = self._addresses.get(to)
+        if address is None:
+            self._dropped["not sent: unknown member"] += 1
+            return False
+        name = self._me.encode()
+        return self.peers.send(address, REPLICATION + bytes([len(name)]) + name + frame)
+
+    # Events from membership
+
+    def seen(self, member: Member) -> None:
+        """Pass on a change in a member's status."""
+        if member.node_id != self._me:
+            if not member.status.is_live:
+                self.calls.gone(member.address)
+            elif not self.core.home.is_live(member.node_id):
+                self.pulses.came_alive(member.node_id)
+                self.core.withdraw(member.node_id)  # an order to remove it was meant for a dead node
+            self.log.seen(member.node_id, member.status.is_live)
+
+    # Events from the log
+
+    def owned(self, partition: int, epoch: Epoch) -> None:
+        self.router.learn(partition, self._me, epoch[0])
+        self.owned_now[partition] = epoch[0]
+        self.engine.adopt(partition, epoch[0])
+        self._tell()
+
+    def lost(self, partition: int, why: ClusterError) -> None:
+        self.owned_now.pop(partition, None)
+        self.engine.drop(partition, why)
+        if isinstance(why, NotOwner) and why.owner is not None:
+            self.router.learn(partition, NodeId(why.owner), why.epoch)
+        self._tell()
+
+    def roster_changed(self, roster: Roster) -> None:
+        log.info("%s knows roster %d, with the voters %s", self._me, roster.version, ", ".join(roster.voters))
+        self.on_roster()
+
+    def failed(self, error: BaseException) -> None:
+        """The disk has failed: stop the engine, and give up every partition. Acknowledged writes are safe on other nodes."""
+        self.engine.fail(error)
+        self.owned_now.clear()
+        self._tell()
+        self.on_failed(error)
+
+    def _distrust(self, folder: Path, entropy: Entropy, error: StoreError) -> None:
+        """R7, across a restart. After a failed fsync, acknowledged rows in the same pages may be gone too, and a storage engine
+        can't tell a truncated log from a complete one. So the folder gets a new id, and the node comes back as if it had a new
+        disk.
+
+        A failed *write* or a full disk doesn't damage what was already durable, and leaves no mark: three disks that fill up at
+        once must not cost a cluster its majority. Nor is the only voter marked, because no other node could fill it.
+        """
+        roster = self.core.roster
+        if isinstance(error, StoreFull) or roster is None or list(roster.voters) == [self._me]:
+            return
+        lacks = f"{self._me}: after the failed fsync {folder} may lack what this node acknowledged"
+        try:
+            mark = distrust(folder, entropy.random_bytes(STORE_ID_BYTES), str(error))
+        except OSError as refused:
+            log.critical(
+                "%s, and it does not take the mark that says so (%s). Do not start a node on it again: an empty folder is filled "
+                "from the others",
+                lacks,
+                refused,
+            )
+        else:
+            log.critical(
+                "%s. It is marked (%s): started again, the node votes only when the others have filled it. If they are lost, and "
+                "this copy is the best there is, delete the mark",
+                lacks,
+                mark,
+            )
+
+    def _set_back(self, peer: NodeId, its_roster_version: int) -> None:
+        """R7. A peer has proved that this disk once held more. Give the disk a new id, and stop the node: raises `StoreError`."""
+        store, new_id = self.engine.storage.store, self._entropy.random_bytes(STORE_ID_BYTES)
+        what = (
+            f"the store of {self._me} holds less than it had acknowledged to {peer}: it was restored from a backup, or cloned, or "
+            "its disk has lost writes"
+        )
+        if list(self.voters) == [self._me] and its_roster_version <= self.core.hello.roster_version:
+            log.critical("%s. It carries on, because it knows no other voter that could fill it", what)
+            return
+        if disk := on_disk(store):
+            try:
+                distrust(disk.folder, new_id, what)
+            except OSError as error:
+                raise StoreCorrupted(f"{what}. It could not be marked ({error}): start the node on an empty folder") from error
+        else:
+            store.write([(STORE_ID, new_id)])
+            store.sync()
+        raise StoreCorrupted(
+            f"{what}. It must not vote, and is marked as distrusted. Start the node again: it votes when the others have filled it"
+        )
+
+    def _tell(self) -> None:
+        """Give each listener the current ownership. A slow listener skips the states in between."""
+        for stream in self.streams:
+            stream.put_latest(dict(self.owned_now))
+
+    # Incoming requests
+
+    def owners(self) -> list[tuple[int, str, int]]:
+        """Return (partition, owner, epoch) for every partition that can have an owner now, as far as this node knows."""
+        found = []
+        for partition in range(PARTITIONS):
+            owner, epoch = self.core.owner(partition)
+            if owner is not None and not isinstance(self.core.error(partition), NoQuorum):
+                found.append((partition, str(owner), epoch[0]))
+        return found
+
+    def _final(self, workflow_id: str) -> StatusRow | None:
+        return self.engine.storage.final(workflow_id, self.engine.clock.now_ms())
+
+    def _keep(self, rows: Batch) -> None:
+        self.core.home.persist(rows)
+        self.log.tell(self.core.tick)
+
+    @property
+    def cluster_id(self) -> bytes:
+        """The random id that the cluster got when it was founded; empty until this node has a roster."""
+        return self.core.roster.cluster_id if self.core.roster is not None else b""
+
+    @property
+    def voters(self) -> Collection[NodeId]:
+        """The names in the roster; empty until there is one."""
+        return self.core.roster.voters if self.core.roster is not None else ()
+
+    def on_ring(self, live: dict[NodeId, None]) -> dict[NodeId, None]:
+        """Return the live voters that may own, or else the live witnesses. Without a roster, return all live members."""
+        voters = {node: None for node in live if node in (self.voters or live)}
+        return {node: None for node in voters if node not in self.core.home.witnesses} or voters
+
+    def standing(self, members: Iterable[Member]) -> tuple[dict[NodeId, Role], Copies]:
+        """Return the role of every member and voter, and the counts of this node's own copies."""
+        named = dict.fromkeys([*(one.node_id for one in members), *self.voters])
+        owned, complete, lacking = self.core.copies
+        if self.core.roster is None:
+            lacking = self.core.tuning.partitions  # any of them may turn out to be its share
+        lagging = len(lag.adrift(self.core, asyncio.get_running_loop().time()))
+        return {node: self.core.role(node) for node in named}, Copies(owned, complete - lagging, lacking, lagging)
+
+    def is_last_voter(self) -> bool:
+        """Whether the cluster has shrunk to this node alone."""
+        roster = self.core.roster
+        return roster is not None and roster.version > 1 and list(roster.voters) == [self._me]
+
+    def report(self) -> Report:
+        """Return what this node knows of its copies and its peers."""
+        core, now = self.core, asyncio.get_running_loop().time()
+        everybody = {node: self.pulses.contact(node) for node in core.home.live if node != self._me}
+        contacts = {node: one for node, one in everybody.items() if one.unreadable or core.role(node) is not Role.MEMBER}
+        heard = [self._me, *(node for node, one in contacts.items() if not one.silent_s)]
+        votes = {node for node in heard if core.role(node) is not Role.NEW_DISK}
+        sets = enumerate(map(core.replica_set, range(core.tuning.partitions)))
+        buried = [node for node in self.voters if node in self._addresses and not core.home.is_live(node)]
+        return Report(
+            replicas=core.tuning.replicas,
+            roster=core.roster.version if core.roster is not None else 0,
+            owned=lag.of_owned(core, now),
+            adrift=lag.adrift(core, now),
+            no_majority=[partition for partition, nodes in sets if nodes and 2 * len(votes.intersection(nodes)) <= len(nodes)],
+            contacts=contacts,
+            tcp_only=[self._addresses[node] for node in buried if not self.pulses.contact(node).silent_s],
+            hung_s=self.log.hung_s(),
+            has_workflows=None if self._is_witness else bool(REGISTRY.workflows.keys() - {SCHEDULE_WORKFLOW}),
+            unknown_workflows=self.engine.late_code.unknown(),
+        )
+
+    async def carry(self, envelope: Envelope) -> Failure | None:
+        """Deliver an envelope to its receiver's owner. Raises `ClusterError` if it has to be tried again."""
+        return await self.desk.ask(Post(envelope))
+
+    def _elsewhere(self, partition: int) -> ClusterError:
+        return self.core.error(partition)
+
+    # The end
+
+    async def leave(self, within_s: float | None) -> None:
+        """Leave the roster (`Departures.leave`). If that succeeds, the folder is free for a node of another name."""
+        if await self.departures.leave(within_s):
+            log.info("%s has left the cluster: other nodes hold all that it held", self._me)
+            with suppress(StoreError):  # then the folder keeps its name
+                release(self.engine.storage.store)
+
+    async def close(self) -> None:
+        """Stop. Accepted work continues on other nodes, or here after a restart.
+
+        Batches in flight have `GRACE_S` to be committed.
+        """
+        if self._declarer is not None:
+            await self._declarer.close(GRACE_S)
+        await self.server.close()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(GRACE_S):
+                await self.engine.batches.drained()
+        for partition in list(self.owned_now):
+            self.engine.drop(partition, NotOwner(partition))
+        await self.engine.close()
+        await self.log.close()
+        self.calls.end("this node is closed. What was submitted goes on elsewhere; what was under way may have been done")
+        await self.peers.close()

@@ -1,0 +1,171 @@
+"""`PeerReports`: what nodes tell each other about themselves, so that an operator can be told what is wrong.
+
+**Why it exists.** Gossip travels over UDP, and says only that a process is alive. Journals travel over TCP. A member can be ALIVE
+while no journal reaches it, its clock is an hour fast, or its disk is last night's backup.
+
+**How it works.** A `PeerReport` rides in the `Hello` of a frame that is sent anyway: the first frame on each link, and about one in
+each gossip interval after that. After a start, every frame has one until the peer has a stamp of the new life (`stale_disk`). Older
+nodes skip the field, and send none.
+
+**Clocks.** A pulse that is delayed makes its sender's clock look slow, never fast. So each node measures only how far the other is
+*ahead*, and tells it. A slow network or a paused process can't cause a false alarm.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import msgspec
+
+import durable
+from durable.cluster.admin import OLDER, Contact
+from durable.cluster.membership.member import NodeId
+from durable.cluster.replication.lag import LATE_INTERVALS, being_copied
+from durable.cluster.replication.messages import Hello
+from durable.cluster.replication.node_replicas import Replication
+from durable.cluster.stale_disk import Stamp, Stamps
+from durable.errors import ProtocolError
+from durable.ports import Clock, Link
+
+PEERS_MAX = 4_096
+
+
+class PeerReport(msgspec.Struct, frozen=True, array_like=True):
+    """What one node tells one peer. Later versions may add fields at the end."""
+
+    version: str
+    now_ms: int
+    your_lead_ms: int
+    """Your clock is at least this far ahead of mine."""
+    stamp: Stamp
+    your_stamp: Stamp | None
+    """The latest that I have of your disk."""
+    checked: Stamp | None
+    """The last ``your_stamp`` that you sent me. My disk holds what it stands for."""
+    copying: int
+    """How many of my partitions are still being copied to new members. Only counted for a peer that may be leaving."""
+
+
+_decode = msgspec.msgpack.Decoder(PeerReport).decode
+
+
+@dataclass(slots=True)
+class _Peer:
+    heard_at: float
+    """When its last frame arrived, or when it came alive if that was later."""
+    pulse: PeerReport | None = None
+    version: str = ""
+    """Empty until it has been heard."""
+    lead_ms: int = 0
+    """Its clock is at least this far ahead of ours."""
+    unreadable: str = ""
+    """Why its last frame could not be read; empty if it could."""
+    due_at: float = 0.0
+    link: Link | None = None
+    """The link that carried our last pulse."""
+
+
+class PeerReports:
+    """The pulses of one node.
+
+    Args:
+        core, stamps, clock: the node's own.
+        link_to: returns the open link to a member, if there is one.
+        set_back: called with the peer whose stamp proves that this disk was set back, and the version of that peer's roster. It
+            raises to stop the node.
+    """
+
+    def __init__(
+        self,
+        core: Replication,
+        stamps: Stamps,
+        clock: Clock,
+        link_to: Callable[[NodeId], Link | None],
+        set_back: Callable[[NodeId, int], None],
+    ) -> None:
+        self.stamps = stamps
+        self._core = core
+        self._clock = clock
+        self._link_to = link_to
+        self._set_back = set_back
+        self._loop = asyncio.get_running_loop()
+        self._peers: dict[NodeId, _Peer] = {}
+        self._late_s = LATE_INTERVALS * core.tuning.gossip_interval_s
+        self._heard_since = self._heard_at = self._loop.time()
+        """When the first and the last frame arrived, of the latest run of frames without a gap of ``_late_s``."""
+
+    def due(self, to: NodeId, synced_mark: int) -> bytes:
+        """Return the pulse for the next frame to a peer; empty if none is due."""
+        home, peer, link = self._core.home, self._peer(to), self._link_to(to)
+        is_urgent = peer.pulse is not None and not self.stamps.is_of_this_life(peer.pulse.your_stamp) and self._core.voter
+        if link is not None and link is peer.link and home.now < peer.due_at and not is_urgent:
+            return b""
+        peer.link, peer.due_at = link, home.now + home.tuning.gossip_interval_s / 2
+        pulse = PeerReport(
+            version=durable.__version__,
+            now_ms=self._clock.now_ms(),
+            your_lead_ms=peer.lead_ms,
+            stamp=self.stamps.own(synced_mark),
+            your_stamp=self.stamps.of_peers.get(to),
+            checked=peer.pulse.your_stamp if peer.pulse is not None else None,
+            copying=being_copied(self._core) if to in home.unelectable else 0,
+        )
+        return msgspec.msgpack.encode(pulse)
+
+    def heard(self, now: float, sender: NodeId, hello: Hello) -> None:
+        """Take note of a frame, and of its pulse if it has one. Raises `ProtocolError`, `StoreError`."""
+        peer = self._peer(sender)
+        peer.heard_at, peer.unreadable = now, ""
+        if now - self._heard_at > self._late_s:
+            self._heard_since = now
+        self._heard_at = now
+        if not hello.pulse:
+            peer.version = peer.version or OLDER  # a newer node's first frame has a pulse
+            return
+        try:
+            pulse = _decode(hello.pulse)
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise ProtocolError(f"a pulse was dropped: {error}") from error
+        is_checked = peer.pulse is not None and peer.pulse.your_stamp == pulse.your_stamp
+        if pulse.your_stamp is not None and not is_checked:
+            if self.stamps.lacks(pulse.your_stamp):
+                self._set_back(sender, hello.roster_version)
+            self.stamps.write_off(pulse.your_stamp)
+        peer.pulse, peer.version, peer.lead_ms = pulse, pulse.version, max(0, pulse.now_ms - self._clock.now_ms())
+        if self._core.roster is not None and self._core.roster.voters.get(sender) == pulse.stamp.disk:
+            self.stamps.keep(sender, pulse.stamp, pulse.checked)
+
+    def unreadable(self, sender: NodeId, why: str) -> None:
+        """Take note of a frame that could not be read."""
+        self._peer(sender).unreadable = why
+
+    def came_alive(self, node: NodeId) -> None:
+        """Start counting a member's silence anew."""
+        self._peer(node).heard_at = self._loop.time()
+
+    def contact(self, node: NodeId) -> Contact:
+        """Return what is known of a peer."""
+        peer = self._peer(node)
+        silent_s = self._loop.time() - peer.heard_at
+        if silent_s <= self._late_s:
+            silent_s = 0.0
+        behind_ms = peer.pulse.your_lead_ms if peer.pulse is not None else 0
+        return Contact(silent_s, peer.unreadable, peer.version, (peer.lead_ms - behind_ms) / 1000)
+
+    def heard_for_s(self) -> float:
+        """Return for how long frames have kept arriving, from any peer; 0 if they have stopped."""
+        return 0.0 if self._loop.time() - self._heard_at > self._late_s else self._heard_at - self._heard_since
+
+    def copying(self) -> int:
+        """Count the partitions that live peers are still copying to new members."""
+        return sum(peer.pulse.copying for node, peer in self._peers.items() if peer.pulse and self._core.home.is_live(node))
+
+    def _peer(self, node: NodeId) -> _Peer:
+        peer = self._peers.get(node)
+        if peer is None:
+            if len(self._peers) >= PEERS_MAX:
+                self._peers = {name: one for name, one in self._peers.items() if self._core.home.is_live(name)}
+            peer = self._peers[node] = _Peer(self._loop.time())
+        return peer

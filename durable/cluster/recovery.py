@@ -1,0 +1,225 @@
+"""Disaster recovery: builds a standalone store from a cluster that has lost a majority of its disks.
+
+**Why it exists.** When two of three disks are lost, there is no way to know what they held, so the third stops accepting
+writes. A person has to decide to continue with what remains. `recover` carries out that decision, and reports which
+partitions may be missing data.
+
+**How it works.** The surviving folders are read, never written. For each partition the most advanced copy is used, chosen
+by the same rule as in an election (R2):
+
+===========================================  ===============================================================================
+if a copy                                    then
+===========================================  ===============================================================================
+is incomplete, or has a hole                 it is skipped
+has the newest generation                    it beats older ones; ties go to the highest ``log_epoch``, then the longest log
+comes with a majority of its members' disks  nothing can be missing
+has entries that are not applied             they are applied, since they may be the only record of something acknowledged
+===========================================  ===============================================================================
+
+The result is an ordinary store for ``durable.open``. It uses the engine named, or else that of the first folder. It is
+written under a temporary name, and renamed when it is complete.
+
+**Limits.** Running both the result and one of the old nodes runs everything twice. This module cannot prevent that.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from durable.cluster.replication.disk_rows import PREFIX, ROSTER, Loaded, ReplicaState, decode_entry, decode_seal, is_seal
+from durable.cluster.replication.messages import Epoch
+from durable.errors import StoreError
+from durable.journal import keys
+from durable.os_compat import sync_names
+from durable.ports import Batch, Reader, Snapshot, Write
+from durable.storage import open_store
+from durable.storage.folder import distrusted, engine_of
+from durable.storage.folder_lock import is_held, locked
+from durable.storage.format import is_sealed
+from durable.storage.node import NodeStorage, decrypted
+from durable.storage.read_only import open_read_only
+from durable.storage.urls import engine_and_path, named_folder
+
+if TYPE_CHECKING:
+    from durable.storage.keyring import Keyring
+
+BATCH_BYTES = 4 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class Recovered:
+    """The result of `recover`."""
+
+    folder: Path
+    executions: int
+    unsure: tuple[int, ...]
+    """The partitions with too few surviving copies to rule out data loss."""
+    missing: tuple[int, ...]
+    """The partitions with no surviving copy."""
+
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """A complete copy of one partition, on the disk that the cluster knows as ``store_id``."""
+
+    store_id: bytes | None
+    reader: Reader
+    state: ReplicaState
+    applied: int
+    entries: Sequence[tuple[int, bytes]]
+
+    @property
+    def last(self) -> int:
+        return self.entries[-1][0] if self.entries else self.applied
+
+    @property
+    def rank(self) -> tuple[int, Epoch, int]:
+        """R2, extended across generations: each begins with everything that was committed in earlier ones."""
+        return self.state.generation, self.state.log_epoch, self.last
+
+    @property
+    def leads_to(self) -> int:
+        """The newest generation that this copy knows of."""
+        seals = [decode_seal(entry).version for _, entry in self.entries if is_seal(entry)]
+        return max(self.state.generation, self.state.next_generation, *seals)
+
+
+def copies_in(reader: Reader, store_id: bytes | None, loaded: Loaded) -> dict[int, Copy]:
+    """The complete copies in a store, by partition: fully transferred, and without a hole in the log."""
+    found = {}
+    for number, state in loaded.states.items():
+        applied, entries = loaded.applied.get(number, 0), loaded.logs.get(number, ())
+        unbroken = [index for index, _ in entries] == list(range(state.base + 1, state.base + 1 + len(entries)))
+        if number != ROSTER and state.ready and unbroken and state.base <= applied <= state.base + len(entries):
+            found[number] = Copy(store_id, reader, state, applied, entries)
+    return found
+
+
+def furthest(copies: Iterable[Copy]) -> Copy:
+    """The most advanced copy."""
+    return max(copies, key=lambda copy: copy.rank)
+
+
+def is_sure(copies: Collection[Copy]) -> bool:
+    """Whether the most advanced copy is certain to hold every committed entry.
+
+    It is if a majority of its members' copies are present, and none shows that the partition has moved.
+    """
+    best = furthest(copies).state
+    voting = {copy.store_id for copy in copies if copy.state.generation == best.generation}
+    voting.intersection_update(best.members.values())
+    return 2 * len(voting) > len(best.members) and max(copy.leads_to for copy in copies) == best.generation
+
+
+class _Folder:
+    """The folder of a stopped cluster node, opened for reading."""
+
+    def __init__(self, path: Path, keyring: Keyring | None) -> None:
+        self.path = path
+        if path.is_dir() and is_held(path):
+            raise locked(path)
+        self.reader: Snapshot = open_read_only(path)
+        try:
+            self.is_sealed = is_sealed(self.reader)
+            self.reader = decrypted(self.reader, keyring)
+            if NodeStorage(self.reader).check_format() is None:
+                raise StoreError(f"{path} is a store, but not one of durable's. Nothing was touched. Check the path.")
+            loaded = Loaded(self.reader.scan(PREFIX))
+            if loaded.roster is None:
+                raise StoreError(
+                    f"{path} does not belong to a cluster node, so there is nothing to recover: durable.open takes it as is, and "
+                    "`durable node --bootstrap` founds a cluster with it. Nothing was touched."
+                )
+            self.cluster_id = loaded.roster.cluster_id
+            self.copies = copies_in(self.reader, distrusted(path) or self.reader.get(keys.STORE_ID), loaded)
+        except BaseException:
+            self.reader.close()
+            raise
+
+
+def recover(folders: Sequence[str | Path], to: str | Path, keyring: Keyring | None = None) -> Recovered:
+    """Build a store at ``to`` from the most advanced copy of each partition in the ``folders`` of a cluster's nodes.
+
+    Every folder may be named in any form that `open_store` accepts. The nodes must have stopped.
+
+    Raises `StoreLocked` if one is still running; `StoreError` if ``to`` exists, a folder does not belong to a cluster node,
+    or the folders belong to different clusters; and `ValueError` for a name that is not a folder.
+
+    If a folder is encrypted, ``keyring`` opens it, and encrypts the new store.
+
+    >>> recover(["node-3.db"], "orders.db")
+    Traceback (most recent call last):
+        ...
+    durable.errors.StoreError: node-3.db holds no store. Nothing was touched. Check the path.
+    """
+    engine, target = engine_and_path(to)[0], named_folder(to)
+    if target.exists():
+        raise StoreError(f"there is something at {target} already. Nothing was touched. Name a folder that does not exist yet.")
+    opened: list[_Folder] = []
+    try:
+        for folder in dict.fromkeys(named_folder(each) for each in folders):
+            opened.append(_Folder(folder, keyring))
+        _are_of_one_cluster(opened)
+        keyring = keyring if any(each.is_sealed for each in opened) else None
+        return _recover(opened, target, engine or str(engine_of(opened[0].path)).lower(), keyring)
+    finally:
+        for each in opened:
+            each.reader.close()
+
+
+def _are_of_one_cluster(folders: Sequence[_Folder]) -> None:
+    for one in folders[1:]:
+        if one.cluster_id != folders[0].cluster_id:
+            raise StoreError(f"{folders[0].path} and {one.path} belong to two clusters. Nothing was touched. Recover each in turn.")
+
+
+def _recover(folders: Sequence[_Folder], target: Path, engine: str, keyring: Keyring | None) -> Recovered:
+    numbers = range(keys.PARTITIONS)
+    copies = {number: [one.copies[number] for one in folders if number in one.copies] for number in numbers}
+    aside = target.with_name(f".{target.name}.recovering")
+    if aside.exists():
+        raise StoreError(f"{aside} was left by an interrupted recovery. Nothing was touched. Delete it, and try again.")
+    best = {number: furthest(found) for number, found in copies.items() if found}
+    try:
+        executions = _fill(f"{engine}:{aside}", best, keyring)
+        aside.rename(target)
+    except BaseException:
+        shutil.rmtree(aside, ignore_errors=True)
+        raise
+    sync_names(target.parent)
+    unsure = tuple([number for number in best if not is_sure(copies[number])])
+    return Recovered(target, executions, unsure, tuple([number for number in numbers if number not in best]))
+
+
+def _fill(url: str, copies: Mapping[int, Copy], keyring: Keyring | None) -> int:
+    """Write these copies to a new store, and return how many executions it has."""
+    store = open_store(url)
+    try:
+        storage = NodeStorage.make(store, keyring)
+        for partition, copy in copies.items():
+            for batch in writes_of(partition, copy):
+                storage.store.write(batch)
+        store.sync()
+        return sum(1 for _ in storage.statuses())
+    finally:
+        store.close()
+
+
+def writes_of(partition: int, copy: Copy) -> Iterator[Batch]:
+    """Yield the copy's applied rows, and then the writes of its unapplied entries."""
+    batch: list[Write] = []
+    size = 0
+    for key, value in copy.reader.scan(partition.to_bytes(2, "big")):
+        batch.append((key, value))
+        size += len(key) + len(value)
+        if size > BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    yield batch
+    for index, entry in copy.entries:
+        if index > copy.applied and not is_seal(entry):
+            yield decode_entry(entry)

@@ -1,0 +1,186 @@
+"""What a replica keeps on disk, in one table, and how it is read back.
+
+The rows that committed entries have written are a partition's *applied range* (Raft's state machine), and belong to the
+engine. Everything else is under the node's own prefix. Numbers are big-endian, so a scan returns a log in order.
+
+=====  ======================  =======================================================================
+table  key after ``0xffff R``  value
+=====  ======================  =======================================================================
+``a``  partition               the applied index, written in the same batch as the rows that it covers
+``l``  partition, index        a log entry
+``s``  partition               `ReplicaState`: the generation, the promised epoch and the log's epoch
+``r``  (nothing)               `Roster`: the newest decided roster that this node knows
+``f``  (nothing)               the `Proposal` to found a cluster that this node has accepted
+=====  ======================  =======================================================================
+
+An entry is a batch of writes (a msgpack array) or a `Seal` (a map), and its first byte tells which. Unlike Raft's, entries
+carry no epoch: the whole log belongs to the ``log_epoch`` in its state row. The commit index is not stored. Every applied
+entry is known to be committed, and a commit index that is too low is always safe.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from durable.cluster.replication.messages import ZERO, Epoch, Members, Proposal, Roster
+from durable.errors import StoreCorrupted
+from durable.journal.keys import NODE
+from durable.journal.keys import ROSTER_KEY as ROSTER_KEY
+from durable.ports import Batch, Write
+
+PREFIX: Final = NODE + b"R"
+ROSTER: Final = 0xFFFE
+"""The number of the roster's own partition."""
+
+FOUND_KEY: Final = PREFIX + b"f"
+
+
+class ReplicaState(Struct, frozen=True, array_like=True):
+    """A replica's durable state, apart from its log. `durable.cluster.replication.replica.Replica` explains each field."""
+
+    generation: int = 0
+    members: Members = {}
+    promised: Epoch = ZERO
+    log_epoch: Epoch = ZERO
+    base: int = 0
+    """Entries up to this index have been truncated. Their effects are in the applied range."""
+    ready: bool = False
+    """R8. Whether the replica holds the log that its generation began with. It must not vote until it does."""
+    next_generation: int = 0
+    """R8. The generation that the partition has moved to without this node, or 0."""
+    next_members: Members = {}
+    """The members of that generation."""
+
+
+class Seal(Struct, frozen=True):
+    """The last entry of a generation, which names the next (Raft's configuration entry). The roster's log holds only seals."""
+
+    version: int
+    members: Members
+    roster: Roster | None = None
+
+
+_encoder = msgspec.msgpack.Encoder()
+_seal = msgspec.msgpack.Decoder(Seal)
+_state = msgspec.msgpack.Decoder(ReplicaState)
+_roster = msgspec.msgpack.Decoder(Roster)
+_found = msgspec.msgpack.Decoder(Proposal)
+
+encode_row = _encoder.encode
+"""Encode a `ReplicaState`, `Roster`, `Proposal` or `Seal` for storage."""
+
+
+def encode_entry(writes: Batch) -> bytes:
+    """Encode a batch as a log entry.
+
+    >>> decode_entry(encode_entry([(b"k", b"v"), (b"gone", None)]))
+    [(b'k', b'v'), (b'gone', None)]
+    """
+    return _encoder.encode(writes)
+
+
+decode_entry: Callable[[bytes], list[Write]] = msgspec.msgpack.Decoder(list[tuple[bytes, bytes | None]]).decode
+
+
+def is_seal(entry: bytes) -> bool:
+    """Whether an entry is a `Seal`, the only kind that is encoded as a map."""
+    return entry[0] & 0xF0 == 0x80
+
+
+def decode_seal(entry: bytes) -> Seal:
+    return _seal.decode(entry)
+
+
+def is_entry(entry: bytes) -> bool:
+    """Whether the bytes are a valid entry. An invalid one must never enter a log, where it would stay for good.
+
+    >>> is_entry(encode_entry([])), is_entry(b""), is_entry(b"noise")
+    (True, False, False)
+    """
+    try:
+        if is_seal(entry):
+            decode_seal(entry)
+        else:
+            decode_entry(entry)
+    except (msgspec.DecodeError, UnicodeDecodeError, IndexError):
+        return False
+    return True
+
+
+def log_key(partition: int, index: int) -> bytes:
+    return b"\xff\xffRl" + (partition << 64 | index).to_bytes(10, "big")
+
+
+def log_prefix(partition: int) -> bytes:
+    return b"\xff\xffRl" + partition.to_bytes(2, "big")
+
+
+def state_key(partition: int) -> bytes:
+    return b"\xff\xffRs" + partition.to_bytes(2, "big")
+
+
+def applied_key(partition: int) -> bytes:
+    return b"\xff\xffRa" + partition.to_bytes(2, "big")
+
+
+def applied_row(partition: int, index: int) -> Write:
+    return applied_key(partition), index.to_bytes(8, "big")
+
+
+def applied_index(get: Callable[[bytes], bytes | None], partition: int) -> int:
+    """The applied index of a partition, read from a store or a snapshot of it."""
+    value = get(applied_key(partition))
+    return int.from_bytes(value, "big") if value else 0
+
+
+def snapshot_index(get: Callable[[bytes], bytes | None], partition: int, generation: int, epoch: Epoch) -> int | None:
+    """R8. Return the index for a snapshot of this generation and epoch, or None if such a snapshot may no longer be sent.
+
+    A receiver whose snapshot covered a committed seal would never see the seal, and could append after it. So a replica
+    sends no snapshot for a generation that it has left. If it has applied the seal but not yet recorded the move, the
+    snapshot ends just before the seal.
+    """
+    row = get(state_key(partition))
+    state = ReplicaState() if row is None else _state.decode(row)
+    applied = applied_index(get, partition)
+    if epoch == ZERO:
+        return applied if generation in (state.generation, state.next_generation) else None
+    if state.next_generation or state.generation != generation:
+        return None
+    entry = get(log_key(partition, applied))
+    behind_seal = entry is not None and is_seal(entry) and decode_seal(entry).version > generation
+    return applied - 1 if behind_seal else applied
+
+
+class Loaded:
+    """The replication state that a node reads from its store at startup. The dictionaries are keyed by partition."""
+
+    def __init__(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        self.roster: Roster | None = None
+        self.found: Proposal | None = None
+        self.states: dict[int, ReplicaState] = {}
+        self.applied: dict[int, int] = {}
+        self.logs: dict[int, list[tuple[int, bytes]]] = {}
+        try:
+            for key, value in rows:
+                if key.startswith(PREFIX):
+                    self._take(key[3:4], key[4:], value)
+        except (msgspec.DecodeError, ValueError) as error:
+            raise StoreCorrupted(f"a row of the replicated log cannot be read ({error}). This copy must not vote again") from error
+
+    def _take(self, table: bytes, key: bytes, value: bytes) -> None:
+        partition = int.from_bytes(key[:2], "big")
+        if table == b"l":
+            self.logs.setdefault(partition, []).append((int.from_bytes(key[2:], "big"), value))
+        elif table == b"s":
+            self.states[partition] = _state.decode(value)
+        elif table == b"a":
+            self.applied[partition] = int.from_bytes(value, "big")
+        elif table == b"r":
+            self.roster = _roster.decode(value)
+        elif table == b"f":
+            self.found = _found.decode(value)

@@ -1,0 +1,131 @@
+"""The state that a node's replicas share: its identity, its view of its peers, and its pending effects.
+
+**Why it exists.** A replica decides about one partition. Which peers are alive, which disks they have, and which writes are
+waiting for an fsync are facts about the node, so they are kept once, here.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Container, Sequence
+from typing import TYPE_CHECKING
+
+from durable.cluster.membership.member import NodeId
+from durable.cluster.replication.disk_rows import ROSTER
+from durable.cluster.replication.effects import Committed, Drop, Effect, InstallSnapshot, Lost, Owned, Persist, Send, SendSynced
+from durable.cluster.replication.messages import Epoch, Message, Roster
+from durable.cluster.replication.quiescence import Quiet
+from durable.ports import Write
+
+if TYPE_CHECKING:
+    from random import Random
+
+    from durable.cluster.replication.replica import Replica
+    from durable.cluster.replication.tuning import ReplicationTuning
+
+PROMISED = -1
+"""Passed to `SharedState.when_synced` in place of an index when the write is a promise."""
+DOUBLINGS_MAX = 4
+
+
+def doubled(times: int) -> int:
+    """The factor by which a wait grows after ``times`` failures.
+
+    >>> [doubled(times) for times in (-1, 0, 1, 3, 9)]
+    [1, 1, 2, 8, 16]
+    """
+    return 1 << min(max(times, 0), DOUBLINGS_MAX)
+
+
+class SharedState:
+    """The state shared by the replicas of one node."""
+
+    def __init__(self, me: NodeId, store_id: bytes, tuning: ReplicationTuning, random: Random) -> None:
+        self.me = me
+        self.store_id = store_id
+        """The id of this node's disk. A wiped disk gets a new one."""
+        self.tuning = tuning
+        self.random = random
+        self.now = 0.0
+        """The time that the shell passed to the current call, in seconds."""
+        self.live: dict[NodeId, None] = {me: None}
+        """The nodes that membership considers alive, as an ordered set."""
+        self.stores: dict[NodeId, bytes] = {me: store_id}
+        """The store id from each node's latest Hello."""
+        self.witnesses: tuple[NodeId, ...] = ()
+        """The witnesses in the current roster."""
+        self.suspect = ""
+        """R7. Why this node's disk cannot be trusted, or empty if it can. Unrelated to SWIM's suspicion."""
+        self.electable = True
+        """Whether this node stands for election. False if it is leaving or is a witness."""
+        self.unelectable: dict[NodeId, None] = {}
+        """The other nodes that have said that they do not stand for election."""
+        self.busy: Callable[[], Container[int]] = tuple
+        """Returns the partitions with work in progress that a new owner would have to repeat."""
+        self._busy: tuple[float, Container[int]] = (-1.0, ())
+        """When ``busy`` was last called, and what it returned."""
+        self.effects: list[Effect] = []
+        """The effects that the shell has not collected yet, in order."""
+        self.mark = self.synced_mark = 0
+        """The numbers of the last write issued and of the last one on stable storage. ``synced_mark <= mark``."""
+        self.dirty: dict[int, Replica] = {}
+        """Replicas with something to send, count or apply at the end of the turn."""
+        self.waiting: deque[tuple[int, Replica, Epoch, int]] = deque()
+        """Pending calls of `Replica.durable`, each with the mark that it waits for, oldest first."""
+        self.decided: list[Roster] = []
+        """Rosters committed in this turn, which take effect at its end."""
+        self.quiet = Quiet()
+        """Tracks which replicas are idle and which need attention."""
+        self.changes = 0
+        """Counts the events that may call for a hand-over or a move. Scans for those are skipped while it stays the same."""
+        self.dropped: Counter[str] = Counter()
+        """Counts discarded messages and transfers, by reason."""
+
+    def is_live(self, node: NodeId) -> bool:
+        return node in self.live
+
+    def may_own(self, node: NodeId) -> bool:
+        """Whether a node is alive and willing to own a partition."""
+        electable = self.electable if node == self.me else node not in self.unelectable
+        return electable and node in self.live and node not in self.witnesses
+
+    def is_busy(self, partition: int) -> bool:
+        """Whether a partition has work in progress. The answer is cached until ``now`` changes."""
+        if self._busy[0] != self.now:
+            self._busy = (self.now, self.busy())
+        return partition in self._busy[1]
+
+    def persist(self, writes: Sequence[Write]) -> int:
+        self.mark += 1
+        self.effects.append(Persist(writes, self.mark))
+        return self.mark
+
+    def install(self, partition: int, index: int, clear: tuple[bytes, ...], writes: Sequence[Write]) -> None:
+        self.mark += 1
+        self.effects.append(InstallSnapshot(partition, index, clear, writes, self.mark))
+
+    def drop(self, partition: int, clear: tuple[bytes, ...], writes: Sequence[Write]) -> None:
+        self.mark += 1
+        self.effects.append(Drop(partition, clear, writes, self.mark))
+
+    def tell(self, news: Owned | Lost | Committed) -> None:
+        """Notify the engine, except about the roster's partition, which it does not know."""
+        if news.partition != ROSTER:
+            self.effects.append(news)
+
+    def send(self, to: NodeId, message: Message) -> None:
+        self.effects.append(Send(to, message))
+
+    def send_synced(self, to: NodeId, message: Message) -> None:
+        self.effects.append(SendSynced(to, message))
+
+    def when_synced(self, replica: Replica, epoch: Epoch, last: int) -> None:
+        """Tell the replica once everything written so far is on stable storage."""
+        self.waiting.append((self.mark, replica, epoch, last))
+
+    def synced(self, mark: int) -> None:
+        self.synced_mark = max(self.synced_mark, mark)
+        waiting = self.waiting
+        while waiting and waiting[0][0] <= mark:
+            _, replica, epoch, last = waiting.popleft()
+            replica.durable(epoch, last)

@@ -1,0 +1,59 @@
+"""A node's role in replication, for monitoring: whether it votes or is waiting to, and which copies it has.
+
+**Limits.** This is one node's view, based on the newest roster that it knows and the store ids that its peers last reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+
+from durable.cluster.membership.member import NodeId
+from durable.cluster.replication.disk_rows import ROSTER
+from durable.cluster.replication.messages import Members, Roster
+from durable.cluster.replication.replica import Replica
+from durable.cluster.replication.shared_state import SharedState
+
+
+class Role(StrEnum):
+    """A node's role in replicating a cluster's journals."""
+
+    VOTER = "voter"
+    """Keeps copies, votes, and may own partitions."""
+    WITNESS = "witness"
+    """Keeps copies and votes, but never owns a partition."""
+    LEARNER = "learner"
+    """Is not a voter yet. It is admitted once its copies have caught up."""
+    NEW_DISK = "new disk"
+    """Has a voter's name but a disk that the roster does not know, because the old one was lost or cannot be trusted. It is
+    readmitted once the new disk has caught up.
+    """
+    MEMBER = "member"
+    """Has not reported a store."""
+
+
+def role_of(home: SharedState, roster: Roster | None, node: NodeId) -> Role:
+    """A node's role, judging by the roster and the store id that the node last reported."""
+    store = home.stores.get(node)
+    known = roster.voters.get(node) if roster is not None else None
+    if roster is None or known is None:
+        return Role.LEARNER if store is not None else Role.MEMBER
+    if store not in (None, known):
+        return Role.NEW_DISK
+    return Role.WITNESS if node in roster.witnesses else Role.VOTER
+
+
+def copies_of(home: SharedState, replicas: Mapping[int, Replica], sets: Sequence[Members]) -> tuple[int, int]:
+    """Count this node's complete copies, and the partitions assigned to it in which it cannot vote yet."""
+    whole = {number for number, replica in replicas.items() if replica.ready and number != ROSTER}
+    voting = {number for number in whole if replicas[number].is_member(home.me)}
+    wanted = {number for number, members in enumerate(sets) if home.me in members}
+    return len(whole), len(wanted - voting)
+
+
+def needed_copies(home: SharedState, replicas: Mapping[int, Replica]) -> int:
+    """Count the copies here that other nodes must still take over. These are the copies that this disk is a member for, and those
+    whose members were asked and have not confirmed yet. A learner's copy, which was made for a plan, does not count before that.
+    """
+    copies = (replica for number, replica in replicas.items() if replica.ready and number != ROSTER)
+    return sum([replica.is_member(home.me) or replica.move is not None for replica in copies])

@@ -1,0 +1,75 @@
+"""Partitions: 256 equal slices of the hash space, fixed for a cluster's life, each with one journal and one
+owner.
+
+**Why it exists.** Epochs, logs and replica sets are kept per partition (shard). One set per key would be too many, and one
+per node would change with every join. So a key first snaps to its slice, and the ring places the slice.
+
+==========  ==============================================================
+partition   the top bits of the key's 64-bit hash: ``hash * partitions >> 64``
+placed at   the first hash value of the slice, on an ordinary `HashRing`
+==========  ==============================================================
+
+`PartitionRing` is a `HashRing` that does the snapping itself, so that ``ring.get_node(workflow_id)`` is the
+answer that users see.
+
+**Limits.** The number of partitions cannot change later, because every journal key would move. With ten nodes, each owns
+only about 26 slices, so the spread is less even. The busiest node has 1.29 times the mean (the median over random names;
+1.52 at the 99th percentile), compared with 1.12 (1.25) if keys were placed individually.
+"""
+
+from __future__ import annotations
+
+from durable.cluster.routing.ring import HASH_BITS, HashRing, hash_of
+
+PARTITIONS = 256
+PARTITIONS_MAX = 65_536
+
+
+def partition_of(workflow_id: str, partitions: int = PARTITIONS) -> int:
+    """The partition of a workflow id, in [0, partitions).
+
+    >>> partition_of("workflow-123")     # 0x85 of 0x853457d5a5d2d1c3
+    133
+    """
+    return hash_of(workflow_id) * partitions >> HASH_BITS
+
+
+def first_hash(partition: int, partitions: int = PARTITIONS) -> int:
+    """The lowest hash value of a partition's slice: the point that the ring places.
+
+    >>> hex(first_hash(133))
+    '0x8500000000000000'
+
+    Raises:
+        ValueError: there is no such partition.
+    """
+    if not 0 <= partition < partitions:
+        raise ValueError(f"partition {partition} does not exist: there are {partitions}, counted from 0")
+    return -((-partition << HASH_BITS) // partitions)
+
+
+class PartitionRing(HashRing):
+    """A ring on which every key of a partition has the same nodes.
+
+    >>> ring = PartitionRing()
+    >>> ring.add_node("node-1"); ring.add_node("node-2"); ring.add_node("node-3")
+    >>> [(partition_of(key), ring.get_node(key)) for key in ("workflow-123", "order-94")]
+    [(133, 'node-2'), (133, 'node-2')]
+
+    Args:
+        virtual_nodes_per_node: as in `HashRing`.
+        partitions: 1 to 65,536.
+
+    Raises:
+        ValueError: a number is out of range.
+    """
+
+    def __init__(self, virtual_nodes_per_node: int = 150, partitions: int = PARTITIONS) -> None:
+        super().__init__(virtual_nodes_per_node)
+        if not 1 <= partitions <= PARTITIONS_MAX:
+            raise ValueError(f"partitions is {partitions}; it must be between 1 and {PARTITIONS_MAX}")
+        self.partitions = partitions
+
+    def place(self, key: str) -> int:
+        """The first hash value of the key's partition, in [0, 2**64)."""
+        return first_hash(partition_of(key, self.partitions), self.partitions)

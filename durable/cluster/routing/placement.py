@@ -1,0 +1,53 @@
+"""Replica placement: a partition's copies go to the first nodes on the ring, with a limit on witnesses.
+
+**Why it exists.** A witness keeps a log and votes, but owns nothing. A replica set that is mostly witnesses can stop when
+one node dies, even though a majority is alive. A set with nothing but witnesses never has an owner.
+
+===================================  =========================================
+of R copies, witnesses keep at most  if
+===================================  =========================================
+a minority, ``(R - 1) // 2``         there are enough other nodes for the rest
+as many as are left over             there are too few other nodes
+===================================  =========================================
+
+`place` walks the ring of voters from the partition's first hash value, and skips any witness over the limit. As on any
+ring, a node that joins or leaves changes at most one member of a set.
+
+**Limits.** With R = 2 a witness keeps nothing as long as there are two other nodes.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from durable.cluster.membership.member import NodeId
+from durable.cluster.routing.partitions import first_hash
+from durable.cluster.routing.ring import HashRing
+
+REMEMBERED = 16
+
+
+@lru_cache(maxsize=REMEMBERED)
+def place(
+    voters: tuple[NodeId, ...], witnesses: tuple[NodeId, ...], virtual_nodes: int, partitions: int, replicas: int
+) -> tuple[tuple[NodeId, ...], ...]:
+    """Return each partition's replica set, in ring order. The result is cached: it depends only on names and is needed often.
+
+    >>> place(("a", "b", "w1", "w2"), ("w1", "w2"), 150, 4, 3)
+    (('a', 'w1', 'b'), ('w1', 'a', 'b'), ('a', 'b', 'w2'), ('w2', 'b', 'a'))
+    """
+    if not voters:
+        return ((),) * partitions
+    ring = HashRing(virtual_nodes)
+    for node in voters:
+        ring.add_node(node)
+    passive = frozenset(witnesses) & frozenset(voters)
+    most = max((replicas - 1) // 2, replicas - len(voters) + len(passive))
+    around = [ring.nodes_from(first_hash(number, partitions), len(voters) if passive else replicas) for number in range(partitions)]
+    return tuple([_first(nodes, passive, most, replicas) for nodes in around])
+
+
+def _first(nodes: list[NodeId], passive: frozenset[NodeId], most: int, replicas: int) -> tuple[NodeId, ...]:
+    """The first ``replicas`` nodes, skipping every witness after the first ``most``."""
+    spare = set([node for node in nodes if node in passive][most:])
+    return tuple([node for node in nodes if node not in spare][:replicas])

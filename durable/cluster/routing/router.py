@@ -1,0 +1,101 @@
+"""`Router`: the best local guess at which node to ask about a workflow.
+
+**Why it exists.** The ring says who *should* own a key; a majority of replicas says who *does*. The two differ while a node
+is down, and for a while after it comes back. Only the owner knows for certain, so everyone else guesses, asks, and is
+redirected.
+
+**How it works.** The router uses the last owner that it learned of while that node is on the ring, and otherwise falls back
+on the ring:
+
+============================  =============================================================
+known owner                   route
+============================  =============================================================
+none                          the ring's first node
+a node on the ring            that node
+a node that has died or left  the ring's first node, since one of the next nodes takes over
+============================  =============================================================
+
+Two claims about a partition are ordered by epoch, ``(counter, owner)``, and the higher one wins, in whatever order they are
+heard.
+
+**Limits.** A route is a hint, never a permission. A wrong one costs one extra request.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from durable.cluster.membership.member import NodeId
+from durable.cluster.routing.partitions import PartitionRing, first_hash, partition_of
+
+
+@dataclass(frozen=True, slots=True)
+class Local:
+    """This node owns the partition. ``epoch`` is 0 if that is only a guess from the ring."""
+
+    epoch: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Remote:
+    """Another node owns the partition."""
+
+    owner: NodeId
+    epoch: int = 0
+
+
+Route: TypeAlias = Local | Remote
+
+
+class Router:
+    """One node's knowledge of who owns each partition.
+
+    >>> ring = PartitionRing()
+    >>> ring.add_node(NodeId("node-1")); ring.add_node(NodeId("node-2"))
+    >>> router = Router(ring, me=NodeId("node-1"))
+    >>> router.route("workflow-123")
+    Remote(owner='node-2', epoch=0)
+    >>> router.learn(133, NodeId("node-1"), epoch=4), router.learn(133, NodeId("node-2"), epoch=3)
+    (True, False)
+    >>> router.route("workflow-123")
+    Local(epoch=4)
+
+    Args:
+        ring: the live members. It is consulted on every lookup, so it may change.
+        me: this node; None for a client, which owns nothing.
+    """
+
+    def __init__(self, ring: PartitionRing, me: NodeId | None = None) -> None:
+        self.ring = ring
+        self.me = me
+        self._known: dict[int, tuple[int, NodeId]] = {}
+        """The highest (epoch counter, owner) reported for each partition."""
+
+    def partition_of(self, workflow_id: str) -> int:
+        """The partition of an id, in [0, partitions)."""
+        return partition_of(workflow_id, self.ring.partitions)
+
+    def route(self, workflow_id: str) -> Route:
+        """The node to ask about a workflow. Raises `EmptyRing`."""
+        return self.route_partition(self.partition_of(workflow_id))
+
+    def route_partition(self, partition: int) -> Route:
+        """The node to ask about a partition. Raises `EmptyRing`."""
+        epoch, owner = self._known.get(partition, (0, None))
+        if owner is None or owner not in self.ring:
+            epoch, owner = 0, self.candidates(partition, 1)[0]
+        return Local(epoch) if owner == self.me else Remote(owner, epoch)
+
+    def candidates(self, partition: int, count: int) -> list[NodeId]:
+        """Up to ``count`` nodes that may own a partition, in ring order and so the likeliest first. Raises `EmptyRing`."""
+        return self.ring.nodes_from(first_hash(partition, self.ring.partitions), count, f"partition {partition}")
+
+    def learn(self, partition: int, owner: NodeId, epoch: int) -> bool:
+        """Record a report that ``owner`` has the partition in the epoch with this counter. Returns whether that is news."""
+        claim = (epoch, owner)
+        known = self._known.get(partition)
+        if known is not None and claim <= known:
+            return False
+        self._known[partition] = claim
+        return True

@@ -1,0 +1,1 @@
+"""Between processes: `transports` carry bytes, and `rpc` carries requests."""

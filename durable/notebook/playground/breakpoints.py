@@ -1,0 +1,224 @@
+"""The node inside a worker, which stops at an exact step of a journal: the same step on every run.
+
+A node writes through a port, its log (`durable.ports.Log`). `WatchedLog` wraps the real one, and looks at each row on its way.
+The awaited row still reaches the disk. After it nothing is written and nobody is told, so nothing goes on, and the process waits
+for its next request or for its end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import sys
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any, NamedTuple
+
+from durable.journal import keys
+from durable.journal.codec import encode_value, unpack_row
+from durable.journal.entries import INSTANT, Command, Completion
+from durable.notebook.playground.child_process import Printed, answering, connect_to_parent
+from durable.ports import Batch, Store
+from durable.runtime.runtime import NodeRuntime
+from durable.storage import open_store
+from durable.storage.log import LocalLog
+from durable.storage.node import NodeStorage, journal_prefix
+
+
+class Breakpoint(NamedTuple):
+    """Where a worker stops: ``Breakpoint("finished", "add_one", 5)``."""
+
+    event: str
+    name: str
+    times: int
+
+
+def main() -> None:
+    """Run in a worker's process. Between two requests, the event loop stands still."""
+    requests, reply = connect_to_parent()
+    with answering(reply):
+        store, _definitions = next(requests)
+    node, loop = SteppedNode(partial(open_store, store)), asyncio.new_event_loop()
+    for method, arguments in requests:
+        with answering(reply) as answer:
+            answer.value = loop.run_until_complete(getattr(node, method)(*arguments))
+
+
+class SteppedNode:
+    """A node that the first request opens, so that its breakpoint is known before anything runs."""
+
+    def __init__(self, open_store: Callable[[], Store]) -> None:
+        self._open_store = open_store
+        self._opened: tuple[NodeRuntime, WatchedLog] | None = None
+
+    async def _open(self, wanted: Breakpoint | None = None) -> tuple[NodeRuntime, WatchedLog]:
+        if self._opened is None:
+            storage = NodeStorage.make(self._open_store())
+            log = WatchedLog(storage)
+            if isinstance(sys.stdout, Printed):
+                sys.stdout.listener = log.heard
+            log.go_on(wanted)
+            self._opened = await NodeRuntime.make(storage, log=log, owns_store=True), log
+        else:
+            self._opened[1].go_on(wanted)
+        return self._opened
+
+    async def submit(self, workflow: str, input: tuple[Any, ...], workflow_id: str) -> None:
+        runtime, log = await self._open()
+        log.hold_after_next_batch()
+        given = {"input": input[0]} if input else {}
+        await runtime.submit(workflow, workflow_id=workflow_id, **given)
+
+    async def send(self, workflow_id: str, channel: str, value: Any) -> None:
+        runtime, log = await self._open()
+        log.hold_after_next_batch()
+        await runtime.handle(workflow_id).send(channel, value)
+
+    async def run_until(self, wanted: Breakpoint) -> None:
+        _, log = await self._open(wanted)
+        await log.reached
+
+    async def result(self, workflow_id: str) -> str:
+        runtime, _ = await self._open()
+        return encode_value(await runtime.handle(workflow_id).result()).decode()
+
+    async def stop(self) -> None:
+        runtime, log = await self._open()
+        await runtime.close()
+        log.close()
+
+    def freeze(self) -> None:
+        """Record nothing more, and so begin nothing more: the nearest thing to a kill where there are no processes."""
+        if self._opened is not None:
+            self._opened[1].stop()
+
+
+class WatchedLog:
+    """A `durable.ports.Log`: the node's own, which looks at each row that passes, and stops at a breakpoint.
+
+    The rows before the breakpoint, and its own row, reach the disk. Nothing after it does, and nobody is told, until `go_on`.
+    """
+
+    batch_bytes_max = LocalLog.batch_bytes_max
+
+    def __init__(self, storage: NodeStorage) -> None:
+        self._log = LocalLog(storage.store)
+        self._loop = asyncio.get_running_loop()
+        self._commands = dict(_recorded(storage))
+        self._counts: dict[tuple[str, str], int] = {}
+        self._wanted: Breakpoint | None = None
+        self._stopped = False
+        self._batches_left = math.inf
+        """How many more batches may be written before the next `go_on`."""
+        self._under_way: dict[asyncio.Future[None], asyncio.Future[None]] = {}
+        self._untold: list[asyncio.Future[None]] = []
+        self._unwritten: list[tuple[int, Batch, asyncio.Future[None]]] = []
+        self.reached: asyncio.Future[None] = self._loop.create_future()
+
+    def append(self, partition: int, batch: Batch) -> asyncio.Future[None]:
+        if self._stopped or not self._batches_left:
+            told = self._loop.create_future()
+            self._unwritten.append((partition, batch, told))
+            return told
+        self._batches_left -= 1
+        written = self._log.append(partition, batch)
+        if written not in self._under_way:
+            self._under_way[written] = self._loop.create_future()
+            written.add_done_callback(self._durable)
+        for key, value in batch:
+            if value is not None:
+                self._look(key, value)
+        self._stop_if_there()
+        return self._under_way[written]
+
+    def check(self, partition: int) -> None:
+        self._log.check(partition)
+
+    def confirm(self, partition: int) -> asyncio.Future[None]:
+        return self._log.confirm(partition)
+
+    def go_on(self, wanted: Breakpoint | None) -> None:
+        """Write and tell what was held back, and stop again at the next breakpoint."""
+        self._wanted, self._stopped, self.reached = wanted, False, self._loop.create_future()
+        self._batches_left = math.inf
+        self._stop_if_there()
+        untold, self._untold = self._untold, []
+        for told in untold:
+            told.set_result(None)
+        unwritten, self._unwritten = self._unwritten, []
+        for partition, batch, told in unwritten:
+            self.append(partition, batch).add_done_callback(partial(_pass_on, told))
+
+    def hold_after_next_batch(self) -> None:
+        """Record one request, and hold back what follows from it: the next breakpoint is not known yet, and might be passed."""
+        self._batches_left = 1
+
+    def stop(self) -> None:
+        """Stop now, wherever the breakpoint is."""
+        self._stopped = True
+
+    def heard(self, line: str) -> None:
+        """Count a line that was printed, perhaps in a thread."""
+        self._count("said", line)
+        self._stop_if_there()
+
+    def _stop_if_there(self) -> None:
+        if self._wanted is not None and self._counts.get(self._wanted[:2], 0) >= self._wanted.times:
+            self._stopped = True
+            self._loop.call_soon_threadsafe(self._tell_if_still)
+
+    def _tell_if_still(self) -> None:
+        if self._stopped and not self._under_way and not self.reached.done():
+            self.reached.set_result(None)
+
+    def _durable(self, written: asyncio.Future[None]) -> None:
+        told = self._under_way.pop(written)
+        if self._stopped and written.exception() is None:
+            self._untold.append(told)
+            self._tell_if_still()
+        else:
+            _pass_on(told, written)
+
+    def _look(self, key: bytes, value: bytes) -> None:
+        table = key[2:3]
+        if table == keys.JOURNAL:
+            row, commands = unpack_row(value), self._commands.setdefault(key[:-4], [])
+            if isinstance(row, Command):
+                commands.append(row)
+                self._seen("started", row)
+                if row.entry_type in INSTANT:
+                    self._seen("finished", row)
+            elif isinstance(row, Completion) and row.sequence_number >= 0:
+                self._seen("finished", commands[row.sequence_number])
+        elif table in (keys.ATTEMPT, keys.HEARTBEAT):  # behind the id: incarnation (8 bytes), run, sequence number
+            numbers = key.index(b"\0", 3) + 1 + 8
+            commands = self._commands[key[:2] + keys.JOURNAL + key[3 : numbers + 4]]
+            command = commands[int.from_bytes(key[numbers + 4 : numbers + 8])]
+            self._seen("failed" if table == keys.ATTEMPT else "heartbeat", command)
+
+    def _seen(self, kind: str, command: Command) -> None:
+        for name in {command.name: 0, command.entry_type.value.lower(): 0}:
+            self._count(kind, name)
+
+    def _count(self, kind: str, name: str) -> None:
+        self._counts[kind, name] = self._counts.get((kind, name), 0) + 1
+
+    def close(self) -> None:
+        self._log.close()
+
+
+def _pass_on(told: asyncio.Future[None], done: asyncio.Future[None]) -> None:
+    if (error := done.exception()) is not None:
+        told.set_exception(error)
+    else:
+        told.set_result(None)
+
+
+def _recorded(storage: NodeStorage) -> Iterator[tuple[bytes, list[Command]]]:
+    """The commands that the journals of a store hold already: a completion names its command by number only."""
+    for workflow_id, status in storage.statuses():
+        rows = storage.rows(workflow_id, status.incarnation, status.run)
+        yield (
+            journal_prefix(workflow_id, status.incarnation, status.run),
+            [row for row in rows if isinstance(row, Command)],
+        )

@@ -1,0 +1,96 @@
+"""Catching the nodes of a `LocalCluster` in the act: where a function runs, a gate that holds it, and a zombie's refused writes."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from durable.notebook.playground.child_process import PATIENCE_S
+from durable.notebook.playground.temp_folders import temporary_folder
+from durable.os_compat import append
+
+if TYPE_CHECKING:
+    from durable.cluster.local.local_cluster import LocalCluster
+
+REFUSED = "append of an older epoch"
+"""The name under which a node counts it (`durable.cluster.replication.follower`)."""
+
+
+def current_node() -> str:
+    """In a function, return the name of the `LocalCluster` node that runs it; elsewhere, "the notebook"."""
+    return os.environ.get("CLUSTER_NODE_ID", "the notebook")
+
+
+class Gate:
+    """Holds functions halfway until the notebook opens it, in whichever process they run. A new gate is closed.
+
+    A function calls ``gate.wait()``. The notebook awaits ``gate.came()``, kills the process, and calls ``gate.open()``.
+    """
+
+    def __init__(self) -> None:
+        self._place = Path(temporary_folder("gate"))
+        self._place.mkdir()
+
+    def __repr__(self) -> str:
+        return f"<gate, {'open' if self._opened.exists() else 'closed'}>"
+
+    @property
+    def _opened(self) -> Path:
+        return self._place / "open"
+
+    def wait(self) -> None:
+        """Block until the gate is open, or for 50 seconds. Call it in a plain `def` function, which has a thread to wait in."""
+        self._note("came")
+        until = time.monotonic() + PATIENCE_S
+        while not self._opened.exists() and time.monotonic() < until:
+            time.sleep(0.005)
+        self._note("went")
+
+    def open(self) -> None:
+        """Let all functions through, from now on."""
+        self._opened.touch()
+
+    def close(self) -> None:
+        """Hold functions again, and forget the earlier ones. Call it while none is at the gate."""
+        for name in ("open", "came", "went"):
+            (self._place / name).unlink(missing_ok=True)
+
+    async def came(self, times: int = 1, node: str | None = None) -> list[str]:
+        """Wait until `times` functions have arrived, on one `node` or on any. Returns the node of each that has."""
+        return await self._seen("came", times, node)
+
+    async def went(self, times: int = 1, node: str | None = None) -> list[str]:
+        """Like `came`, for the functions that have gone through."""
+        return await self._seen("went", times, node)
+
+    def _note(self, what: str) -> None:
+        append(self._place / what, f"{current_node()}\n".encode())
+
+    async def _seen(self, what: str, times: int, node: str | None) -> list[str]:
+        lines = self._place / what
+        async with asyncio.timeout(PATIENCE_S):
+            while True:
+                nodes = lines.read_text("utf-8").splitlines() if lines.exists() else []
+                seen = [name for name in nodes if node in (None, name)]
+                if len(seen) >= times:
+                    return seen
+                await asyncio.sleep(0.01)
+
+
+async def refused_appends(cluster: LocalCluster, nodes: int = 0, than: Mapping[str, int] | None = None) -> dict[str, int]:
+    """Count, for each running node, the writes that it has refused because they came from a former owner.
+
+    With `nodes`, it first waits until that many nodes have refused more than in `than`, an earlier answer.
+    """
+    before = than or {}
+    async with asyncio.timeout(PATIENCE_S):
+        while True:
+            views = [await cluster.view(node) for node in cluster.running]
+            counts = {str(view.node_id): view.dropped.get(REFUSED, 0) for view in views}
+            if sum(count > before.get(node, 0) for node, count in counts.items()) >= nodes:
+                return counts
+            await asyncio.sleep(0.02)

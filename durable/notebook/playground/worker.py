@@ -1,0 +1,204 @@
+"""A worker: a real process that runs a notebook's workflows, and that can be killed at an exact step of a journal.
+
+A browser has no processes. There a `TabWorker` runs the same node on the notebook's own event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import time
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+from durable.journal.codec import ANY
+from durable.journal.entries import JournalEntry
+from durable.notebook.playground import breakpoints
+from durable.notebook.playground.breakpoints import Breakpoint, SteppedNode
+from durable.notebook.playground.child_process import PATIENCE_S, ChildProcess, Printed, ProcessGone, pickled
+from durable.storage import open_store
+from durable.workflows.function_definition import Function
+from durable.workflows.workflow_definition import Workflow
+from durable.world import IN_BROWSER
+
+EVENTS = {
+    "started": "is recorded as begun",
+    "finished": "is recorded as done",
+    "failed": "is recorded as failed",
+    "heartbeat": "has a recorded heartbeat",
+    "said": "was printed",
+}
+"""The events at which a worker can stop, and how it reports them."""
+
+_latest: dict[str, Worker] = {}
+_started: Counter[str] = Counter()
+_kills: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
+"""By store: when a worker was killed, and when the next got its first request (0 until then), in milliseconds since 1970."""
+
+
+async def start_worker(
+    store: str | os.PathLike[str], *definitions: Workflow[Any, Any] | Function[..., Any], name: str | None = None
+) -> Worker:
+    """Start a process that runs workflows on a folder, and that you can stop at any step and kill.
+
+    The process gets a copy of `definitions`, and of every function and variable that they use. What it prints appears in the
+    notebook behind `name`, by default "process 1", "process 2" and so on. An earlier worker on the same folder is killed first,
+    so a cell can run again. The process ends with the notebook. ::
+
+        store = temporary_folder()
+        first = await start_worker(store, sell)
+        await first.submit(sell, "a teapot", workflow_id="order-7")
+        await first.run_until(finished="charge")
+        await first.kill()
+
+        second = await start_worker(store, sell)
+        await second.result("order-7")
+
+    It needs the extra `notebook`. In a browser, which has no processes, the kill is simulated.
+    """
+    for item in definitions:
+        if not isinstance(item, Workflow | Function):
+            raise TypeError(f"{item!r} is not a workflow or a function: decorate it with @durable.workflow or @durable.function")
+    folder = str(os.fspath(store))
+    if (before := _latest.get(folder)) is not None and before.alive:
+        await before._end()
+    _started[folder] += 1
+    worker = (TabWorker if IN_BROWSER else Worker)(name or f"process {_started[folder]}", folder)
+    if not IN_BROWSER:
+        await worker._start(breakpoints.__name__, folder, definitions)
+    _latest[folder] = worker
+    return worker
+
+
+def downtime(store: str | os.PathLike[str], journal: Sequence[JournalEntry] = ()) -> list[tuple[float, float]]:
+    """Return the times after each kill when no worker ran a folder, as (killed, back) in milliseconds since 1970.
+
+    Pass them to `journal_timeline` or `fan_out` as `dead`. Each ends with the first request to the next worker, or with the
+    first thing that `journal` records after the kill.
+    """
+    recorded = sorted({moment for entry in journal for moment in (entry.timestamp, entry.completed_at) if moment})
+    found = []
+    for killed, back in _kills[os.fspath(store)]:
+        ends = [moment for moment in (back, next((at for at in recorded if at > killed), None)) if moment]
+        found.append((killed, min(ends, default=time.time() * 1000)))
+    return found
+
+
+class Worker(ChildProcess):
+    """A process that runs workflows; `start_worker` makes one. It runs only during a call of its methods, and then stands still.
+
+    A method raises `ProcessGone` if the process has ended. If a call is interrupted, or takes longer than its `timeout` in
+    seconds, the process is killed.
+    """
+
+    def __init__(self, name: str, store: str) -> None:
+        super().__init__(name)
+        self.store = store
+
+    async def submit(self, workflow: Workflow[Any, Any], *input: Any, workflow_id: str) -> None:
+        """Start an execution, with an input if the workflow takes one. Returns when it is on the disk."""
+        if len(input) > 1:
+            raise TypeError(f"a workflow takes at most one input, and {len(input)} were given")
+        await self._request("submit", workflow.name, input, workflow_id)
+
+    async def run_until(self, *, times: int = 1, timeout: float | None = PATIENCE_S, **event: str) -> None:
+        """Run until an event has happened `times` times in this process, and stand still. Nothing after it reaches the disk.
+
+        ====================== ========================================================
+        the event              the worker stops when
+        ====================== ========================================================
+        ``started="charge"``   the operation is recorded, and has not begun
+        ``finished="charge"``  its answer is recorded
+        ``failed="charge"``    an attempt has failed, and another is to follow
+        ``heartbeat="charge"`` a heartbeat of the function is recorded
+        ``said="paid"``        this whole line is printed, so a function is half done
+        ====================== ========================================================
+
+        The name is that of a function, a channel or a child's workflow, or a kind of operation such as "sleep" or
+        "checkpoint". Raises `TimeoutError` if the event does not come.
+        """
+        if len(event) != 1 or not event.keys() <= EVENTS.keys() or not all(isinstance(name, str) for name in event.values()):
+            raise TypeError(f"run_until takes one of {', '.join(EVENTS)} with a str, as in run_until(finished='charge')")
+        [(kind, name)] = event.items()
+        await self._request("run_until", Breakpoint(kind, name, times), timeout_s=timeout, awaited=f"reach {kind}={name!r}")
+        often = f" {times} times" if times > 1 else ""
+        self._say(f"(stopped here: {name!r} {EVENTS[kind]}{often})")
+
+    async def result(self, workflow_id: str, timeout: float | None = PATIENCE_S) -> Any:
+        """Run until an execution has finished, and return its result as plain JSON values. Raises as `WorkflowHandle.result`."""
+        output_json = await self._request("result", workflow_id, timeout_s=timeout, awaited=f"finish {workflow_id!r}")
+        return ANY.decode(output_json.encode())
+
+    async def send(self, workflow_id: str, channel: str, value: Any = None) -> None:
+        """Send an execution a message. Returns when it is on the disk."""
+        await self._request("send", workflow_id, channel, value)
+
+    async def kill(self) -> None:
+        """Send SIGKILL, which gives the process no chance to do anything more. Returns when it is gone."""
+        if self.alive:
+            _kills[self.store].append((time.time() * 1000, 0.0))
+        await super().kill()
+
+    async def stop(self) -> None:
+        """Close the store, and end the process in good order."""
+        await self._request("stop")
+        await self._close()
+
+    async def _request(self, method: str, *arguments: Any, timeout_s: float | None = PATIENCE_S, awaited: str = "answer") -> Any:
+        """Call a method of the `SteppedNode`."""
+        if self.alive and (kills := _kills[self.store]) and not kills[-1][1]:  # its first request opens the store
+            kills[-1] = (kills[-1][0], time.time() * 1000)
+        try:
+            return await self._carry_out(method, arguments, timeout_s)
+        except TimeoutError:
+            raise TimeoutError(f"{self.name} did not {awaited} within {timeout_s} s, and was killed") from None
+
+    async def _carry_out(self, method: str, arguments: tuple[Any, ...], timeout_s: float | None) -> Any:
+        return await self._ask(pickled(method, arguments), timeout_s)
+
+    async def _close(self) -> None:
+        assert self._process.stdin is not None
+        self._process.stdin.close()  # at which the child exits
+        await self._process.wait()
+        await self._end()
+
+
+class TabWorker(Worker):
+    """A worker without a process. A kill cuts its node off from its store for good."""
+
+    alive = True
+
+    def __init__(self, name: str, store: str) -> None:
+        super().__init__(name, store)
+        self._node = SteppedNode(partial(open_store, store))
+        self._lines: list[str] = []
+        """The lines that it has printed during the present request."""
+        self._output = Printed(self._lines.append)
+
+    async def _carry_out(self, method: str, arguments: tuple[Any, ...], timeout_s: float | None) -> Any:
+        if not self.alive:
+            raise ProcessGone(f"{self.name} has ended; start another")
+        try:
+            with contextlib.redirect_stdout(self._output):
+                return await asyncio.wait_for(getattr(self._node, method)(*arguments), timeout_s)
+        except (TimeoutError, asyncio.CancelledError):
+            await self._end()
+            raise
+        finally:
+            while self._lines:
+                self._say(self._lines.pop(0))
+
+    async def _close(self) -> None:
+        self.alive = False
+
+    async def _end(self) -> str:
+        self.alive = False
+        self._node.freeze()
+        _frozen.append(self._node)
+        return "simulated, in this browser"
+
+
+_frozen: list[SteppedNode] = []  # collecting one would run the `finally` blocks of its workflows, which a kill never does

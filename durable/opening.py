@@ -1,0 +1,394 @@
+"""``durable.open``: open a store, and resume the workflows in it.
+
+    async with durable.open("orders.db") as runtime: ...
+    runtime = await durable.open("orders.db")           # in a notebook, whose cells cannot share a block
+
+    with durable.open("orders.db") as orders: ...       # without async code: every call blocks until it is answered
+    orders = durable.open("orders.db").start()
+
+Without async code, the runtime has an event loop in a thread of its own (`durable.runtime.background_thread`). All such openings of
+one folder in this process share one runtime, which ends when the last of them is closed. So a module may be imported under two
+names, and a cell of a notebook may run again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import os
+import re
+import sys
+import threading
+from collections.abc import Callable, Coroutine, Generator, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+from weakref import WeakKeyDictionary, WeakSet
+
+from durable.client.arguments import checked_seconds
+from durable.client.base import Client
+from durable.client.blocking import BlockingClient
+from durable.client.listing import Executions
+from durable.errors import DurableError, NotAllowedHere, StoreClosed
+from durable.journal.entries import WorkflowMetadata
+from durable.notebook_hooks import Displayed
+from durable.runtime.background_thread import RuntimeThread, check_may_block, under_lock
+from durable.runtime.config import NodeConfig
+from durable.runtime.runtime import NodeRuntime
+from durable.runtime.sharing.host_choice import HostCard
+from durable.runtime.sharing.process_identity import own_card
+from durable.runtime.worker import Elsewhere, Worker
+from durable.storage import open_store
+from durable.storage.folder_lock import locked
+from durable.storage.fork_safety import keep_for_ever
+from durable.storage.node import NO_KEYRING_ON_POSTGRES, NodeStorage
+from durable.storage.urls import SCHEMES, engine_and_path, is_database, named_folder, without_password
+from durable.workflows.observer import Observer
+from durable.world import IN_BROWSER, SystemEntropy, no_fork
+
+if TYPE_CHECKING:
+    from durable.runtime.sharing.role import FolderRole
+
+T = TypeVar("T")
+PATIENCE_S = 30.0
+"""How long a request waits for a process that runs the workflows."""
+
+
+class Opening(Displayed, BlockingClient):
+    """The result of `open`. The store is not opened until it is used.
+
+    Await it, or enter it with ``async with``, and it gives a `NodeRuntime`. Code that is not async enters it with ``with``, calls
+    `start`, or simply calls its methods, the first of which opens the store. Any number of threads may do so.
+    """
+
+    def __init__(
+        self,
+        url_or_path: str | bytes | os.PathLike[str],
+        config: NodeConfig | None,
+        make: Callable[[], Coroutine[Any, Any, NodeRuntime]],
+        *,
+        role: object = None,
+    ) -> None:
+        self._role = role
+        """Its settings other than ``config``. Two openings share a runtime only if both are equal."""
+        self._url_or_path = url_or_path
+        self._name = without_password(os.fsdecode(url_or_path))
+        self._config = config
+        self._make = make
+        self._runtime: NodeRuntime | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None
+        """The event loop of ``_runtime``, which ``async with`` has opened."""
+        self._thread: RuntimeThread | None = None
+        self._closed = False
+
+    def __await__(self) -> Generator[Any, Any, NodeRuntime]:
+        return self._make().__await__()
+
+    async def __aenter__(self) -> NodeRuntime:
+        self._runtime, self._loop = await self, asyncio.get_running_loop()
+        return self._runtime
+
+    async def __aexit__(self, *_: object) -> None:
+        if self._runtime is not None:
+            await self._runtime.close()
+
+    # --- without async code
+
+    def start(self) -> Opening:
+        """Open the store without waiting for the first call, so that work that is due starts running.
+
+        Functions may run before this returns, so call it when everything that they use is there. If they use ``orders`` itself,
+        write ``orders = durable.open(...)`` first, and ``orders.start()`` in another line. Starting twice is fine.
+        """
+        self._begin()
+        return self
+
+    def close(self) -> None:
+        """Stop, as `NodeRuntime.close` does. The end of the process does it too. Closing twice is fine; `start` opens again."""
+        check_may_block()
+        under_lock(_turn(), self._close_in_turn)
+
+    def _close_in_turn(self) -> None:
+        self._closed = True
+        if self._thread is not None:
+            if not any(user is not self and user._thread is self._thread for user in _users[self._thread]):
+                self._thread.end()
+            self._thread = None
+
+    @property
+    def host(self) -> HostCard | None:
+        """As `NodeRuntime.host`; None until the store is opened."""
+        return thread.runtime.host if (thread := self._thread) is not None else None
+
+    def guests(self) -> Sequence[HostCard]:
+        """As `NodeRuntime.guests`."""
+        return thread.runtime.guests() if (thread := self._thread) is not None else []
+
+    def __enter__(self) -> Opening:
+        return self.start()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _wait(self, ask: Callable[[Client], Coroutine[Any, Any, T]], timeout_s: float | None = None) -> T:
+        self._check_host_can_answer()
+        thread = self._thread
+        if thread is None:
+            if self._closed:
+                raise StoreClosed(f"{self._name} was closed; what was accepted continues when it is started again")
+            thread = self._begin()
+        return thread.wait(ask, timeout_s)
+
+    def _check_host_can_answer(self) -> None:
+        """Raises `NotAllowedHere` if the caller would block the very event loop that hosts the folder."""
+        if (loop := asyncio._get_running_loop()) is not None:
+            check_may_block()
+            with suppress(ValueError):  # it is not a folder
+                if (role := _host_here(named_folder(self._url_or_path).resolve())) is not None and role.loop is loop:
+                    raise NotAllowedHere(
+                        f"this call would block the event loop that runs the workflows of {self._name}, so it would get no answer. "
+                        "Nothing was done. Use the runtime that `await durable.open(...)` returned, or await this one too."
+                    )
+
+    def _begin(self) -> RuntimeThread:
+        check_may_block()
+        self._check_host_can_answer()
+        return under_lock(_turn(), self._begin_in_turn)
+
+    def _begin_in_turn(self) -> RuntimeThread:
+        if self._thread is None or not self._thread.is_open:
+            thread = self._shared()
+            if thread is None:
+                thread = RuntimeThread(self._make, self._config, self._role, for_database=is_database(self._url_or_path))
+                _users[thread] = WeakSet()  # first, so that the end of the process closes it even if Ctrl-C comes now
+                _end_with_worker()
+                thread.start()
+            _users[thread].add(self)
+            self._thread, self._closed = thread, False
+        return self._thread
+
+    def _shared(self) -> RuntimeThread | None:
+        """Return the runtime that another opening of this folder has started with the same settings."""
+        if is_database(self._url_or_path):
+            same = (each for each in _users if each.is_open and getattr(each.runtime, "_url", None) == self._url_or_path)
+            return next((thread for thread in same if thread.settings == (self._config, self._role)), None)
+        engine, path = engine_and_path(self._url_or_path)
+        for thread in list(_users):
+            if not thread.is_open:
+                del _users[thread]
+            elif engine != "memory" and thread.settings == (self._config, self._role) and thread.runtime._is_at(Path(path)):
+                return thread
+        return None
+
+    # --- for reprs
+
+    @property
+    def _standing(self) -> str:
+        thread = self._thread
+        return thread.runtime._standing if thread is not None else "closed" if self._closed else "not opened yet"
+
+    def _peek(self, ask: Callable[[Client], Coroutine[Any, Any, T]]) -> T | str:
+        """Return the answer, or the reason why there is none. A repr must not open the store, raise, or wait for long."""
+        if self._thread is None:
+            return self._standing
+        try:
+            return self._wait(ask, 0.0)
+        except TimeoutError:
+            return "it does not answer"
+        except DurableError as error:
+            return str(error)
+
+    def _glance(self, workflow_id: str) -> WorkflowMetadata | str:
+        return self._peek(lambda client: client.handle(workflow_id).metadata())
+
+    def _overview(self, limit: int) -> tuple[str, str, Executions | None]:
+        found = self._peek(lambda client: client.list(limit=limit))
+        title = self._name.replace(os.sep, "/").rstrip("/").rpartition("/")[2]
+        return (title, found, None) if isinstance(found, str) else (title, "open", found)
+
+    def __repr__(self) -> str:
+        return f"<durable {self._name}: {self._standing}>"
+
+
+async def _open(url_or_path: str | bytes | os.PathLike[str], config: NodeConfig, host: bool | None) -> NodeRuntime:
+    """Run the workflows of a store, or ask the process that does."""
+    if IN_BROWSER or engine_and_path(url_or_path)[0] == "memory":
+        return await NodeRuntime.make(NodeStorage.make(open_store(url_or_path), config.keyring), config, owns_store=True)
+    return await _share(url_or_path, config, host, PATIENCE_S)
+
+
+async def _share(name: str | bytes | os.PathLike[str], config: NodeConfig, host: bool | None, patience_s: float) -> NodeRuntime:
+    """Become the host of a folder, or a guest of its host."""
+    with no_fork:
+        from durable.runtime.sharing.rendezvous import FolderRendezvous
+        from durable.runtime.sharing.role import FolderRole
+
+    entropy = SystemEntropy()
+    place = FolderRendezvous(name, entropy)
+    if (earlier := _host_here(place.folder)) is not None:
+        if earlier.loop.is_closed():  # `asyncio.run` has ended, and left it open
+            await earlier.close()
+        elif not earlier.loop.is_running():  # it could not answer
+            raise locked(place.folder)
+    run = None if host is False else partial(Worker.on, config=config)
+    role = FolderRole(
+        place, partial(own_card, entropy.random_bytes(8).hex(), host, config.keyring is not None), run, entropy, patience_s
+    )
+    await role.open()
+    _roles[role] = place.folder
+    runtime = NodeRuntime(role, config, role.running.engine.entropy if role.running else entropy, place.folder)
+    return runtime._send_schedules(lambda: role.running.engine if role.running else None)
+
+
+def _host_here(folder: Path) -> FolderRole | None:
+    """Return the role in which this process hosts a folder, if it does."""
+    roles = (reference() for reference in _roles.keyrefs())  # a copy, because other threads may add to it
+    return next((role for role in roles if role and _roles[role] == folder and role.running and not role.closed), None)
+
+
+async def _on_database(url: str, config: NodeConfig, patience_s: float, *, works: bool) -> NodeRuntime:
+    """Start a worker or a client."""
+    with no_fork:
+        from durable.postgres.runtime import start
+
+    return await start(url, config, patience_s, works=works)
+
+
+async def _ask_cluster(
+    seeds: list[str], secret_key: str | Sequence[str] | None, name: str, config: NodeConfig, patience_s: float
+) -> NodeRuntime:
+    with no_fork:
+        from durable.cluster.client import ClusterClient
+
+    client = ClusterClient(seeds, secret_key, name, rpc_timeout=patience_s)
+    await client.open()
+    return _OnCluster(Elsewhere(client._desk, client.close), config, client.health)
+
+
+class _OnCluster(NodeRuntime):
+    """A connection to a cluster. `durable.prometheus` asks it for the cluster's health."""
+
+    def __init__(self, backing: Elsewhere, config: NodeConfig, health: Callable[[], Coroutine[Any, Any, object]]) -> None:
+        super().__init__(backing, config, SystemEntropy())
+        self.health = health
+
+
+def _seeds_in(where: object) -> list[str]:
+    """Return the addresses in ``host:port,host:port``, or none if this names a folder."""
+    if not isinstance(where, str) or where.partition(":")[0] in SCHEMES or os.path.exists(where):  # noqa: PTH110
+        return []
+    seeds = [seed.strip() for seed in where.split(",") if seed.strip()]
+    return seeds if any(re.fullmatch(r"[^/\\]+:\d+", seed) for seed in seeds) else []
+
+
+_roles: WeakKeyDictionary[FolderRole, Path] = WeakKeyDictionary()
+"""The roles that this process has taken, with their folders."""
+_turns: dict[object, threading.RLock] = {}
+"""The lock of `_turn`, by the kind of lock in use. gevent may bring its own after this import, and its greenlets need that one."""
+_users: dict[RuntimeThread, WeakSet[Opening]] = {}
+"""The runtimes that have threads, with their past and present users. One that loses all references runs until the process ends."""
+
+
+def _turn() -> threading.RLock:
+    """Return the lock of the thread that opens or closes a runtime. A signal may come meanwhile, and its handler may close one."""
+    return _turns.setdefault(threading.Lock, threading.RLock())
+
+
+@atexit.register
+def _end_all() -> None:
+    for thread in list(_users):
+        if thread.is_open:
+            thread.end_with_process()
+
+
+def _end_with_worker() -> None:
+    """Let running functions finish when a `multiprocessing` worker ends, which skips `atexit`."""
+    if "multiprocessing.util" in sys.modules:  # as in every such worker
+        from multiprocessing import parent_process, util
+
+        if parent_process() is not None:
+            util.Finalize(None, _end_all, exitpriority=100)  # before the queues that the functions may use
+
+
+def _after_fork() -> None:
+    """Forget the parent's runtimes, because their threads do not exist in a forked process."""
+    _turns.clear()
+    for thread, users in _users.items():
+        keep_for_ever(thread)
+        for opening in users:
+            opening._thread = None
+    _users.clear()
+    _roles.clear()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)
+
+
+def open(
+    url_or_path: str | bytes | os.PathLike[str] = "durable-data", config: NodeConfig | None = None, *, host: bool | None = None
+) -> Opening:
+    """Open a store and run its workflows: RocksDB in that folder, or ``leveldb:path``, or ``memory:``.
+
+    Await the result, or use it in ``async with``. Without async code, use it in ``with``, or call its methods: see `Opening`.
+
+    Any number of processes on a machine can open a folder. One of them, the host, runs the workflows. By default this process hosts
+    if no other does. With ``host=True`` it also takes over from a host that was opened without it; with ``host=False`` it never
+    hosts.
+
+    Raises `StoreLocked` when another process has the folder and does not share it, and `ValueError` for a name that is not a store,
+    like ``redis://host/0`` or ``host:port``. With ``postgresql://host/orders``, this process becomes one of that database's
+    workers: see `durable.postgres`.
+
+    >>> import asyncio
+    >>> async def main():
+    ...     async with open("memory:") as runtime:
+    ...         return runtime.node_id
+    >>> asyncio.run(main())
+    'node-1'
+    >>> with open("memory:") as orders:
+    ...     len(orders.list())
+    0
+    """
+    if host is not None and not isinstance(host, bool):
+        raise TypeError(f"host must be True, False or None, not {host!r}. To reach a cluster, use durable.connect('host:port').")
+    config = config or NodeConfig()
+    if is_database(url_or_path):
+        if config.keyring is not None:
+            raise ValueError(NO_KEYRING_ON_POSTGRES)
+        works = host is not False
+        return Opening(url_or_path, config, partial(_on_database, url_or_path, config, PATIENCE_S, works=works), role=works)
+    if _seeds_in(url_or_path):
+        raise ValueError(
+            f"{url_or_path!r} looks like the address of a cluster, and durable.open takes a folder or a database. Nothing was "
+            f"opened. Use durable.connect({url_or_path!r}); for a new folder of that name, put ./ before it."
+        )
+    if host is False:
+        return Opening(url_or_path, None, partial(_share, named_folder(url_or_path), config, host, PATIENCE_S), role=config)
+    return Opening(url_or_path, config, partial(_open, url_or_path, config, host), role=host)
+
+
+def connect(
+    where: str | bytes | os.PathLike[str] = "durable-data",
+    *,
+    secret_key: str | Sequence[str] | None = None,
+    cluster_name: str = "durable",
+    patience: float = 10.0,
+    observer: Observer | Sequence[Observer] | None = None,
+) -> Opening:
+    """Use workflows that run elsewhere: in a folder's host, on ``postgresql://...``, or in a cluster at ``"host:port,host:port"``.
+
+    The result is used like that of `open`. No workflow runs in this process, so their code need not be here. If a folder has no
+    host for ``patience`` seconds, a call raises `Unreachable`. ``secret_key`` and ``cluster_name`` are those of the cluster. An
+    ``observer`` hears only of submits, so that a trace can begin in this process.
+    """
+    within_s = checked_seconds(patience)
+    if not within_s > 0:
+        raise ValueError(f"patience must be more than 0 seconds, and is {patience}")
+    config, role = NodeConfig(observer=observer, declare_schedules=False), (within_s, observer)
+    if is_database(where):
+        return Opening(where, None, partial(_on_database, where, config, within_s, works=False), role=role)
+    if seeds := _seeds_in(where):
+        return Opening(where, None, partial(_ask_cluster, seeds, secret_key, cluster_name, config, within_s), role=seeds)
+    return Opening(where, None, partial(_share, named_folder(where).resolve(), config, False, within_s), role=role)

@@ -1,0 +1,139 @@
+"""`Assignment`: the partitions that one worker runs.
+
+After each beat of its session, a worker claims free partitions up to its fair share, or releases those above it. Nobody ever takes
+a partition from a live session. The time that it takes to adopt one depends on its current work, not on its history.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection
+
+from durable.errors import ClusterError, NotOwner
+from durable.journal import keys
+from durable.postgres import columns
+from durable.postgres.log import PostgresLog
+from durable.postgres.reconnecting import ReconnectingConnection, StatementRefused
+from durable.postgres.request_queue import Serving
+from durable.postgres.row_cache import RowCache
+from durable.postgres.worker_session import Session
+from durable.runtime.engine import Engine
+from durable.world import monotonic_s
+
+log = logging.getLogger("durable")
+
+_CLAIM = """
+    update durable.partitions set session = %(session)s, epoch = epoch + 1
+    where partition = any(array(
+        select partition from durable.partitions where session is null
+        limit greatest(0, %(fair)s - (select count(*) from durable.partitions where session = %(session)s))
+        for update skip locked))"""
+_RELEASE = """
+    update durable.partitions set session = null
+    where session = %s and (partition, epoch) in (select * from unnest(%s::smallint[], %s::bigint[]))"""
+
+
+class Assignment:
+    """Gives an engine its partitions, and the timers of the executions that are not at hand."""
+
+    def __init__(
+        self,
+        line: ReconnectingConnection,
+        session: Session,
+        durable_log: PostgresLog,
+        near: RowCache,
+        engine: Engine,
+        serving: Serving,
+    ) -> None:
+        self._serving = serving
+        self._line = line
+        self._session = session
+        self._log = durable_log
+        self._near = near
+        self._engine = engine
+        self._leave_by_s = 0.0
+        self._timers_until_ms: dict[int, int] = {}
+        """How far the timers of each partition have been read, in that partition's time."""
+
+    async def keep(self) -> None:
+        while not self._engine.closed:
+            await self._session.beaten.wait()
+            self._session.beaten.clear()
+            session = self._log.session
+            try:
+                await self.balance()
+            except StatementRefused as error:
+                self._log.end(session, error)
+            self._near.sweep(self._engine.live)
+
+    async def balance(self) -> None:
+        session, here = self._log.session, self._engine.here
+        if session is None or self._engine.closed:
+            return
+        if len(here) > self._session.fair or self._engine.calls.leaving:
+            await self._release(session, len(here) - self._session.fair)
+        elif not len(here) == self._session.fair == self._session.owned:
+            await self._claim(session)
+        await self.read_timers()
+
+    async def _claim(self, session: int) -> None:
+        await self._log.drained()
+        await self._line.run(_CLAIM, {"session": session, "fair": self._session.fair})
+        # RETURNING would miss what an earlier try has claimed, if its answer was lost.
+        owned = dict(await self._line.run("select partition, epoch from durable.partitions where session = %s", [session]))
+        if self._engine.here.keys() - owned.keys():
+            self._log.end(session, ClusterError("the database no longer lists it as the owner of its partitions"))
+        elif won := owned.keys() - self._engine.here.keys():
+            await self._near.adopt(won)
+            if self._log.session != session:
+                self._near.drop(won)
+                return
+            self._engine.scheduler.hold()  # until the executions have what was sent to them while they had no owner
+            try:
+                for partition in won:
+                    self._timers_until_ms[partition] = 0
+                    self._engine.adopt(partition, owned[partition])
+                await self._serving.catch_up()
+            finally:
+                self._engine.scheduler.begin()
+
+    async def _release(self, session: int, count: int) -> None:
+        """Choose ``count`` partitions, idle ones first, and begin no more functions in them. Release each as soon as its running
+        functions have ended, or after `NodeConfig.drain` seconds."""
+        engine, leaving = self._engine, self._engine.calls.leaving
+        if not leaving:
+            leaving.update(sorted(engine.here, key=engine.busy().__contains__)[:count])
+            self._leave_by_s = monotonic_s() + engine.config.drain
+        executions = [each for each in engine.live.values() if each.partition in leaving]
+        staying = {each.partition for each in executions if each.calls} if monotonic_s() < self._leave_by_s else set()
+        for execution in executions:
+            if execution.partition not in staying:
+                engine.calls.hand_over(execution)
+        engine.batches.flush()
+        going = list(leaving - staying)
+        epochs = [engine.epoch(partition) for partition in going]
+        self._drop(going)
+        await self._log.drained()
+        await self._line.run(_RELEASE, [session, going, epochs])
+
+    def lose(self, why: ClusterError) -> None:
+        """Forget everything, because the session is over."""
+        if not self._engine.closed:
+            log.warning("worker %r gives up its partitions and registers again: %s", self._engine.config.node_id, why)
+            self._drop(range(keys.PARTITIONS))
+
+    def _drop(self, partitions: Collection[int]) -> None:
+        for partition in partitions:
+            self._engine.drop(partition, NotOwner(partition))
+        self._engine.calls.leaving.difference_update(partitions)
+        self._near.drop(partitions)
+
+    async def read_timers(self) -> None:
+        """Fill the alarm's window once it has moved on. The engine itself adds any timer that commits after this query."""
+        engine, read = self._engine, self._timers_until_ms
+        ends = {partition: engine.alarm.timers.window_end_ms + ownership.ahead_ms for partition, ownership in engine.here.items()}
+        if ends := {partition: end_ms for partition, end_ms in ends.items() if end_ms > read[partition]}:
+            bounds = [[keys.table(each, keys.TIMER) + keys.number(times[each], 8) for each in ends] for times in (read, ends)]
+            for _, key, _ in await self._line.run(columns.RANGES, bounds):
+                engine.alarm.add(keys.parse_timer(key))
+            read.update(ends)

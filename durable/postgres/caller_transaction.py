@@ -1,0 +1,232 @@
+"""Requests in the caller's own transaction: they commit with the application's rows, or not at all.
+
+::
+
+    with connection.transaction():
+        connection.execute("insert into orders values (%s, %s)", [7, "paid"])
+        durable.postgres.submit(connection, "process_order", 7, "order-7")
+
+Nothing here commits. A worker finds a request within `durable.postgres.request_queue.LOOK_S` of the commit. Nobody waits for its
+answer, so a worker that refuses one logs a warning.
+
+Each verb is written once, as a `Script` that yields statements and gets their rows back. `_play` runs it on a blocking connection,
+and `_play_async` on an async one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import math
+import time
+from collections.abc import Callable, Coroutine, Generator, Sequence
+from datetime import datetime, timedelta
+from typing import Any, TypeVar, cast
+
+from durable.client.arguments import check_id, check_name, checked_seconds
+from durable.client.base import delayed, submission
+from durable.client.handle import result_of
+from durable.client.requests import Cancel, OfOne, SendMessage
+from durable.errors import MailRefused, NotAllowedHere
+from durable.journal import keys
+from durable.journal.codec import ANY, MISSING, VALUE_BYTES_MAX, encode_value
+from durable.postgres.columns import LOAD
+from durable.postgres.database import SYNCHRONOUS, in_schema
+from durable.postgres.driver_adapters import Run, RunAsync, async_runner, demand_await, runner
+from durable.postgres.query_batching import PAUSE_MAX_S, PAUSE_MIN_S
+from durable.postgres.request_queue import INSERT, QueuedRequest
+from durable.postgres.schema import check_version
+from durable.postgres.snapshot_reads import Reading
+from durable.workflows.workflow_definition import Workflow
+from durable.world import SystemEntropy
+
+T = TypeVar("T")
+Verb = TypeVar("Verb", bound=Callable[..., Coroutine[Any, Any, Any]])
+Script = Generator[tuple[str, Sequence[Any]] | float, Any, T]
+"""Yields a statement with its arguments, or a pause in seconds."""
+
+_ENTROPY = SystemEntropy()
+_INSERT_DURABLY = f"with added as ({INSERT}) select set_config('synchronous_commit', {SYNCHRONOUS}, true)"
+"""One statement, because on a connection in autocommit mode that is the whole transaction."""
+_WOULD_HANG = """
+    select current_setting('transaction_isolation') <> 'read committed' and now() <> statement_timestamp() as is_frozen,
+           pg_current_xact_id_if_assigned() is not null as has_written"""
+
+
+def submit(
+    connection: Any,
+    workflow: Workflow[Any, Any] | str,
+    input: Any = MISSING,
+    workflow_id: str | None = None,
+    *,
+    delay: float | timedelta | None = None,
+    at: datetime | None = None,
+    schema: str = "durable",
+) -> str:
+    """Start an execution when the transaction commits, and return its id. Raises `WorkflowAlreadyExists` as ``runtime.submit``
+    does; the transaction stays usable.
+
+    ``connection`` is a connection of psycopg 3 or 2, ``django.db.connection``, or SQLAlchemy's ``Session``, ``scoped_session`` or
+    ``Connection``. The commit waits for the disk even if ``synchronous_commit`` is off.
+    """
+    return _play(runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema))
+
+
+def send(
+    connection: Any, workflow_id: str, channel: str, value: Any = None, key: str | None = None, *, schema: str = "durable"
+) -> None:
+    """Send a message when the transaction commits. Raises `MailRefused` if the execution does not exist, or if it has finished
+    and there is no ``key`` to mark the message as a possible repeat.
+    """
+    _play(runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema))
+
+
+def cancel(connection: Any, workflow_id: str, *, schema: str = "durable") -> None:
+    """Ask an execution to stop when the transaction commits. Raises `WorkflowNotFound`."""
+    _play(runner(connection, "cancel"), schema, _cancel(workflow_id, schema))
+
+
+def result(connection: Any, workflow_id: str, timeout: float | timedelta | None = None, *, schema: str = "durable") -> Any:
+    """Wait for a result, as ``handle.result`` does, and return it as plain JSON values.
+
+    Raises `NotAllowedHere` rather than wait in a transaction that has written something or that cannot see later commits.
+    """
+    return _play(runner(connection, "result"), schema, _result(workflow_id, timeout, schema))
+
+
+def _must_be_awaited(verb: Verb) -> Verb:
+    """Check the connection as soon as the verb is called, and make its commit depend on the await."""
+
+    @functools.wraps(verb)
+    def checked(connection: Any, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
+        async_runner(connection, verb.__name__.removesuffix("_async"))
+        demand_await(connection, request := verb(connection, *args, **kwargs))
+        return request
+
+    return cast(Verb, checked)
+
+
+@_must_be_awaited
+async def submit_async(
+    connection: Any,
+    workflow: Workflow[Any, Any] | str,
+    input: Any = MISSING,
+    workflow_id: str | None = None,
+    *,
+    delay: float | timedelta | None = None,
+    at: datetime | None = None,
+    schema: str = "durable",
+) -> str:
+    """`submit` for an async connection of psycopg or asyncpg, or SQLAlchemy's ``AsyncSession``, ``async_scoped_session`` or
+    ``AsyncConnection``."""
+    return await _play_async(async_runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema))
+
+
+@_must_be_awaited
+async def send_async(
+    connection: Any, workflow_id: str, channel: str, value: Any = None, key: str | None = None, *, schema: str = "durable"
+) -> None:
+    """`send` for an async connection or session."""
+    await _play_async(async_runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema))
+
+
+@_must_be_awaited
+async def cancel_async(connection: Any, workflow_id: str, *, schema: str = "durable") -> None:
+    """`cancel` for an async connection or session."""
+    await _play_async(async_runner(connection, "cancel"), schema, _cancel(workflow_id, schema))
+
+
+async def result_async(
+    connection: Any, workflow_id: str, timeout: float | timedelta | None = None, *, schema: str = "durable"
+) -> Any:
+    """`result` for an async connection or session."""
+    return await _play_async(async_runner(connection, "result"), schema, _result(workflow_id, timeout, schema))
+
+
+def _play(run: Run, schema: str, script: Script[T]) -> T:
+    rows = None
+    while True:
+        try:
+            step = script.send(rows)
+        except StopIteration as end:
+            return cast(T, end.value)
+        if isinstance(step, tuple):
+            rows = run(in_schema(step[0], schema), step[1])
+        else:
+            time.sleep(step)
+
+
+async def _play_async(run: RunAsync, schema: str, script: Script[T]) -> T:
+    rows = None
+    while True:
+        try:
+            step = script.send(rows)
+        except StopIteration as end:
+            return cast(T, end.value)
+        if isinstance(step, tuple):
+            rows = await run(in_schema(step[0], schema), step[1])
+        else:
+            await asyncio.sleep(step)
+
+
+def _submit(
+    workflow: Workflow[Any, Any] | str,
+    input: Any,
+    workflow_id: str | None,
+    delay: float | timedelta | None,
+    at: datetime | None,
+    schema: str,
+) -> Script[str]:
+    request, _ = submission(workflow, input, workflow_id, _ENTROPY, VALUE_BYTES_MAX, runs_code=False)
+    request = delayed(request, delay, at)
+    yield from _check(schema)
+    if not (yield from _read(request.workflow_id)).knows(request):
+        yield from _leave(request)
+    return request.workflow_id
+
+
+def _send(workflow_id: str, channel: str, value: Any, key: str | None, schema: str) -> Script[None]:
+    check_name("channel", channel)
+    check_name("key", key, or_none=True)
+    value_json = encode_value(value, f"message to {workflow_id}/{channel}")
+    yield from _check(schema)
+    row = (yield from _read(workflow_id)).status(workflow_id)
+    if row is None or (row.status.finished and key is None):
+        why = "does not exist" if row is None else "has finished"
+        raise MailRefused(f"{workflow_id!r} {why}: the message to its channel {channel!r} was not accepted")
+    yield from _leave(SendMessage(workflow_id, channel, value_json, key).repeatable(_ENTROPY))
+
+
+def _cancel(workflow_id: str, schema: str) -> Script[None]:
+    yield from _check(schema)
+    (yield from _read(workflow_id)).existing(workflow_id)
+    yield from _leave(Cancel(workflow_id))
+
+
+def _result(workflow_id: str, timeout: float | timedelta | None, schema: str) -> Script[Any]:
+    deadline = math.inf if timeout is None else time.monotonic() + checked_seconds(timeout)
+    pause_s = PAUSE_MIN_S
+    yield from _check(schema)
+    while (row := (yield from _read(workflow_id)).ending(workflow_id)) is None:
+        if time.monotonic() >= deadline:
+            raise TimeoutError(f"{workflow_id!r} has not finished within {timeout}; it goes on")
+        if pause_s == PAUSE_MIN_S and any((yield _WOULD_HANG, [])[0]):
+            raise NotAllowedHere(f"waiting for {workflow_id!r} inside this transaction might never end. Commit it first.")
+        yield max(0.0, min(pause_s, deadline - time.monotonic()))
+        pause_s = min(1.5 * pause_s, PAUSE_MAX_S)
+    return result_of(workflow_id, row, ANY)
+
+
+def _check(schema: str) -> Script[None]:
+    [(exists,)] = yield "select to_regclass('durable.durable_version') is not null", []
+    version = (yield "select version from durable.durable_version", [])[0][0] if exists else 0
+    check_version(version, f"the schema {schema!r}")
+
+
+def _read(workflow_id: str) -> Script[Reading]:
+    check_id(workflow_id)
+    return Reading((yield LOAD, [[workflow_id], False]))
+
+
+def _leave(request: OfOne[Any]) -> Script[None]:
+    yield _INSERT_DURABLY, QueuedRequest.of(request, _ENTROPY.random_bytes(16), keys.partition_of(request.about), request.about)

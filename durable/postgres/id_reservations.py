@@ -1,0 +1,84 @@
+"""How the database picks one of several submits that want the same id.
+
+The row of a submit in ``durable.requests`` has a token that depends only on its id, and tokens are unique. A rival's insert
+therefore changes nothing, and the rival then reads who has won.
+
+A worker gives its own submits straight to its engine, without such a row. Until the execution has committed, it holds the token
+with a *reservation*: a row that counts as answered, so that nobody serves it. That costs no round trip, because the statement that
+loads the id also makes it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from hashlib import blake2b
+from typing import Any
+
+from durable.postgres.columns import LOAD
+from durable.postgres.log import PostgresLog
+from durable.postgres.reconnecting import LIGHTLY, ReconnectingConnection
+
+TAKE_OVER = """
+    on conflict (token) do update
+    set (id, at) = (default, default),
+        (workflow, body, asker, answer) = (excluded.workflow, excluded.body, excluded.asker, excluded.answer)
+    where r.answer is not null and (r.asker = excluded.asker or not exists (
+        select from durable.workers
+        where session = r.asker and greatest(renewed_at, pg_postmaster_start_time()) + lease > clock_timestamp()))"""
+"""Takes a token from a submit that was refused, or from the reservation of a worker that is gone or whose lease has run out."""
+_RESERVE_AND_LOAD = f"""
+    with reserved as (
+        insert into durable.requests as r (token, partition, workflow_id, body, asker, answer)
+        select token, 0, id, '', %s, '' from unnest(%s::bytea[], %s::text[]) as wanted (token, id) {TAKE_OVER}
+        returning workflow_id)
+    {LOAD} union all select null, workflow_id from reserved where {LIGHTLY} is not null"""
+_RELEASE = f"""
+    with released as (delete from durable.requests where token = any(%s::bytea[]) and asker = %s) select {LIGHTLY}"""
+
+
+def token_of(workflow_id: str) -> bytes:
+    return blake2b(workflow_id.encode(), digest_size=16, person=b"submit").digest()
+
+
+class Reservations:
+    """The reservations of one worker. ``line`` is that of its log, on which statements keep their order."""
+
+    def __init__(self, line: ReconnectingConnection, durable_log: PostgresLog) -> None:
+        self._line = line
+        self._log = durable_log
+        self._wanted: Counter[str] = Counter()
+        """How many submits of each id are under way."""
+        self._held: dict[str, int] = {}
+        """The session that has reserved each id."""
+
+    @contextmanager
+    def wanting(self, workflow_id: str) -> Iterator[None]:
+        """Have `load` reserve this id, and keep it reserved until the block ends."""
+        self._wanted[workflow_id] += 1
+        try:
+            yield
+        finally:
+            self._wanted[workflow_id] -= 1
+            if not self._wanted[workflow_id]:
+                del self._wanted[workflow_id]
+
+    def holds(self, workflow_id: str) -> bool:
+        return self._held.get(workflow_id, 0) == self._log.session
+
+    async def load(self, ids: list[str]) -> list[Any]:
+        """Return the result of `LOAD` for these ids, and try to reserve those that are wanted."""
+        session, wanted = self._log.session, [each for each in ids if each in self._wanted]
+        if session is None or not wanted:
+            return await self._line.run(LOAD, [ids, True])
+        rows = await self._line.run(_RESERVE_AND_LOAD, [session, list(map(token_of, wanted)), wanted, ids, True])
+        self._held.update({workflow_id: session for source, workflow_id in rows if source is None})
+        return [row for row in rows if row[0] is not None]
+
+    async def release(self) -> None:
+        """Delete the reservations that are no longer wanted. Those of an earlier session are left for anybody to take."""
+        if unwanted := self._held.keys() - self._wanted.keys():
+            await self._log.drained()  # a submit whose caller has given up may still be on its way
+            if done := [each for each in unwanted if each not in self._wanted and self._held.pop(each, 0) == self._log.session]:
+                await self._line.run(_RELEASE, [list(map(token_of, done)), self._log.session])

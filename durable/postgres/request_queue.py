@@ -1,0 +1,216 @@
+"""Requests as rows: how any process reaches the owner of an execution without a port.
+
+`Asking` inserts a struct of `durable.client.requests` into ``durable.requests``. The owner's `Serving` puts it to its desk, and
+answers or deletes the row only after the effect is durable. If the owner dies in between, the next one repeats the request, and
+every verb recognises a repetition.
+
+Notifications only save time, because both sides also poll. They are never part of a transaction that waits for the disk: NOTIFY
+holds a server-wide lock until its commit is over, so all such commits would queue behind each other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+import msgspec
+from msgspec import msgpack
+
+from durable.client.requests import Cancel, Request, SendMessage, Submit
+from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
+from durable.net.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
+from durable.postgres.columns import text
+from durable.postgres.id_reservations import TAKE_OVER
+from durable.postgres.log import GROUP_BYTES, PostgresLog
+from durable.postgres.query_batching import AT_ONCE_MAX, BackgroundTasks, Gathering, Watch, nap
+from durable.postgres.reconnecting import LIGHTLY, ReconnectingConnection
+from durable.postgres.row_cache import RowCache
+from durable.runtime.engine import Engine
+from durable.world import SystemClock
+
+log = logging.getLogger("durable")
+LOOK_S = 0.1
+"""How often an owner looks for requests that came without a notification."""
+
+_INTO = "insert into durable.requests as r (token, partition, workflow_id, workflow, body, asker)"
+INSERT = f"{_INTO} values (%s, %s, %s, %s, %s, %s)"
+"""For the application's connection. It takes no arrays, because settings such as ``array_nulls`` change their meaning."""
+# On a conflict this locks the row even if it changes nothing. That is a write, so the commit waits for synchronous replicas.
+_LEAVE = f"""
+    {_INTO} select * from unnest(%s::bytea[], %s::smallint[], %s::text[], %s::text[], %s::bytea[], %s::bigint[])
+    {TAKE_OVER} and excluded.workflow is not null"""
+_NOTIFY = f"""
+    select {LIGHTLY}, pg_notify('durable_' || session, 'asked')
+    from durable.partitions where partition = any(%s::smallint[]) and session > 0 group by session"""
+_HEAR = f"""
+    with heard as (delete from durable.requests where token = any(%(tokens)s::bytea[]) and answer is not null)
+    select token, answer, {LIGHTLY} from unnest(%(tokens)s::bytea[]) as token left join durable.requests using (token)
+    where answer is not null or id is null"""
+_LOOK = f"""
+    select id, partition, workflow_id, body, asker, (extract(epoch from clock_timestamp() - at) * 1000)::bigint
+    from durable.requests r
+    where answer is null and partition in (select partition from durable.partitions where session = %s)
+      and id <> all(%s::bigint[]) and (%s or not exists (
+        select from durable.requests where workflow_id = r.workflow_id and workflow is not null and answer is null and id <= r.id))
+    order by id limit {AT_ONCE_MAX}"""
+_ANSWER = f"""
+    with said as (select * from unnest(%s::bigint[], %s::bytea[]) as said (id, answer)),
+    done as (delete from durable.requests where id = any(array(select id from said where answer is null))),
+    told as (update durable.requests r set answer = said.answer, at = clock_timestamp() from said
+             where r.id = said.id and said.answer is not null returning asker)
+    select {LIGHTLY}, count(pg_notify('durable_' || asker, 'answered')) from told where asker > 0"""
+
+
+class QueuedRequest(NamedTuple):
+    """A request in the form of a row. ``token`` makes it safe to insert twice."""
+
+    token: bytes
+    partition: int
+    workflow_id: str
+    workflow: str | None
+    body: bytes
+    asker: int | None
+
+    @classmethod
+    def of(cls, request: Request[Any], token: bytes, partition: int, workflow_id: str, asker: int | None = None) -> QueuedRequest:
+        workflow = text(request.workflow) if isinstance(request, Submit) else None
+        if isinstance(request, Submit) and request.delay_ms:  # the time that it waits in the table counts too
+            request = msgspec.structs.replace(request, delay_ms=0, at_ms=SystemClock().now_ms() + request.delay_ms)
+        return cls(token, partition, workflow_id, workflow, msgpack.encode(request), asker)
+
+
+def columns(table: Sequence[tuple[Any, ...]]) -> list[list[Any]]:
+    """Turn rows into the arrays that ``unnest`` takes."""
+    return [list(column) for column in zip(*table, strict=True)]
+
+
+def value_of(answer: bytes, kind: type[Request[Any]]) -> Any:
+    """Return the value of an answer, or raise its error."""
+    said = msgpack.decode(answer, type=Response)
+    if said.fault is not None:
+        raise error_of(said.fault)
+    return msgpack.decode(said.value, type=ANSWERS[kind])
+
+
+def _portions(requests: list[QueuedRequest]) -> Iterator[list[QueuedRequest]]:
+    begin = size = 0
+    for end, queued in enumerate(requests, start=1):
+        size += len(queued.body)
+        if size >= GROUP_BYTES or end == len(requests):
+            yield requests[begin:end]
+            begin, size = end, 0
+
+
+class Asking:
+    """The asker's side. ``leave(queued)`` is done when a row with its token has committed."""
+
+    def __init__(self, line: ReconnectingConnection, background: BackgroundTasks) -> None:
+        self._line = line
+        self._answers = Watch(background, self._hear)
+        self.leave = Gathering(background, self._insert).add
+        self.bell = self._answers.bell
+
+    async def ask(self, queued: QueuedRequest) -> bytes:
+        """Leave a request, and wait for its answer."""
+        while True:
+            await self.leave(queued)
+            if (answer := await self._answers.wait(queued.token)) is not None:
+                return answer
+
+    async def _insert(self, requests: list[QueuedRequest]) -> None:
+        firsts: dict[bytes, QueuedRequest] = {}
+        for queued in requests:
+            firsts.setdefault(queued.token, queued)
+        for portion in _portions(list(firsts.values())):
+            await self._line.run(_LEAVE, columns(portion))
+        await self._line.run(_NOTIFY, [list({queued.partition for queued in requests})])
+
+    async def _hear(self, tokens: list[bytes]) -> dict[bytes, bytes | None]:
+        """Collect answers. None means that the row is gone, because its answer was lost on the way here."""
+        return {token: answer for token, answer, _ in await self._line.run(_HEAR, {"tokens": tokens})}
+
+
+class Serving:
+    """The owner's side. ``do(request, workflow_id)`` carries out a request. Requests for one execution start in row order."""
+
+    def __init__(
+        self,
+        line: ReconnectingConnection,
+        background: BackgroundTasks,
+        engine: Engine,
+        durable_log: PostgresLog,
+        near: RowCache,
+        do: Callable[[Request[Any], str], Awaitable[Any]],
+    ) -> None:
+        self.bell = asyncio.Event()
+        self._line = line
+        self._background = background
+        self._engine = engine
+        self._log = durable_log
+        self._near = near
+        self._do = do
+        self._under_way: set[int] = set()
+        self._looking = asyncio.Lock()
+        self._answers = Gathering(background, self._answer)
+
+    async def keep(self) -> None:
+        engine = self._engine
+        while not engine.closed:
+            has_room = len(engine.live) < engine.config.max_pending  # without room, submits wait in the table
+            if not await self._look(with_submits=has_room):
+                await nap(self.bell, LOOK_S)
+
+    async def catch_up(self) -> None:
+        """Start the requests that wait for existing executions. A message or a cancel among them may be older than a timer."""
+        while await self._look(with_submits=False):
+            pass
+
+    async def _look(self, *, with_submits: bool) -> bool:
+        """Start to serve a page of requests. Returns whether more are ready."""
+        engine = self._engine
+        async with self._looking:
+            ownerships = dict(engine.here)
+            found = await self._line.run(_LOOK, [self._log.session, list(self._under_way), with_submits])
+            now_ms = engine.clock.now_ms()  # the database tells only ages, because its clock may differ
+            ids = {row[2] for row in found if row[2]}
+            with self._near.holding(ids):
+                await self._near.bring_all(ids)
+                # If a partition has come or gone meanwhile, the query may have skipped earlier requests for it.
+                found = [row for row in found if row[1] in ownerships and engine.here.get(row[1]) is ownerships[row[1]]]
+                put_off: set[str] = set()
+                for number, partition, workflow_id, body, asker, age_ms in found:
+                    at_ms = now_ms + ownerships[partition].ahead_ms - age_ms
+                    self._under_way.add(number)
+                    self._background.start(partial(self._serve, number, workflow_id, body, asker, at_ms, put_off))
+                await asyncio.sleep(0)
+        return len(found) == AT_ONCE_MAX and not put_off
+
+    async def _serve(self, number: int, workflow_id: str, body: bytes, asker: int | None, at_ms: int, put_off: set[str]) -> None:
+        value = fault = None
+        try:
+            try:
+                if workflow_id in put_off:
+                    return
+                request = msgpack.decode(body, type=AnyRequest)
+                if isinstance(request, SendMessage | Cancel):
+                    request = msgspec.structs.replace(request, at_ms=at_ms)
+                value = await self._do(request, workflow_id)
+            except (ClusterError, OutcomeUnknown, Overloaded, StoreClosed):
+                put_off.add(workflow_id)  # the row stays for later or for the next owner, and so do those behind it
+                return
+            except Exception as error:
+                fault = fault_of(error)
+                if asker is None:
+                    log.warning("a queued request for %r was refused: %s", workflow_id, error)
+            is_wanted = asker is not None or fault is not None
+            answer = msgpack.encode(Response(number, msgspec.Raw(msgpack.encode(value)), fault)) if is_wanted else None
+            await self._answers.add((number, answer))
+        finally:
+            self._under_way.discard(number)
+
+    async def _answer(self, answers: list[tuple[int, bytes | None]]) -> None:
+        if answers:
+            await self._line.run(_ANSWER, columns(answers))

@@ -1,0 +1,79 @@
+"""`Reading`: the committed state of some executions at one instant, straight from the database. It needs no worker.
+
+An execution exists as soon as its submit has committed. Until a worker takes that request, it is PENDING with an empty journal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import msgpack
+
+from durable.client.requests import Submit
+from durable.errors import WorkflowAlreadyExists
+from durable.journal import keys
+from durable.journal.codec import pack
+from durable.journal.entries import ENCODING, Start, Status, StatusRow
+from durable.postgres import columns
+from durable.postgres.request_queue import value_of
+from durable.runtime.execution import PYTHON
+from durable.runtime.local_desk import difference, not_found, purged_lately
+from durable.storage.memory import InMemoryStore
+from durable.storage.node import TOMBSTONE_MS, NodeStorage, journal_prefix
+from durable.world import SystemClock
+
+_NOT_BORN = bytes(8)
+"""The incarnation of an execution that no worker has taken yet."""
+
+
+class Reading(NodeStorage):
+    """The result of `columns.LOAD`, read like any other store."""
+
+    def __init__(self, loaded: Iterable[tuple[str, str]]) -> None:
+        writes, self._queued = columns.decode(loaded)
+        super().__init__(store := InMemoryStore())
+        store.write(writes)
+        for workflow_id, queued in self._queued.items():
+            key = keys.of(keys.partition_of(workflow_id), keys.STATUS, workflow_id)
+            if queued.answer is None and not self.has(key):
+                asked = msgpack.decode(queued.body, type=Submit)
+                status = StatusRow(asked.workflow, Status.PENDING, _NOT_BORN, 0, queued.at, queued.at, "")
+                what = asked.workflow, asked.version or 1, asked.input_json
+                start = Start(*what, queued.at, PYTHON, _NOT_BORN, module=asked.module, encoding=ENCODING)
+                store.write([(key, pack(status)), (journal_prefix(workflow_id, _NOT_BORN, 0) + keys.number(0), pack(start))])
+
+    def existing(self, workflow_id: str) -> StatusRow:
+        """Return where an execution stands. Raises `WorkflowNotFound`, or the error with which a worker refused its submit."""
+        row = self.status(workflow_id)
+        if row is None:
+            if (queued := self._queued.get(workflow_id)) is not None and queued.answer is not None:
+                value_of(queued.answer, Submit)
+            raise not_found(workflow_id)
+        return row
+
+    def ending(self, workflow_id: str) -> StatusRow | None:
+        """Like `existing`, but None unless the execution has finished or stopped."""
+        row = self.existing(workflow_id)
+        return row if row.status.finished or row.status is Status.DIVERGED else None
+
+    def is_queued(self, workflow_id: str) -> bool:
+        """Whether no worker has taken its submit yet. Raises like `existing`."""
+        return self.existing(workflow_id).incarnation == _NOT_BORN
+
+    def has_refused(self, workflow_id: str, body: bytes) -> bool:
+        """Whether a worker has refused the submit with this body."""
+        queued = self._queued.get(workflow_id)
+        return queued is not None and queued.answer is not None and queued.body == body
+
+    def knows(self, submit: Submit) -> bool:
+        """Whether this submit was accepted before. Raises `WorkflowAlreadyExists` if its id is taken by something else."""
+        workflow_id = submit.workflow_id
+        if (row := self.status(workflow_id)) is not None:
+            input_json = None if submit.is_default else submit.input_json
+            if problem := difference(workflow_id, self.start(workflow_id, row), submit.workflow, input_json, submit.module):
+                raise WorkflowAlreadyExists(problem)
+            return True
+        purged_ms = self.number_at(keys.of(keys.partition_of(workflow_id), keys.TOMBSTONE, workflow_id))
+        if purged_ms is not None and SystemClock().now_ms() - purged_ms < TOMBSTONE_MS:
+            raise WorkflowAlreadyExists(purged_lately(workflow_id))
+        return False

@@ -1,0 +1,65 @@
+"""What a worker checks before it takes any work: its role's privileges, and that it has the same code as the other workers.
+
+An execution's id decides where it runs. A worker of another application would therefore get a share of executions that it cannot
+run, and those would wait beside a worker that can.
+"""
+
+from __future__ import annotations
+
+import logging
+
+from durable.errors import StoreError
+from durable.postgres.columns import text
+from durable.postgres.reconnecting import ReconnectingConnection
+from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
+
+log = logging.getLogger("durable")
+
+_MISSING = """
+    select string_agg(privilege || ' on ' || relname, ', ')
+    from pg_class, unnest(array['select', 'insert', 'update', 'delete']) as privilege
+    where relnamespace = (select oid from pg_namespace where nspname = %s) and privilege || ' ' || relname = any(%s::text[])
+      and not has_table_privilege(oid, privilege)"""
+_NEEDED = {
+    "select": "workers logs partitions executions journal rows requests outputs",
+    "insert": "workers logs executions journal rows requests",
+    "update": "workers logs partitions executions rows requests",
+    "delete": "workers executions journal rows requests outputs",
+}
+_OTHERS = """
+    select name, workflows from durable.workers
+    where session <> %s and workflows is not null and renewed_at + lease > clock_timestamp()
+      and (session < 0 or not pg_try_advisory_xact_lock_shared(session))"""
+
+
+async def check_privileges(line: ReconnectingConnection) -> None:
+    """Raise `StoreError` if the role could not record what the worker does."""
+    needed = [f"{privilege} {table}" for privilege, tables in _NEEDED.items() for table in tables.split()]
+    [(missing,)] = await line.run(_MISSING, [schema := line.database.schema, needed])
+    if missing:
+        raise StoreError(
+            f"a worker's role in {line.database} lacks {missing}. Nothing was run. Have the schema's owner run: "
+            f'grant select, insert, update, delete on all tables in schema "{schema}" to ROLE'
+        )
+
+
+def _own_workflows() -> set[str]:
+    return set(map(text, list(REGISTRY.workflows))) - {SCHEDULE_WORKFLOW}
+
+
+async def announce_workflows(line: ReconnectingConnection, session: int) -> None:
+    await line.run("update durable.workers set workflows = %s::text[] where session = %s", [sorted(_own_workflows()), session])
+
+
+async def check_workflows(line: ReconnectingConnection, session: int, *, warn: bool) -> None:
+    """Raise `StoreError` if a live worker has entirely different workflows. A smaller difference may be a deploy under way."""
+    own = _own_workflows()
+    for name, workflows in await line.run(_OTHERS, [session]):
+        if own and workflows and own.isdisjoint(workflows):
+            raise StoreError(
+                f"the worker {name!r} of {line.database} has none of this process's workflows, and each would get executions that "
+                "only the other can run. Give each application its own schema, with schema=NAME in the URL, or stop that worker."
+            )
+        if warn and (different := own.symmetric_difference(workflows)):
+            what = "this worker and %r differ in the workflows %s. An execution waits for as long as its worker lacks its code."
+            log.warning(what, name, sorted(different))

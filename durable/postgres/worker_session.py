@@ -1,0 +1,166 @@
+"""`Session`: a worker's row in ``durable.workers``, which says that it is alive.
+
+Every worker renews its own lease and judges the others, by the database's clock. A worker counts as dead in two cases:
+
+- Its lease has run out: it is frozen or cut off, or its machine is gone.
+- Its advisory lock has been free for `GRACE_S`, without a renewal. The operating system closes the connections of a killed process
+  at once, so nobody has to wait for that lease. A worker whose pooler shares sessions can neither hold a lock nor listen. It
+  registers with a negative number, which tells the others to go by its lease alone.
+
+A wrong verdict costs only repeated work. Deleting the row is the fence (`durable.postgres.log`), and a worker that finds its row
+gone registers again. An outage makes everybody look dead, so a worker that has lost contact judges nobody for one lease, and a
+restart of the server starts all leases afresh.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Mapping
+from datetime import timedelta
+
+from durable.errors import ClusterError
+from durable.journal import keys
+from durable.ports import Entropy
+from durable.postgres.columns import text
+from durable.postgres.log import FENCED, PostgresLog
+from durable.postgres.poolers import keeps_sessions
+from durable.postgres.query_batching import Backoff
+from durable.postgres.reconnecting import ReconnectingConnection, StatementRefused
+from durable.postgres.schema import VERSION, check_version
+from durable.postgres.startup_checks import announce_workflows, check_privileges, check_workflows
+from durable.world import monotonic_s
+
+log = logging.getLogger("durable")
+BEAT_S = 0.25
+GRACE_S = 0.5
+"""How long a live worker has to reconnect and take its lock again."""
+
+REGISTER = """
+    with worker as (insert into durable.workers (session, name, lease) values (%s, %s, %s) on conflict do nothing returning session)
+    insert into durable.logs select session from worker"""
+_RENEW = "update durable.workers set renewed_at = clock_timestamp() where session = %s"
+_SURVEY = """
+    select session, to_json(renewed_at), (select count(*) from durable.partitions p where p.session = w.session),
+           greatest(renewed_at, pg_postmaster_start_time()) + lease < clock_timestamp(),
+           session > 0 and renewed_at > pg_postmaster_start_time() and pg_try_advisory_xact_lock_shared(session)
+    from durable.workers w order by started_at, session"""
+
+
+class Session:
+    """Keeps a worker registered. It has a connection of its own, so that no long statement delays a renewal."""
+
+    def __init__(self, line: ReconnectingConnection, durable_log: PostgresLog, name: str, entropy: Entropy) -> None:
+        self.fair = 0
+        """How many partitions this worker should own. The shares of all workers add up to all partitions."""
+        self.owned = 0
+        """How many it owned at the last beat, according to the database."""
+        self.beaten = asyncio.Event()
+        """Set after each beat."""
+        self.number = 0
+        """The latest session. It is random, so it also serves as the key of the lock and names the channel for notifications."""
+        self._line = line
+        self._log = durable_log
+        self._name = name
+        self._entropy = entropy
+        self._lease_s = line.database.lease_s
+        self._locked_on = 0
+        """Which of the line's connections holds the lock."""
+        self._backoff = Backoff()
+        self._pause_s = 0.0
+        """How long to wait before registering again."""
+        self._renewed_s = self._judges_from_s = 0.0
+        self._contact = (1, monotonic_s())
+        """The connection and the time of the last beat."""
+        self._unlocked_since_s: dict[tuple[int, str], float] = {}
+
+    async def join(self) -> None:
+        """Register for the first time. Raises `StoreError` if this worker must not work here."""
+        await check_privileges(self._line)
+        self._line.pooler_keeps_sessions = not self._line.is_direct and await keeps_sessions(self._line)
+        if (version := await self._version()) < VERSION:
+            what = "the schema of %s has version %d. Run `durable migrate URL` once no earlier release of durable uses it."
+            log.warning(what, self._line.database, version)
+        if version >= 2:
+            await check_workflows(self._line, self.number, warn=False)  # before the others begin to make room
+        await self.beat()
+        if version >= 2:
+            await check_workflows(self._line, self.number, warn=True)  # another worker may have started at the same time
+
+    async def _version(self) -> int:
+        [(version,)] = await self._line.run("select version from durable.durable_version")
+        check_version(version, f"the schema of {self._line.database}")
+        return int(version)
+
+    async def keep(self, bells: Mapping[str, asyncio.Event]) -> None:
+        """Beat until the line is closed, and pass on notifications in between."""
+        while True:
+            await self._line.listen(BEAT_S, bells)
+            await self.beat()
+
+    async def beat(self) -> None:
+        if self._log.session is None:
+            await self._register()
+        if self._locked_on != self._line.connections:
+            await self._lock()
+        # Without the lock, only frequent renewals show that this worker is alive.
+        if not self._locked_on or monotonic_s() - self._renewed_s > self._lease_s / 4:
+            await self._line.run(_RENEW, [self.number])
+            self._renewed_s = monotonic_s()
+            self._log.confirm(0)  # a failover may have lost its last commits, which a quiet worker would never notice
+        workers = await self._line.run(_SURVEY)
+        dead = await self._judge(workers)
+        alive = {session: owned for session, _, owned, _, _ in workers if session not in dead}
+        if self.number in alive:
+            each, left_over = divmod(keys.PARTITIONS, len(alive))
+            self.fair, self.owned = each + (list(alive).index(self.number) < left_over), alive[self.number]
+            self.beaten.set()
+        else:
+            self._log.end(self.number, ClusterError("it was silent for too long, and another worker declared it dead"))
+
+    def ended(self, why: ClusterError) -> None:
+        """A new session repeats the functions that were under way. So it must wait if the database may refuse it the same way."""
+        if isinstance(why, StatementRefused) and why.sqlstate != FENCED:
+            self._pause_s = self._backoff.next_s()
+            log.error("%s. The worker %r registers again in %g s.", why, self._name, self._pause_s)
+
+    async def _register(self) -> None:
+        await self.leave(self._line)
+        await asyncio.sleep(self._pause_s)
+        self._pause_s = 0.0
+        version = await self._version()
+        self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._line.has_session else -1)
+        await self._lock()
+        await self._line.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
+        if version >= 2:
+            await announce_workflows(self._line, self.number)
+        self.fair = self.owned = 0
+        self._log.begin(self.number)
+
+    async def _lock(self) -> None:
+        """Listen and take the lock, if the connection has a session of its own."""
+        locked = self.number > 0 and await self._line.claim(self.number, f"durable_{self.number}")
+        self._locked_on = self._line.connections if locked else 0
+        self._renewed_s = 0.0
+
+    async def _judge(self, workers: list[tuple[int, str, int, bool, bool]]) -> set[int]:
+        """Delete the dead among these workers, and return their sessions."""
+        now_s, (connection, last_s) = monotonic_s(), self._contact
+        self._contact = self._line.connections, now_s
+        if connection != self._line.connections or now_s - last_s > self._lease_s / 2:
+            self._judges_from_s = now_s + self._lease_s
+        before, self._unlocked_since_s, dead = self._unlocked_since_s, {}, set()
+        for session, renewed_at, _, expired, unlocked in workers:
+            since_s = now_s
+            if unlocked:
+                since_s = self._unlocked_since_s[session, renewed_at] = before.get((session, renewed_at), now_s)
+            if session != self.number and now_s >= self._judges_from_s and (expired or now_s - since_s >= GRACE_S):
+                [(name,)] = await self._line.run("select durable.dismiss(%s, %s)", [session, renewed_at])
+                if name is not None:
+                    log.warning("worker %r is gone (%s)", name, "its lease ran out" if expired else "its connection closed")
+                    dead.add(session)
+        return dead
+
+    async def leave(self, line: ReconnectingConnection) -> None:
+        """Delete the row, so that other workers take the partitions at once."""
+        await line.run("delete from durable.workers where session = %s", [self.number])

@@ -1,0 +1,192 @@
+"""Holds back calls that may not begin yet: because of a `Limit`, or because a suspect of `durable.runtime.crash_loops` runs alone.
+
+Such a call is *held back*. It holds no slot and no thread, and its execution may be parked. The execution keeps its active row, so
+the next process asks again. When its turn comes, the call continues as if the timer before a retry had fired.
+
+A node loads this module with its first limited call, or if `NodeConfig.max_crashes` is set.
+"""
+
+from __future__ import annotations
+
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
+
+from durable.errors import ReplayError, WorkflowError
+from durable.journal import failures, keys
+from durable.journal.entries import EntryType
+from durable.runtime.crash_loops import CrashLoopDetector, CrashWatch
+from durable.runtime.execution import Execution
+from durable.runtime.limit_enforcement import Limits, Ticket
+from durable.runtime.operations import Answer
+from durable.runtime.state import NodeState
+from durable.workflows.operation import Operation
+
+if TYPE_CHECKING:
+    from durable.runtime.calls import Calls
+
+
+class Permit:
+    """The places that one attempt holds or waits for. Implements `durable.runtime.executors.runner.BodyWatcher`."""
+
+    __slots__ = ("_admission", "_has_begun", "crash_watch", "is_held", "ticket")
+
+    def __init__(self, gate: Admission) -> None:
+        self._admission = gate
+        self._has_begun = False
+        self.is_held = False
+        """Whether only `Admission` may wake the call. Its timer, if it has one, is not armed meanwhile."""
+        self.ticket: Ticket | None = None
+        self.crash_watch: CrashWatch | None = None
+
+    def began(self) -> None:
+        if self.ticket is not None and not self._has_begun:
+            self._has_begun = True
+            self._admission.limits.began(self.ticket)
+
+    def hold_off(self, for_s: float) -> None:
+        if self.ticket is not None:
+            self._admission.limits.hold_off(self.ticket, for_s)
+
+    def ended(self) -> None:
+        self.began()  # a short body may end before its beginning is reported
+        self.give_back()
+        self._admission.crashes.ended(self)
+
+    def give_back(self) -> None:
+        if self.ticket is not None:
+            self._admission.limits.leave(self.ticket)
+        self.end_crash_watch()
+
+    def end_crash_watch(self) -> None:
+        if self.crash_watch is not None:
+            self._admission.crashes.clear(self.crash_watch)
+            self.crash_watch = None
+
+
+class Admission:
+    """Stands between a recorded call and its body."""
+
+    def __init__(self, engine: NodeState, calls: Calls) -> None:
+        self._engine = engine
+        self._calls = calls
+        self._permits: dict[str, dict[int, Permit]] = engine.at_gate
+        self._bystanders: dict[tuple[str, int], None] = {}
+        """The calls that wait until all suspects have run."""
+        self.crashes = CrashLoopDetector(engine, engine.config.max_crashes or 0, self._resume_bystanders)
+
+    @cached_property
+    def limits(self) -> Limits:
+        return Limits(self._engine, self._calls.alone_since_ms or 0)
+
+    def concerns(self, execution: Execution) -> bool:
+        """Whether even its calls without a limit need admission. A waiting call loses its limit if its function is redefined."""
+        return self._engine.config.max_crashes is not None or execution.workflow_id in self._permits
+
+    def admits(self, execution: Execution, operation: Operation[Any]) -> bool:
+        """Return whether it is this call's turn. If not, the call is held back until it is."""
+        number = operation.sequence_number
+        permit = self._permits.setdefault(execution.workflow_id, {}).setdefault(number, Permit(self))
+        try:
+            if self._is_within_limits(execution, operation, permit) and not self._is_bystander(execution, number, permit):
+                return True
+        except WorkflowError as error:
+            self._fail(execution, number, error)
+            return False
+        permit.is_held = True
+        execution.working.pop(number, None)
+        if number not in execution.timers:
+            self._calls.put_off(execution, operation, WorkflowError("the function had to wait for its turn"))
+        return False
+
+    def enter(self, execution: Execution, operation: Operation[Any]) -> Permit | None:
+        """Return the permit of a call whose body may begin now. Otherwise the call is run again later, or has failed."""
+        number = operation.sequence_number
+        if not self.admits(execution, operation):
+            self._engine.scheduler.settle(execution)
+            return None
+        permit = self._permits[execution.workflow_id][number]
+        if permit.crash_watch is None and self._engine.config.max_crashes and _may_have_crashed(operation):
+            try:
+                permit.crash_watch = self.crashes.watch(execution, number, operation.name, partial(self._run, execution, number))
+            except WorkflowError as error:
+                self._fail(execution, number, error)
+                return None
+        if permit.crash_watch is not None and permit.crash_watch.timer is None:
+            return None
+        self._take(execution.workflow_id, number)
+        self.crashes.began(permit)
+        return permit
+
+    def forget(self, workflow_id: str, number: int | None = None) -> None:
+        """Give up the places of a call that has not begun, or of all such calls of an execution."""
+        for each in list(self._permits.get(workflow_id, ())) if number is None else [number]:
+            if (permit := self._take(workflow_id, each)) is not None:
+                permit.give_back()
+
+    def _take(self, workflow_id: str, number: int) -> Permit | None:
+        permits = self._permits.get(workflow_id, {})
+        permit = permits.pop(number, None)
+        if not permits:
+            self._permits.pop(workflow_id, None)
+        return permit
+
+    def _is_within_limits(self, execution: Execution, operation: Operation[Any], permit: Permit) -> bool:
+        if permit.ticket is None and operation.payload.limits:
+            if self._calls.alone_since_ms is None:
+                operation.machine.divergence = ReplayError(
+                    f"{operation.name} has a limit, and limits need a store in a folder: in a cluster or on PostgreSQL, each "
+                    "process would allow the full rate. Nothing is lost: remove the limit, and the execution continues."
+                )
+                self._engine.scheduler.wake(execution)
+                return False
+            resume = partial(self._engine.loop.call_soon, self._resume, execution.workflow_id, operation.sequence_number)
+            permit.ticket = self.limits.ask(operation, execution.now_ms(), resume)
+        return permit.ticket is None or permit.ticket.is_admitted
+
+    def _is_bystander(self, execution: Execution, number: int, permit: Permit) -> bool:
+        if not self.crashes.suspects or permit.crash_watch in self.crashes.suspects:
+            return False
+        if permit.crash_watch is None and self.crashes.is_suspect(execution, number):
+            return False
+        permit.end_crash_watch()
+        self._bystanders[execution.workflow_id, number] = None
+        return True
+
+    def _fail(self, execution: Execution, number: int, error: WorkflowError) -> None:
+        self.forget(execution.workflow_id, number)
+        execution.working.pop(number, None)
+        self._engine.answer(execution, Answer(number, error=failures.record(error)))
+
+    def _run(self, execution: Execution, number: int) -> None:
+        if number in execution.working:
+            self._calls.run(execution, execution.working[number])
+
+    def _resume_bystanders(self) -> None:
+        bystanders, self._bystanders = self._bystanders, {}
+        if not self._engine.closed:
+            for call in bystanders:
+                self._engine.loop.call_soon(self._resume, *call)
+
+    def _resume(self, workflow_id: str, number: int) -> None:
+        """Continue with a call that was held back."""
+        engine = self._engine
+        if engine.closed or engine.failure is not None or number not in self._permits.get(workflow_id, ()):
+            return
+        self._permits[workflow_id][number].is_held = False
+        if not engine.storage.at_hand(workflow_id):
+            engine.storage.bring(workflow_id).add_done_callback(lambda _: self._resume(workflow_id, number))
+        elif (execution := engine.find(workflow_id)) is None:
+            self.forget(workflow_id)
+        elif execution.parking is not None:
+            execution.parking.effects.append((self._resume, workflow_id, number))
+        elif execution.machine is None:
+            engine.scheduler.wake(execution)  # the replay makes the call again
+        elif number in execution.machine.pending and number not in execution.working:
+            timer = keys.timer(execution.partition, 0, workflow_id, execution.run, number)
+            execution.due.append(execution.timers.setdefault(number, timer))
+            engine.scheduler.wake(execution)
+
+
+def _may_have_crashed(operation: Operation[Any]) -> bool:
+    once = operation.entry_type is EntryType.CALL and operation.payload.function.once
+    return not once and operation.sequence_number < len(operation.machine.cursor.recorded)

@@ -1,0 +1,136 @@
+"""Creates executions: submitted, started by a parent, or forked from another.
+
+In each case, one batch holds the start row, the status, and the *active row*, which tells a restarted node to resume the
+execution. The execution enters memory at once, because the store does not show yet that its id is taken.
+"""
+
+from __future__ import annotations
+
+from contextvars import Context
+
+from durable.errors import ValueTooLarge
+from durable.journal import failures, forks, keys
+from durable.journal.codec import pack
+from durable.journal.entries import ENCODING, Address, Row, Start, Status, StatusRow
+from durable.runtime import purging
+from durable.runtime.execution import Execution, Folded, child_base
+from durable.runtime.state import NodeState
+from durable.runtime.transitions import Trigger
+from durable.runtime.write_barrier import PartitionBatch
+from durable.storage.node import journal_prefix
+from durable.workflows.machine import Outcome, WorkflowMachine
+from durable.workflows.registry import REGISTRY
+
+DELETED_BYTES = 64
+"""The most bytes that a row's key adds to its workflow id."""
+
+
+def new_start(
+    engine: NodeState,
+    workflow: str,
+    version: int,
+    input_json: bytes,
+    workflow_id: str,
+    parent: Address | None = None,
+    module: str = "",
+    trace: str = "",
+) -> Start:
+    if engine.observers is not None and (parent is not None or not trace):  # the current context is that of some other request
+        trace = Context().run(engine.observers.tell, "submitted", workflow, workflow_id, trace) or trace
+    incarnation = engine.entropy.random_bytes(8)
+    return Start(
+        workflow=workflow,
+        version=version,
+        input_json=input_json,
+        timestamp=engine.now_ms(keys.partition_of(workflow_id)),
+        python=engine.python,
+        incarnation=incarnation,
+        seed=f"{workflow_id}/{incarnation.hex()}/0",
+        child_base=child_base(workflow_id, incarnation, 0),
+        parent=parent,
+        module=module,
+        encoding=ENCODING,
+        trace=trace,
+    )
+
+
+def create(engine: NodeState, start: Start, workflow_id: str, *, is_unused: bool = False) -> Execution:
+    """Accept a new execution: its rows are in the open batch, and it runs as soon as it has a slot.
+
+    ``is_unused`` saves a read, if the caller has just seen that the id has no tombstone.
+    """
+    execution = _in_memory(engine, start, workflow_id, start.timestamp)
+    if engine.scheduler.has_slots and start.workflow in REGISTRY.workflows:  # its code runs at once
+        execution.unfold()  # one that has to queue stays `execution.Folded`, which takes less memory
+        execution.move(Trigger.STEP)
+    batch = engine.batches.of(execution.partition)
+    if not is_unused:
+        purging.unearth(engine, workflow_id, batch)
+    _index(execution, batch)
+    execution.append(start, batch)
+    execution.status_write(batch, start.timestamp)
+    execution.set_active(batch, True)
+    engine.scheduler.wake(execution)
+    return execution
+
+
+def _in_memory(engine: NodeState, start: Start, workflow_id: str, now_ms: int) -> Execution:
+    owner = engine.config.node_id
+    status = StatusRow(start.workflow, Status.PENDING, start.incarnation, start.run, now_ms, now_ms, owner)
+    execution = engine.live[workflow_id] = Folded(workflow_id, status, engine, start)
+    return execution
+
+
+def _index(execution: Execution, batch: PartitionBatch) -> None:
+    born = keys.by_time(execution.partition, keys.BORN, execution.created_at, execution.workflow_id)
+    execution.ownership.index(batch, born, present=True)
+
+
+def start_of(engine: NodeState, workflow_id: str) -> Start | None:
+    """Return the execution's start row, which may not be durable yet, or None if the id is unknown."""
+    execution = engine.live.get(workflow_id)
+    if execution is not None and execution.start is not None:
+        return execution.start
+    row = engine.storage.status(workflow_id)
+    return None if row is None else engine.storage.start(workflow_id, row)
+
+
+def fork(engine: NodeState, new_id: str, at: int, rows: list[Row], request_key: bytes) -> None:
+    """Begin a new execution with the rows of another one before command ``at``; it starts when they are durable."""
+    start, *kept = rows
+    assert isinstance(start, Start)
+    incarnation = engine.entropy.random_bytes(8)
+    forked = forks.start_of(start, kept, at, incarnation, child_base(new_id, incarnation, 0))
+    packed = [pack(item) for item in (forked, *kept)]
+    prefix = journal_prefix(new_id, incarnation, 0)
+    size, bytes_max = sum([len(prefix) + 20 + len(data) for data in packed]), engine.log.batch_bytes_max
+    if size > bytes_max:
+        raise ValueTooLarge(
+            f"the rows before entry {at} take {size:,} bytes, and a fork records them at once, but this node's limit is "
+            f"{bytes_max:,}. Nothing was forked; fork at an earlier entry."
+        )
+    now_ms = engine.now_ms(keys.partition_of(new_id))
+    execution = _in_memory(engine, forked, new_id, now_ms)
+    batch = execution.parking = engine.batch(execution)  # it is read from its rows, so they must be there
+    purging.unearth(engine, new_id, batch)
+    _index(execution, batch)
+    batch.writes.extend((prefix + keys.number(index), data) for index, data in enumerate(packed))
+    engine.accept(execution, request_key)
+    execution.status_write(batch, now_ms)
+    execution.set_active(batch, True)
+    batch.effects.append((engine.parked, execution, batch))
+    batch.effects.append((engine.scheduler.wake, execution))
+
+
+def next_run(execution: Execution, machine: WorkflowMachine, outcome: Outcome, bytes_max: int) -> Outcome:
+    """Return the outcome unchanged, or a failure if the new run would begin with more than the log takes at once."""
+    carried = [outcome.next_input_json, machine.checkpoint, *machine.state.values()]
+    size = sum([len(each) for each in carried if each])
+    size += (execution.rows + len(execution.side_keys)) * (len(execution.workflow_id) + DELETED_BYTES)
+    if size <= bytes_max:
+        return outcome
+    problem = ValueTooLarge(
+        f"continue_as_new: the input, the last checkpoint and the keyed state take {size:,} bytes with what is deleted, and are "
+        f"recorded at once, but this node's limit is {bytes_max:,}. Keep large data in a file or an object store and pass its name."
+    )
+    return Outcome(Status.FAILED, error=failures.record(problem))

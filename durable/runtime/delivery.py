@@ -1,0 +1,382 @@
+"""Envelopes between executions: sent only when they are durable, accepted exactly once.
+
+The batch that records the sender's step also puts the envelope into an *outbox* row. Once that batch is durable, the
+envelope is delivered, and the receiver records it in its own partition. Once that is durable too, the outbox row is
+deleted. A crash before then leaves the row, so the envelope is delivered again, and the receiver recognises the duplicate:
+
+======  ===================================  ======================================================================
+kind    a duplicate is recognised by         the answer to the sender
+======  ===================================  ======================================================================
+SEND    the sender's last number             its SEND completes, or fails with `MailRefused`
+START   the child's recorded parent          none; if the id is taken, its CHILD fails with `WorkflowAlreadyExists`
+RESULT  the parent's completed CHILD         none
+CANCEL  nothing: a second one has no effect  none; an execution that is not the sender's child is left alone
+RETRY   the parent's count of retries        none; if the child cannot be retried, its CHILD fails with the reason
+======  ===================================  ======================================================================
+
+These records outlive a purge (`purging.bury`), so a duplicate still gets the original answer.
+
+A single node uses this same path, so a cluster adds only the transport. If the receiver's partition is elsewhere,
+`durable.runtime.remote_delivery` takes the envelope to its owner's `PostOffice.receive`. A receiver that writes something proves
+its ownership when the write becomes durable. An answer that writes nothing, such as a refusal, could come from a node that
+has been replaced without knowing it, so the log confirms such an answer first.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from durable.errors import (
+    DurableError,
+    MailRefused,
+    Overloaded,
+    ReplayError,
+    WorkflowAlreadyExists,
+    WorkflowCancelled,
+    WorkflowError,
+    WorkflowFailed,
+)
+from durable.journal import failures, keys
+from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Mail, Status
+from durable.runtime import creation, manual_retry, message_acceptance, purging
+from durable.runtime.execution import Execution
+from durable.runtime.mailbox import sender_row_key
+from durable.runtime.operations import RUN_AGAIN, Answer
+from durable.runtime.remote_delivery import Carrier, Courier
+from durable.runtime.state import NodeState, Ownership
+from durable.runtime.time_slices import Slices
+from durable.world import outcome_of
+
+log = logging.getLogger("durable")
+FROM_OUTSIDE = 2**32 - 1
+"""The sequence number of a CANCEL that `durable.runtime.offline` has left in an execution's own outbox."""
+
+OnAnswer = Callable[[Failure | None], None]
+"""Called with the answer once it is durable. It is never called if the receiver's partition is lost first."""
+
+
+class Unwritten:
+    """An answer to an envelope for which nothing was written."""
+
+    __slots__ = ("failure",)
+
+    def __init__(self, failure: Failure | None) -> None:
+        self.failure = failure
+
+
+_DONE = Unwritten(None)
+
+
+class PostOffice:
+    """Delivers this node's envelopes, and accepts envelopes from other nodes."""
+
+    def __init__(self, engine: NodeState, courier: Courier | None) -> None:
+        self._engine = engine
+        self._routes: dict[EnvelopeKind, Callable[[Envelope, OnAnswer], Unwritten | None]] = {
+            EnvelopeKind.SEND: self._send,
+            EnvelopeKind.START: self._start,
+            EnvelopeKind.RESULT: self._result,
+            EnvelopeKind.CANCEL: self._cancel,
+            EnvelopeKind.RETRY: self._retry,
+        }
+        self._carrier = Carrier(engine, courier, self.receive, self._answered)
+        self._receiving: dict[tuple[EnvelopeKind, Address, str], asyncio.Future[Failure | None]] = {}
+        self._left: dict[int, None] = {}
+        self._slice: Slices | None = None
+        self._later: deque[tuple[bytes, Envelope]] = deque()
+
+    # --- the sender's side
+
+    def deliver(self, key: bytes, envelope: Envelope) -> None:
+        """Deliver an envelope once its row (with this ``key``) is durable. If there are many, the rest wait for a later turn
+        of the event loop.
+        """
+        if self._slice is None:
+            self._slice = Slices()
+            self._engine.loop.call_soon(self._deliver_later)
+        if self._later or self._slice.used_up:
+            self._later.append((key, envelope))
+        else:
+            self._deliver(key, envelope)
+
+    def recover(self, key: bytes, envelope: Envelope) -> None:
+        """Deliver an envelope that an earlier owner has left. A cancel from outside must arrive before the execution runs."""
+        if envelope.sender.sequence_number == FROM_OUTSIDE:
+            self._deliver(key, envelope)
+        else:
+            self._engine.loop.call_soon(self.deliver, key, envelope)
+
+    def _deliver_later(self) -> None:
+        self._slice = None
+        later, self._later = self._later, deque()
+        while later:
+            if self._later:  # the slice is used up: the rest wait, in the same order
+                self._later.extend(later)
+                return
+            self.deliver(*later.popleft())
+
+    def _deliver(self, key: bytes, envelope: Envelope) -> None:
+        engine = self._engine
+        ownership = engine.here.get(int.from_bytes(key[:2], "big"))
+        if ownership is None or engine.closed or engine.failure is not None:
+            return
+        partition = keys.partition_of(envelope.receiver)
+        if partition in self._left:
+            return  # `_deliver_again` will reach it after the earlier ones
+        if partition not in engine.here or self._carrier.is_before(envelope) or not engine.storage.at_hand(envelope.receiver):
+            self._carrier.add(ownership, key, envelope)
+            return
+        told = partial(self._answered, ownership, key, envelope)
+        engine.batches.cut(partition)
+        try:
+            said = self._routes[envelope.kind](envelope, told)
+        except Overloaded:
+            self._carrier.add(ownership, key, envelope)  # which tries again after a pause
+            return
+        except ReplayError as error:  # the receiver cannot be read: the envelope waits in the outbox for the next adoption
+            log.error("a message from %r to %r waits: %s", envelope.sender.workflow_id, envelope.receiver, error)
+            return
+        if said is not None:
+            confirmed = engine.log.confirm(partition)
+            if confirmed.done() and not confirmed.cancelled() and confirmed.exception() is None:
+                engine.batches.after(partition, told, said.failure)
+            else:
+                self._carrier.add(ownership, key, envelope)  # it asks again, and waits for the answer
+
+    def _answered(self, ownership: Ownership, key: bytes, envelope: Envelope, failure: Failure | None) -> None:
+        """Handle the receiver's answer: it has either recorded the envelope durably or refused it."""
+        engine = self._engine
+        if engine.here.get(ownership.partition) is not ownership or engine.closed or engine.failure is not None:
+            return  # the sender's new owner finds the row, and delivers it again
+        address = envelope.sender
+        if envelope.kind is EnvelopeKind.SEND or failure is not None:
+            sender = engine.find(address.workflow_id)
+            if sender is not None and (sender.incarnation, sender.run) == (address.incarnation, address.run):
+                output_json = b"null" if failure is None else None
+                forget = partial(self._forget, key)
+                engine.answer(sender, Answer(address.sequence_number, output_json, failure, forget))
+                return
+        self._forget(key)
+
+    def _forget(self, key: bytes) -> None:
+        """Delete the outbox row of an envelope that has done its work."""
+        if not self._engine.closed and self._engine.failure is None:
+            self._engine.batches.of(int.from_bytes(key[:2], "big")).writes.append((key, None))
+
+    def drop(self, partition: int) -> None:
+        """The partition has left: stop carrying its outbox, and deliver again what others had sent to it."""
+        self._carrier.drop(partition)
+        if not self._left:
+            self._engine.loop.call_soon(self._deliver_again)
+        self._left[partition] = None
+
+    def _deliver_again(self) -> None:
+        """Resend the envelopes for partitions that have left. Any that were not durable there would otherwise never be answered."""
+        engine = self._engine
+        left, self._left = self._left, {}
+        for partition in list(engine.here):
+            for key, envelope in list(engine.storage.outbox(partition)):
+                if keys.partition_of(envelope.receiver) in left:
+                    self.deliver(key, envelope)
+
+    def close(self) -> None:
+        self._carrier.close()
+
+    # --- the receiver's side
+
+    async def receive(self, envelope: Envelope) -> Failure | None:
+        """Accept an envelope. Returns None once it is durable, or the reason for refusing it. Concurrent duplicates share an
+        answer.
+
+        Raises `NotOwner`, or any other error from the log. The outcome is then unknown, and the envelope must be sent again.
+        """
+        while not self._engine.storage.at_hand(envelope.receiver) and self._engine.owned.runs(envelope.receiver):
+            await outcome_of(self._engine.storage.bring(envelope.receiver))
+        mark = (envelope.kind, envelope.sender, envelope.receiver)
+        answer = self._receiving.get(mark)
+        if answer is None:
+            engine = self._engine
+            engine.check_open()
+            partition = engine.owned.check(envelope.receiver)
+            engine.batches.cut(partition)
+            answer = engine.batches.promise(partition)
+            self._receiving[mark] = answer
+            answer.add_done_callback(lambda _: self._receiving.pop(mark, None))
+            try:
+                said = self._routes[envelope.kind](envelope, partial(engine.batches.keep, answer))
+            except DurableError as error:
+                engine.batches.break_promise(answer, error)
+                raise
+            if said is not None:
+                confirmed = engine.log.confirm(partition)
+                confirmed.add_done_callback(partial(self._say, partition, answer, said.failure))
+        return await outcome_of(answer)
+
+    def _say(self, partition: int, answer: asyncio.Future[Any], failure: Failure | None, confirmed: Any) -> None:
+        error = asyncio.CancelledError() if confirmed.cancelled() else confirmed.exception()
+        if error is not None:
+            self._engine.batches.break_promise(answer, error)
+        else:
+            self._engine.batches.after(partition, self._engine.batches.keep, answer, failure)
+
+    def accept(
+        self,
+        receiver: Execution | None,
+        workflow_id: str,
+        channel: str,
+        value_json: bytes,
+        sender: str,
+        key: str | None = None,
+        at_ms: int = 0,
+    ) -> MailRefused | None:
+        """Put a message into a mailbox, in its partition's open batch, or return the reason for refusing it. ``at_ms`` is when it
+        was accepted, if that was before now."""
+        engine = self._engine
+        if receiver is None:
+            known = engine.storage.status(workflow_id) or engine.live.get(workflow_id)
+            why = "has finished" if known is not None else "does not exist"
+            return MailRefused(f"{workflow_id!r} {why}: the message to its channel {channel!r} was not accepted")
+        mailbox = receiver.open_mailbox()
+        if mailbox.unread >= engine.config.mailbox_max:
+            return MailRefused(
+                f"the mailbox of {workflow_id!r} holds {mailbox.unread:,} unread messages, which is its bound: the message to "
+                f"channel {channel!r} was not accepted. Send again when it has received some."
+            )
+        batch = engine.batch(receiver)
+        message_acceptance.admit(receiver, Mail(channel, value_json, sender, receiver.time_of(at_ms), key), batch)
+        if receiver.machine is None or channel in receiver.receivers:
+            receiver.woken = True
+            receiver.set_active(batch, True)  # it is parked, and must read its mail even after a crash
+            if not receiver.paused:
+                engine.scheduler.wake(receiver)
+        return None
+
+    def _send(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+        engine = self._engine
+        receiver = engine.find(envelope.receiver)
+        sender_key = sender_row_key(envelope)
+        if receiver is None:
+            ended = engine.live.get(envelope.receiver)  # it has finished, and that is not durable yet
+            last = engine.storage.last_from_sender(sender_key)
+            if ended is not None and ended.mailbox is not None:
+                last = ended.mailbox.last_from(sender_key)
+            if envelope.number <= last:
+                return _DONE  # accepted before; the receiver has finished since
+            refused = self.accept(None, envelope.receiver, envelope.name, envelope.body_json, "")
+            return Unwritten(failures.record(refused) if refused is not None else None)
+        mailbox = receiver.open_mailbox()
+        last = mailbox.last_from(sender_key)
+        if envelope.number > last:
+            if envelope.previous > last:
+                refused = MailRefused(
+                    f"{envelope.receiver!r} did not accept an earlier message of the same sender, so this one to channel "
+                    f"{envelope.name!r} was not accepted either: messages do not overtake each other. Send it again."
+                )
+            else:
+                refused = self.accept(receiver, envelope.receiver, envelope.name, envelope.body_json, envelope.sender.workflow_id)
+            if refused is not None:
+                return Unwritten(failures.record(refused))
+            engine.batch(receiver).writes.append(mailbox.heard(sender_key, envelope.number))
+        engine.batches.after(receiver.partition, told, None)
+        return None
+
+    def _start(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+        engine = self._engine
+        child_id = envelope.receiver
+        existing = creation.start_of(engine, child_id)
+        if existing is not None and existing.parent == envelope.sender:
+            return _DONE
+        if existing is None and engine.storage.has(purging.parent_key(child_id, envelope.sender)):
+            return _DONE  # it was started, and has since finished and been purged
+        if existing is None and not purging.is_purged(engine, child_id):
+            start = creation.new_start(
+                engine,
+                envelope.name,
+                envelope.version,
+                envelope.body_json,
+                child_id,
+                envelope.sender,
+                envelope.module,
+                trace=envelope.trace,
+            )
+            execution = creation.create(engine, start, child_id)
+            if envelope.is_cancelled:
+                engine.answer(execution, Answer(CANCEL, recorded=lambda: None))
+            engine.batches.after(execution.partition, told, None)
+            return None
+        taken = WorkflowAlreadyExists(
+            f"the id {child_id!r} of the child is taken by an execution that somebody else started, or that was purged less "
+            "than an hour ago. The child was not started; nothing is lost."
+        )
+        return Unwritten(failures.record(taken))
+
+    def _result(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+        target = envelope.target
+        assert target is not None
+        parent = self._engine.find(target.workflow_id)
+        if parent is None or (parent.incarnation, parent.run) != (target.incarnation, target.run):
+            return _DONE
+        status = Status(envelope.name)
+        start = None if status is Status.COMPLETED else creation.start_of(self._engine, target.workflow_id)
+        if start is not None and target.sequence_number in start.reopened and envelope.number < start.retries:
+            return _DONE  # a failure from before the retry: the child answers again when it gets the RETRY envelope
+        error = None if status is Status.COMPLETED else _child_error(envelope, status)
+        output_json = envelope.body_json if error is None else None
+        answer = Answer(target.sequence_number, output_json, error, partial(told, None), parent.time_of(envelope.at_ms))
+        self._engine.answer(parent, answer)
+        return None
+
+    def _cancel(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+        child, sender = self._engine.find(envelope.receiver), envelope.sender
+        start = creation.start_of(self._engine, envelope.receiver) if child is not None else None
+        is_own = child is not None and (sender.sequence_number, sender.incarnation) == (FROM_OUTSIDE, child.incarnation)
+        if child is None or start is None or not (start.parent == sender or is_own):
+            return _DONE  # it has finished, or it is not this sender's child
+        self._engine.answer(child, Answer(CANCEL, recorded=partial(told, None), at_ms=child.time_of(envelope.at_ms)))
+        return None
+
+    def _retry(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+        """A retried parent waits for this child again. Raises `Overloaded` while the child's last result is still on its way."""
+        engine, child_id = self._engine, envelope.receiver
+        start = creation.start_of(engine, child_id)
+        if start is None or start.parent != envelope.sender:
+            gone = WorkflowError(f"child {child_id!r} was purged or never started. Retry its parent from the start.")
+            return Unwritten(failures.record(gone))
+        request_key = keys.retried_by_parent(child_id) + keys.number(envelope.number)
+        if engine.has_accepted(child_id, request_key):
+            return _DONE
+        if (child := engine.find(child_id)) is not None:
+            engine.accept(child, request_key)  # its result is still to come
+            engine.scheduler.wake(child)  # so that it is parked again
+        elif not engine.at_rest(child_id) or (row := engine.storage.status(child_id)) is None:
+            raise Overloaded(f"{child_id!r} is still delivering its result")
+        elif envelope.name == RUN_AGAIN and row.status is not Status.COMPLETED:
+            try:
+                manual_retry.retry(engine, child_id, row, request_key)
+            except WorkflowError as refusal:
+                return Unwritten(failures.record(refusal))
+        else:
+            child = engine.bring_in(child_id, row)
+            child.start = start
+            engine.accept(child, request_key)
+            child.report(row, engine.batch(child))
+        engine.batches.after(keys.partition_of(child_id), told, None)
+        return None
+
+
+def _child_error(envelope: Envelope, status: Status) -> Failure:
+    child = envelope.sender.workflow_id
+    error: WorkflowError
+    if status is Status.CANCELLED:
+        error = WorkflowCancelled(f"child {child!r} was cancelled")
+    else:
+        why = envelope.error
+        error = WorkflowFailed(f"child {child!r} failed: {why.error_type}: {why.message}" if why else f"child {child!r} failed")
+        if why is not None:
+            error.__cause__ = failures.told(why)
+    return failures.record(error)

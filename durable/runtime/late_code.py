@@ -1,0 +1,81 @@
+"""Resumes executions when the code that they need is registered.
+
+An execution waits if its workflow is not registered here, and stops if the code does not match its journal. Either may be
+able to continue with the next definition of that name, from a late import or a notebook cell that is run again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from typing import Any
+
+from durable.journal.entries import Status
+from durable.runtime.execution import Execution
+from durable.runtime.state import NodeState
+from durable.runtime.transitions import Trigger
+from durable.workflows.registry import REGISTRY
+from durable.workflows.workflow_definition import Workflow
+
+
+class LateCode:
+    """Watches the registry for one node, and wakes the executions that were waiting for a definition."""
+
+    def __init__(self, engine: NodeState, install_schedule: Callable[[str], None], sweep_soon: Callable[[], None]) -> None:
+        self._engine = engine
+        self._sweep_soon = sweep_soon
+        self._install_schedule = install_schedule
+        self._waiting: dict[str, dict[str, None]] = {}
+        REGISTRY.listen(self)
+
+    def wait(self, execution: Execution) -> None:
+        """Try this execution again when its workflow is registered."""
+        self._waiting.setdefault(execution.workflow_name, {})[execution.workflow_id] = None
+
+    @property
+    def awaited(self) -> tuple[str, ...]:
+        """The names of the workflows that executions have had to wait for."""
+        return tuple(self._waiting)
+
+    def unknown(self) -> list[str]:
+        """Return the names of the workflows that are not registered, and that executions on this node are still waiting for."""
+        live = self._engine.live.keys()
+        return sorted(name for name, ids in self._waiting.items() if name not in REGISTRY.workflows and not live.isdisjoint(ids))
+
+    def registered(self, item: Any) -> None:
+        """The registry has a new definition."""
+        if isinstance(item, Workflow) and item.name in self._waiting:
+            self._on_loop(self._try_again, item.name)
+        if isinstance(item, Workflow) and item.keep_s is not None:
+            self._on_loop(lambda _: self._sweep_soon(), item.name)
+
+    def declared(self, workflow_id: str) -> None:
+        """The registry has a new or changed schedule."""
+        self._on_loop(self._install_schedule, workflow_id)
+
+    def _on_loop(self, act: Callable[[str], None], name: str) -> None:
+        engine = self._engine
+        if engine.closed or engine.loop.is_closed():
+            return
+        try:
+            here = asyncio.get_running_loop() is engine.loop
+        except RuntimeError:
+            here = False
+        if here:
+            act(name)
+        else:
+            with contextlib.suppress(RuntimeError):  # the loop has just been closed, so nothing can run on it
+                engine.loop.call_soon_threadsafe(act, name)
+
+    def _try_again(self, name: str) -> None:
+        engine = self._engine
+        for workflow_id in self._waiting.pop(name, {}):
+            if not engine.owned.runs(workflow_id):
+                continue  # its new owner keeps track of it
+            execution = engine.find(workflow_id) if engine.storage.at_hand(workflow_id) else None  # or else it has ended
+            if execution is not None and execution.machine is None and not execution.paused:
+                if execution.status in (Status.WAITING, Status.DIVERGED):
+                    execution.move(Trigger.NEW_CODE)
+                execution.error = None
+                engine.batches.after(execution.partition, engine.scheduler.wake, execution)

@@ -1,0 +1,117 @@
+"""Decides when the calls under one limit may begin. A pure core: times come in, in seconds, and tickets come out.
+
+A ticket is *waiting*, then *admitted*, then *running*, and may leave at any point. Time passes between admission and the first line
+of a body, for example while the call waits for a thread. So an admitted ticket reserves a place in every window, and the window
+counts from the moment at which the body begins.
+
+>>> limiter = Limiter(at_once=None, windows=[(60, 1)])
+>>> limiter.ask(b"ann", "first"); limiter.ask(b"ann", "second")
+>>> limiter.admit(b"ann", now=0)
+['first']
+>>> limiter.began(b"ann", "first", now=2)
+>>> limiter.admit(b"ann", now=3), limiter.next_look(b"ann")
+([], 62)
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import defaultdict, deque
+from collections.abc import Hashable, Sequence
+from itertools import count
+from math import inf
+from typing import Generic, TypeVar
+
+T = TypeVar("T", bound=Hashable)
+
+
+class Lane(Generic[T]):
+    """The tickets of one key."""
+
+    __slots__ = ("admitted", "begun", "closed_until", "queue", "running", "waiting")
+
+    def __init__(self) -> None:
+        self.waiting: set[T] = set()
+        self.admitted: set[T] = set()
+        self.running: set[T] = set()
+        self.queue: list[tuple[tuple[float, ...], int, T]] = []
+        """A heap of the waiting tickets, by rank and arrival. A ticket that has left stays in it until it reaches the top."""
+        self.begun: deque[float] = deque()
+        """When bodies began within the longest window, oldest first."""
+        self.closed_until = -inf
+        """No ticket is admitted before this time."""
+
+
+class Limiter(Generic[T]):
+    """One limit. After each change to a key, call `admit`; call it again at the time that `next_look` returns."""
+
+    def __init__(self, at_once: int | None, windows: Sequence[tuple[float, int]]) -> None:
+        self.at_once = at_once
+        self.windows = windows
+        """Each is a length of time, and how many bodies may begin within it."""
+        self.lanes: defaultdict[bytes, Lane[T]] = defaultdict(Lane)
+        """Only keys with something to remember have a lane, so a million idle customers cost nothing."""
+        self.closed_until = -inf
+        """No ticket of any key is admitted before this time."""
+        self._arrivals = count()
+
+    @property
+    def longest_s(self) -> float:
+        return max((length_s for length_s, _ in self.windows), default=0.0)
+
+    def ask(self, key: bytes, ticket: T, rank: tuple[float, ...] = ()) -> None:
+        """Queue a new ticket. The lowest rank goes first."""
+        lane = self.lanes[key]
+        lane.waiting.add(ticket)
+        heapq.heappush(lane.queue, (rank, next(self._arrivals), ticket))
+
+    def began(self, key: bytes, ticket: T, now: float) -> None:
+        lane = self.lanes[key]
+        lane.admitted.remove(ticket)
+        lane.running.add(ticket)
+        lane.begun.append(now)
+
+    def leave(self, key: bytes, ticket: T) -> None:
+        lane = self.lanes[key]
+        for tickets in (lane.waiting, lane.admitted, lane.running):
+            tickets.discard(ticket)
+
+    def close(self, key: bytes, until: float) -> None:
+        lane = self.lanes[key]
+        lane.closed_until = max(lane.closed_until, until)
+
+    def admit(self, key: bytes, now: float) -> list[T]:
+        """Return the tickets whose turn has come."""
+        lane, admitted = self.lanes[key], []
+        while lane.begun and lane.begun[0] + self.longest_s <= now:
+            lane.begun.popleft()
+        while lane.waiting and self._opens_at(lane) <= now:
+            *_, ticket = heapq.heappop(lane.queue)
+            if ticket in lane.waiting:
+                lane.waiting.remove(ticket)
+                lane.admitted.add(ticket)
+                admitted.append(ticket)
+        if not (lane.waiting or lane.admitted or lane.running or lane.begun) and lane.closed_until <= now:
+            del self.lanes[key]
+        return admitted
+
+    def next_look(self, key: bytes) -> float:
+        """Return when a ticket can be admitted, or an idle lane forgotten. It is infinite if time alone changes nothing."""
+        lane = self.lanes.get(key)
+        if lane is not None and lane.waiting:
+            return self._opens_at(lane)
+        if lane is None or lane.admitted or lane.running:
+            return inf
+        return max(lane.closed_until, lane.begun[-1] + self.longest_s if lane.begun else -inf)
+
+    def _opens_at(self, lane: Lane[T]) -> float:
+        if self.at_once is not None and len(lane.admitted) + len(lane.running) >= self.at_once:
+            return inf
+        opens_at = max(self.closed_until, lane.closed_until)
+        for length_s, most in self.windows:
+            room = most - len(lane.admitted)
+            if room <= 0:
+                return inf
+            if len(lane.begun) >= room:
+                opens_at = max(opens_at, lane.begun[-room] + length_s)
+        return opens_at

@@ -1,0 +1,134 @@
+"""Decides what becomes of a message: whether it repeats an earlier one, and whether the RECEIVE that waits for it can take it.
+
+A message that does not fit is *set aside*. It becomes a failed `Attempt` of that RECEIVE, so it shows wherever the journal does,
+while the workflow's code and its replays never see it.
+
+A message with a key has a *receipt*: the row of its request. The receipt decides about the next message with that key:
+
+============================ ===============================================================================================
+the first message            the next one
+============================ ===============================================================================================
+is unread                    is ignored; if its value differs, it is kept as a correction, in case the first does not fit
+was received                 is ignored, unless the run that received the first has been retried from the start
+was set aside                is accepted
+============================ ===============================================================================================
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Any
+from zlib import crc32
+
+from msgspec.structs import replace
+
+from durable.errors import EncodingError
+from durable.journal import failures, keys
+from durable.journal.entries import Attempt, Mail
+from durable.runtime import operations
+from durable.runtime.operations import Answer
+from durable.workflows import questions
+
+if TYPE_CHECKING:
+    from durable.runtime.execution import Execution
+    from durable.runtime.state import NodeState
+    from durable.runtime.write_barrier import PartitionBatch
+
+log = logging.getLogger("durable")
+SET_ASIDE_MAX = 100
+"""A RECEIVE keeps this many of the messages that it has set aside, the latest ones."""
+UNREAD, RECEIVED = b"u", b"r"
+"""The first byte of a receipt. The message's arrival number and the checksum of its value follow, or the run that received it.
+Older receipts are empty."""
+
+
+def admit(execution: Execution, mail: Mail, batch: PartitionBatch) -> None:
+    """Put a message into the mailbox of an execution."""
+    arrival, write = execution.open_mailbox().accept(mail)
+    batch.writes.append(write)
+    if mail.key is not None:
+        _write_receipt(execution, mail.key, UNREAD + keys.number(arrival, 8) + _checksum(mail), batch)
+
+
+def is_repeat(engine: NodeState, workflow_id: str, mail: Mail) -> bool:
+    """Whether a message repeats an earlier one with its key. This records a correction, and deletes an outdated reply."""
+    if mail.key is None or (receipt := engine.request(workflow_id, keys.request(workflow_id, mail.key.encode()))) is None:
+        return False
+    if receipt[:1] == RECEIVED and engine.request(workflow_id, keys.restarted(workflow_id, receipt[1:])) == b"":
+        if (execution := engine.find(workflow_id)) is not None:
+            engine.batch(execution).writes.append((keys.reply(workflow_id, execution.incarnation, mail.key), None))
+        return False
+    if receipt[:1] == UNREAD and receipt[9:] != _checksum(mail) and (execution := engine.find(workflow_id)) is not None:
+        mailbox, arrival = execution.open_mailbox(), int.from_bytes(receipt[1:9], "big")
+        first = mailbox.get(arrival)
+        if first is not None and (first.key, first.channel) == (mail.key, mail.channel):
+            engine.batch(execution).writes.append(mailbox.rewrite(arrival, replace(first, correction=mail)))
+        engine.scheduler.wake(execution)  # so that it is parked again
+    return True
+
+
+def oldest(execution: Execution) -> Mail | None:
+    """Return the message that arrived first, among those for which a RECEIVE waits."""
+    mailbox, machine = execution.mailbox, execution.machine
+    if mailbox is None or machine is None or not mailbox.unread:
+        return None
+    for channel, waiting in list(execution.receivers.items()):
+        while waiting and waiting[0] not in machine.pending:
+            waiting.popleft()
+        if not waiting:
+            del execution.receivers[channel]
+    return mailbox.oldest(execution.receivers)
+
+
+def deliver(execution: Execution, mail: Mail, batch: PartitionBatch, now_ms: int) -> None:
+    """Give the `oldest` message to the first RECEIVE that it fits, or set it aside. It leaves the mailbox in the same batch."""
+    assert execution.machine is not None
+    waiting, misfit = execution.receivers[mail.channel], None
+    for number in waiting:
+        receive: Any = execution.machine.pending.get(number)
+        if receive is None:
+            continue
+        try:
+            questions.check(mail.value_json, receive.result_type)
+        except Exception as error:  # decoding runs the author's validators
+            misfit = misfit or (number, error)
+            continue
+        waiting.remove(number)
+        batch.writes.append(execution.open_mailbox().remove(mail.channel))
+        if mail.key is not None:
+            _write_receipt(execution, mail.key, RECEIVED + keys.number(execution.run), batch)
+        execution.step(Answer(number, mail.value_json), batch, now_ms)
+        return
+    assert misfit is not None
+    _set_aside(execution, mail, *misfit, batch, now_ms)
+
+
+def _set_aside(execution: Execution, mail: Mail, number: int, error: Exception, batch: PartitionBatch, now_ms: int) -> None:
+    mailbox = execution.open_mailbox()
+    why = str(error) if isinstance(error, EncodingError) else f"the message cannot be read: {type(error).__name__}: {error}"
+    failure, last = failures.record(EncodingError(why)), execution.attempts.get(number)
+    count = 1 if last is None else last.attempt + 1
+    message_json = mail.value_json.decode(errors="replace")
+    attempt = Attempt(number, count, mail.received_at_ms, now_ms, failure, now_ms, message_json=message_json)
+    execution.record_attempt(attempt, batch)
+    if count > SET_ASIDE_MAX:
+        execution.delete_attempt(replace(attempt, attempt=count - SET_ASIDE_MAX), batch)
+    question = questions.key_of(mail.value_json)
+    if mail.correction is not None:
+        batch.writes.append(mailbox.rewrite(mailbox.first(mail.channel), mail.correction))
+    else:
+        batch.writes.append(mailbox.remove(mail.channel))
+        if question:
+            operations.keep_reply(execution, questions.refusal(question, why), batch)
+        if mail.key is not None:  # a question keeps its key, under which its asker finds the refusal
+            _write_receipt(execution, mail.key, RECEIVED + keys.number(execution.run) if question else None, batch)
+    text = "execution %r has set aside a message in channel %r, and goes on waiting: %s"
+    batch.effects.append((log.warning, text, execution.workflow_id, mail.channel, failures.one_line(why)))
+
+
+def _checksum(mail: Mail) -> bytes:
+    return keys.number(crc32(mail.value_json))
+
+
+def _write_receipt(execution: Execution, key: str, receipt: bytes | None, batch: PartitionBatch) -> None:
+    execution.write_request(keys.request(execution.workflow_id, key.encode()), receipt, batch)

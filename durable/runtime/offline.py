@@ -1,0 +1,95 @@
+"""Records requests in a folder that has no host, and runs nothing. The command line uses it.
+
+How it works: it takes the folder for a moment, with an engine whose scheduler is stopped and which takes up no executions. The next
+host finds what was written as it would after a crash. A cancel needs the workflow's code, which may have to clean up, so it waits
+in the execution's outbox.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from durable.client.base import Client
+from durable.errors import JournalCorrupted, NotRegistered, StoreError
+from durable.journal import keys
+from durable.journal.entries import Envelope, EnvelopeKind
+from durable.runtime import operations
+from durable.runtime.config import NodeConfig
+from durable.runtime.delivery import FROM_OUTSIDE
+from durable.runtime.local_desk import LocalDesk
+from durable.runtime.state import Ownership
+from durable.runtime.worker import Worker
+from durable.storage import open_store
+from durable.storage.folder import engine_of
+from durable.storage.format import is_sealed
+from durable.storage.host_file import say_busy
+from durable.storage.node import NodeStorage
+
+if TYPE_CHECKING:
+    from durable.storage.keyring import Keyring
+
+
+@asynccontextmanager
+async def unattended(
+    folder: Path, keyring: Keyring | None = None, counts: dict[int, dict[bytes, int]] | None = None
+) -> AsyncIterator[Client]:
+    """Raises `StoreLocked` if another process has the folder, and `StoreError` if there is no store in it.
+
+    ``counts`` carries each partition's `Ownership.counts` from one visit to the next. Empty it if another process has had the
+    folder.
+    """
+    kind = engine_of(folder) if folder.is_dir() else None  # noqa: ASYNC240
+    if kind is None:
+        raise StoreError(f"nobody runs the workflows of {folder}, and there is no store there. Check the path.")
+    store = open_store(f"{kind.lower()}:{folder}")
+    try:
+        say_busy(folder)  # so that a process that starts now waits for the folder
+        running = Worker.make(NodeStorage.make(store, keyring if is_sealed(store) else None), NodeConfig())
+        engine = running.engine
+        engine.scheduler.close()
+        for partition in range(keys.PARTITIONS):
+            engine.begin_ownership(partition, 0)
+            if counts and partition in engine.batches.indexed:
+                engine.here[partition].counts.update(counts.pop(partition, {}))
+        ownerships = dict(engine.here)
+        try:
+            yield Client(_Desk(engine), engine.entropy, engine.config.value_bytes_max, runs_code=False)
+        finally:
+            await running.close()
+            if counts is not None and engine.failure is None:
+                counts.update({partition: ownership.counts for partition, ownership in ownerships.items()})
+    finally:
+        store.close()
+
+
+class _Desk(LocalDesk):
+    _has_found_active = False
+
+    async def submit(self, workflow: str, *others: Any) -> None:
+        try:
+            await super().submit(workflow, *others)
+        except NotRegistered:
+            raise NotRegistered(
+                f"nobody runs the workflows of this store now, and {workflow!r} is not known here. Nothing was started. Name its "
+                "module with --app, or start the program that has it."
+            ) from None
+
+    async def cancel(self, workflow_id: str, at_ms: int = 0) -> None:
+        partition = self._check(workflow_id)
+        if (execution := await self._found(workflow_id)) is not None:
+            envelope = Envelope(EnvelopeKind.CANCEL, execution.address(FROM_OUTSIDE), workflow_id, 0, at_ms=execution.now_ms())
+            operations.post(execution, envelope, self._engine.batch(execution))
+        await self._recorded(partition, workflow_id)
+
+    async def _indexed(self, partitions: Sequence[int] | None) -> dict[int, Ownership]:
+        """Executions with work to do are found in memory, and nothing has brought them there."""
+        ownerships = await super()._indexed(partitions)
+        if not self._has_found_active:
+            self._has_found_active = True
+            for workflow_id in [each for partition in self._engine.here for each in self._engine.storage.active(partition)]:
+                with suppress(JournalCorrupted):
+                    self._engine.find(workflow_id)
+        return ownerships

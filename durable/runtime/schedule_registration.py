@@ -1,0 +1,105 @@
+"""`Declarer`: sends the schedules that this process declares to the processes that own them.
+
+A schedule belongs to the owner of its partition: the host of a folder, or one of several workers or nodes. That may not be the
+process that declares it. A declaration that was made before the store was opened yields to the owner's own, because the sender may
+have older code. A later one is an order, and replaces what is there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from durable.client.requests import Declare
+from durable.errors import DurableError, StoreClosed
+from durable.journal.codec import encode_value
+from durable.runtime.engine import Engine
+from durable.workflows.registry import REGISTRY
+from durable.world import begin_later
+
+log = logging.getLogger("durable")
+PAUSE_S, PAUSE_S_MAX = 0.5, 30.0
+"""The first and the longest pause after a failed attempt."""
+WARN_AFTER = 4
+"""How many failed attempts in a row are logged as a warning. The first are normal while a cluster forms."""
+LAST_S = 5.0
+"""How long a process that is closing waits for its declarations to arrive."""
+
+
+class Declarer:
+    """``ask`` puts a request to its owner. ``engine`` returns the engine of this process, if it has one."""
+
+    def __init__(self, ask: Callable[[Declare], Awaitable[None]], engine: Callable[[], Engine | None]) -> None:
+        self._ask = ask
+        self._engine = engine
+        self._loop = asyncio.get_running_loop()
+        self._unsent: dict[str, bool] = {}
+        """The ids of the schedules to send, each with whether it was declared after the store was opened."""
+        self._task: asyncio.Task[None] | None = None
+        self._closed = False
+        REGISTRY.listen(self)
+        for workflow_id in list(REGISTRY.schedules):
+            self._add(workflow_id, False)
+
+    def registered(self, item: object) -> None:
+        """The registry has a new definition, which changes no schedule."""
+
+    def declared(self, workflow_id: str) -> None:
+        """The registry has a new or changed schedule. Any thread may call this."""
+        if not self._closed:
+            with suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(self._add, workflow_id, True)
+
+    def _add(self, workflow_id: str, is_late: bool) -> None:
+        engine = self._engine()
+        if engine is not None and engine.owned.runs(workflow_id):
+            self._arrived(workflow_id, is_late)  # `durable.runtime.schedule_sync` installs it
+        elif not self._closed:
+            self._unsent[workflow_id] = is_late
+            if self._task is None or self._task.done():
+                self._task = contextvars.Context().run(begin_later, self._send_all())
+
+    def _arrived(self, workflow_id: str, is_late: bool) -> None:
+        if is_late and (engine := self._engine()) is not None:
+            engine.schedules_sent.add(workflow_id)
+
+    async def _send_all(self) -> None:
+        failures = 0
+        while self._unsent:
+            errors = [error for error in await asyncio.gather(*map(self._send, list(self._unsent))) if error is not None]
+            if any(isinstance(error, StoreClosed) for error in errors):
+                return
+            failures = failures + 1 if errors else 0
+            if failures == WARN_AFTER:
+                log.warning("the store still lacks the declarations of %s: %s", ", ".join(map(repr, self._unsent)), errors[0])
+            if failures:
+                await asyncio.sleep(min(PAUSE_S * 2 ** min(failures - 1, 10), PAUSE_S_MAX))
+
+    async def _send(self, workflow_id: str) -> DurableError | None:
+        plan, is_late = REGISTRY.schedules[workflow_id], self._unsent[workflow_id]
+        try:
+            await self._ask(Declare(workflow_id, None if plan is None else encode_value(plan), is_late))
+        except DurableError as error:
+            return error
+        if REGISTRY.schedules[workflow_id] is plan:
+            del self._unsent[workflow_id]
+            self._arrived(workflow_id, is_late)
+        return None
+
+    async def close(self, within_s: float = LAST_S) -> None:
+        """Wait for the declarations that are on their way, and log those that have not arrived."""
+        if self._closed or self._loop is not asyncio.get_running_loop():
+            return
+        if REGISTRY.schedules:
+            await asyncio.sleep(0)  # the last declaration may not have reached `_add`
+        self._closed = True
+        if self._task is not None:
+            try:
+                await asyncio.wait([self._task], timeout=within_s)
+            finally:
+                self._task.cancel()
+        if self._unsent:
+            log.warning("this process closes before the store has its declarations of %s", ", ".join(map(repr, self._unsent)))

@@ -1,0 +1,90 @@
+"""Brings the schedules that this process declares into the store: when a partition is adopted, or when a declaration comes later.
+
+================== ====================================== ===================
+the schedule       is declared                            is declared as None
+================== ====================================== ===================
+does not exist     it is started                          nothing happens
+runs, or is paused it is sent the plan; a pause stays     it is cancelled
+has ended          it is deleted, and started again       nothing happens
+================== ====================================== ===================
+
+Only the owner of a partition does this, so it works the same in a folder, in a cluster and on PostgreSQL. Other processes send it
+their declarations (`durable.runtime.schedule_registration`).
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from durable.errors import JournalCorrupted, WorkflowError
+from durable.journal import keys
+from durable.journal.codec import encode_value, value_type
+from durable.journal.entries import CANCEL
+from durable.runtime import creation, purging
+from durable.runtime.operations import Answer
+from durable.workflows.registry import REGISTRY, SCHEDULE_ID
+from durable.workflows.schedules import NEW_PLAN, Bookmark, Declaration, keep_time
+
+if TYPE_CHECKING:
+    from durable.runtime.delivery import PostOffice
+    from durable.runtime.state import NodeState
+
+log = logging.getLogger("durable")
+LOOK_S = 0.05
+"""How often to check whether an ended schedule is out of the way."""
+
+
+def install(engine: NodeState, post: PostOffice, workflow_id: str) -> None:
+    """Make the store match the declaration of this schedule, if this node owns it."""
+    if engine.closed or engine.failure is not None or not engine.owned.runs(workflow_id):
+        return
+    if not engine.storage.at_hand(workflow_id):
+        engine.storage.bring(workflow_id).add_done_callback(lambda _: install(engine, post, workflow_id))
+        return
+    try:
+        if not bring_in(engine, post, workflow_id, REGISTRY.schedules[workflow_id]):
+            engine.batches.after(keys.partition_of(workflow_id), engine.loop.call_later, LOOK_S, install, engine, post, workflow_id)
+    except JournalCorrupted as error:
+        log.error("%r cannot be updated: %s", workflow_id, error)
+
+
+def sent_plan(workflow_id: str, plan_json: bytes | None) -> Declaration | None:
+    """Read the declaration of another process. Raises `WorkflowError` if it is not one of that schedule."""
+    if plan_json is None:
+        return None
+    plan: Declaration = value_type(Declaration).decode(plan_json, workflow_id)
+    if SCHEDULE_ID + plan.name != workflow_id:
+        raise WorkflowError(f"{workflow_id!r} is not the id of the schedule {plan.name!r}")
+    return replace(plan, is_sent=True)
+
+
+def is_schedule(engine: NodeState, workflow_id: str) -> bool:
+    start = creation.start_of(engine, workflow_id)
+    return start is not None and start.workflow == keep_time.name
+
+
+def bring_in(engine: NodeState, post: PostOffice, workflow_id: str, plan: Declaration | None) -> bool:
+    """Act on one declaration. Returns False if an ended schedule is still in the way, so that the caller has to try again."""
+    partition = keys.partition_of(workflow_id)
+    start = creation.start_of(engine, workflow_id)
+    if start is not None and start.workflow != keep_time.name:
+        log.error("%r is not scheduled, because an execution of %r has that id", workflow_id, start.workflow)
+        return True
+    execution = engine.find(workflow_id)
+    if plan is None:
+        if execution is not None:
+            engine.answer(execution, Answer(CANCEL, recorded=lambda: log.info("%r has ended", workflow_id)))
+    elif start is None:
+        input_json = keep_time.encode_input(Bookmark(plan, engine.now_ms(partition) // 1000))
+        creation.create(engine, creation.new_start(engine, keep_time.name, 1, input_json, workflow_id), workflow_id)
+    elif execution is not None and not execution.cancelled:
+        if refused := post.accept(execution, workflow_id, NEW_PLAN, encode_value(plan), ""):
+            log.error("%r cannot be updated: %s", workflow_id, refused)
+    else:
+        if engine.at_rest(workflow_id) and (row := engine.storage.status(workflow_id)) is not None:
+            list(purging.bury(engine, workflow_id, row, "declared again"))
+        return False
+    return True

@@ -1,0 +1,99 @@
+"""`FolderHost`: the host's end of the links to its guests.
+
+How it works: a guest sends its card, and the host answers with a `Welcome`. All other frames are requests and their answers
+(`durable.net.rpc.endpoints`). A host that is leaving does not answer requests: its links end in a moment, and each guest asks the
+next host.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from msgspec.structs import replace
+
+from durable.client.requests import Request, Submit
+from durable.errors import NotRegistered, StoreError
+from durable.net.rpc.client_endpoint import LinksOnly
+from durable.net.rpc.endpoints import RpcServer
+from durable.net.rpc.frames import CARD, REQUEST
+from durable.runtime.sharing.host_choice import HostCard, better_host, heir_of
+
+if TYPE_CHECKING:
+    from durable.ports import Link
+    from durable.runtime.worker import Worker
+
+
+class Welcome(msgspec.Struct, frozen=True):
+    host: HostCard
+    invited: bool
+    """Whether the host means to hand over because of this guest."""
+
+
+class FolderHost(LinksOnly, RpcServer):
+    """Answers guests from ``running``. ``describe`` returns this process's card; ``notify`` is called when a guest sends its
+    own."""
+
+    def __init__(self, running: Worker, describe: Callable[[], HostCard], notify: Callable[[], None]) -> None:
+        super().__init__(running.desk, Counter())
+        self.guests: dict[Link, HostCard] = {}
+        self._engine = running.engine
+        self._describe = describe
+        self._notify = notify
+        self._card = describe()
+
+    @property
+    def _me(self) -> HostCard:
+        return replace(self._card, awaits=self._engine.late_code.awaited)
+
+    @property
+    def heir(self) -> HostCard | None:
+        return heir_of(self._me, self.guests.values())
+
+    @property
+    def should_yield(self) -> bool:
+        """Whether a guest would be a better host. After a disk failure, every candidate is."""
+        heir = self.heir
+        return heir is not None and (self._engine.failure is not None or better_host(self._me, heir))
+
+    def frame(self, link: Link, data: bytes) -> None:
+        if data[:1] == REQUEST:
+            super().frame(link, data[1:])
+        elif data[:1] == CARD:
+            try:
+                guest = self.guests[link] = msgspec.msgpack.decode(data[1:], type=HostCard)
+            except (msgspec.MsgspecError, UnicodeDecodeError):
+                link.abort()
+                return
+            self._card = self._describe()
+            link.send(CARD + msgspec.msgpack.encode(Welcome(self._me, better_host(self._me, guest))))
+            self._notify()
+
+    def link_lost(self, link: Link) -> None:
+        super().link_lost(link)
+        self.guests.pop(link, None)
+
+    async def _answer(self, request: Request[Any]) -> Any:
+        try:
+            if isinstance(request, Submit) and not self._card.has(request.workflow, request.version):
+                self._check_code(request)
+            return await super()._answer(request)
+        except StoreError:
+            if self._engine.closed or (self._engine.failure is not None and self.should_yield):
+                self._notify()
+                await asyncio.Future()  # the end of the link cancels this
+            raise
+
+    def _check_code(self, submit: Submit) -> None:
+        """Refuse a workflow that cannot run here. If it were accepted, it would stall silently."""
+        self._engine.check_open()
+        me = self._card = self._describe()  # its module may have been imported by now
+        if not me.has(submit.workflow, submit.version):
+            version = f"version {submit.version} of " if submit.workflow in me.workflows else ""
+            raise NotRegistered(
+                f"{me} runs the workflows of this folder, and does not have {version}the workflow {submit.workflow!r}. Nothing was "
+                "started. Import its module there, or restart that process if its code is older."
+            )

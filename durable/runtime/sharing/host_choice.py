@@ -1,0 +1,101 @@
+"""Which process should host. These rules are pure: they only compare what the processes say about themselves.
+
+A host hands the folder over to a guest in five cases:
+
+=========================================================================  ==================================================
+the guest                                                                  for example
+=========================================================================  ==================================================
+was told to host, and the host was not                                     ``durable serve``
+has workflows, and the host has none                                       a notebook opened the folder before the service
+has all the host's workflows, and started after their source was changed   ``uvicorn --reload`` beside a notebook
+has all the host's workflows, and submits one that the host lacks          a deploy adds a workflow, or raises its version
+has all the host's workflows, and one that an execution waits for          the newer process that began it was restarted
+=========================================================================  ==================================================
+
+A host that was told to host yields only to a guest that was also told to. Two processes can never each be better than the
+other, so the folder never goes back and forth.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import msgspec
+
+CALM_S = 0.25
+"""How long an heir waits before it takes a folder that its host has closed. After Ctrl-C, the heir is probably ending too."""
+
+
+class HostCard(msgspec.Struct, frozen=True, kw_only=True):
+    """A process's description of itself, for the others that use its store."""
+
+    id: str
+    """Random, because every container has a pid 1."""
+    pid: int = 0
+    machine: str = ""
+    program: str = ""
+    """Its command line."""
+    began_ms: int = 0
+    """When it began to load its code."""
+    may_host: bool = True
+    told: bool = False
+    """Whether it was opened with ``host=True``."""
+    workflows: dict[str, int] = {}
+    """The version of each workflow that it has, by name."""
+    submits: tuple[str, ...] = ()
+    """The names of the workflows that it has submitted as a guest."""
+    awaits: tuple[str, ...] = ()
+    """The names of the workflows whose executions it cannot continue as a host, for lack of the right code."""
+    changed: dict[str, int] = {}
+    """The source files of its workflows and functions that were changed after ``began_ms``, and when."""
+    has_keyring: bool = False
+
+    def __str__(self) -> str:
+        return f"pid {self.pid} on {self.machine} ({self.program})"
+
+    def __repr__(self) -> str:
+        return f"<HostCard {self}>"
+
+    @property
+    def is_candidate(self) -> bool:
+        """Whether it takes over from a host. A process without workflows does not: it would have to refuse every submit."""
+        return self.may_host and (self.told or bool(self.workflows))
+
+    def has(self, workflow: str, version: int | None) -> bool:
+        """Whether it has the workflow in this version or a later one. None stands for any version."""
+        return workflow in self.workflows and (version is None or self.workflows[workflow] >= version)
+
+    def covers(self, other: HostCard) -> bool:
+        """Whether it has all of the other's workflows."""
+        return all(self.has(*workflow) for workflow in other.workflows.items())
+
+    def older_files(self, other: HostCard) -> list[str]:
+        """The source files that it loaded before a change, while the other process started after that change."""
+        return sorted(file for file, at_ms in self.changed.items() if self.began_ms < at_ms <= other.began_ms)
+
+
+def better_host(mine: HostCard, newcomer: HostCard) -> bool:
+    """Whether a host should hand its folder over to this guest."""
+    if not newcomer.is_candidate:
+        return False
+    if newcomer.told != mine.told:
+        return newcomer.told
+    if not newcomer.covers(mine):
+        return False
+    needed = newcomer.workflows.keys() & (newcomer.submits + mine.awaits if mine.workflows else newcomer.workflows)
+    return bool(mine.older_files(newcomer)) or not all(mine.has(name, newcomer.workflows[name]) for name in needed)
+
+
+def heir_of(mine: HostCard, guests: Iterable[HostCard]) -> HostCard | None:
+    """The guest that should host next. Among equals it is the youngest, which has the newest code and will stay longest."""
+    candidates = [guest for guest in guests if guest.is_candidate]
+    return max(candidates, key=lambda one: (better_host(mine, one), one.told, one.covers(mine), one.began_ms), default=None)
+
+
+def wait_s(own_id: str, heir: str | None, *, invited: bool, lacks_code: bool = False) -> float:
+    """How long a guest leaves a free folder alone. ``heir`` is `durable.ports.Rendezvous.heir`; ``invited`` says that the last host
+    was handing over to this guest. ``lacks_code`` says that this guest lacks some of that host's workflows, so others go first."""
+    if heir == own_id:
+        return 0.0 if invited else CALM_S
+    turn_s = 0.0 if heir is None else 4 * CALM_S if heir else CALM_S
+    return turn_s + 2 * CALM_S if lacks_code else turn_s

@@ -1,0 +1,152 @@
+"""`FolderRendezvous`: processes meet at a store's folder. It has the lock (`durable.storage.folder_lock`) and the host's address
+(`durable.storage.host_file`).
+
+Limits: one folder serves one machine. If the system or a test forbids a program to listen, its folder is not shared.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from durable.errors import StoreError, StoreLocked, StoreReadOnly, Unreachable
+from durable.net.transports.local_listener import LocalListener
+from durable.os_compat import WINDOWS
+from durable.storage import open_store
+from durable.storage.diskstore import DiskStore, EngineLeft
+from durable.storage.engines import DEFAULT_SCHEME
+from durable.storage.folder import moved_notice
+from durable.storage.folder_lock import is_held, locked
+from durable.storage.host_file import (
+    PROTOCOL,
+    HostFile,
+    Surroundings,
+    holders_card,
+    is_stopped,
+    read_card,
+    remove_card,
+    say_busy,
+    write_card,
+)
+from durable.storage.urls import engine_and_path, named_folder
+from durable.world import no_fork
+
+if TYPE_CHECKING:
+    from durable.ports import Entropy, Link, Receiver, Store
+
+log = logging.getLogger("durable")
+KEY_BYTES = 32
+
+
+class FolderRendezvous:
+    """Implements `durable.ports.Rendezvous`."""
+
+    def __init__(self, url_or_path: str | bytes | os.PathLike[str], entropy: Entropy) -> None:
+        self.folder = named_folder(url_or_path).resolve()
+        self.failure: StoreError | None = None
+        self._name = url_or_path
+        self._entropy = entropy
+        self._listener = LocalListener(self.folder, entropy)
+        self._store: Store | None = None
+
+    def __str__(self) -> str:
+        return str(self.folder)
+
+    def is_free(self) -> bool:
+        return self.folder.exists() and not is_held(self.folder)  # if it was moved away, no empty store may take its place
+
+    def heir(self) -> str | None:
+        card = self._card()
+        return card.heir if card is not None and not card.port else None
+
+    def take(self) -> Store:
+        name = self._name
+        self._name = f"{engine_and_path(name)[0] or DEFAULT_SCHEME}:{self.folder}"  # the working directory may change
+        try:
+            with no_fork:  # a child would keep the lock of a store that is half open
+                self._store = open_store(name)
+        except StoreLocked:
+            raise
+        except StoreError as error:
+            self.failure = error
+            if isinstance(error, EngineLeft | StoreReadOnly) and self._has_others():
+                raise StoreLocked(str(error)) from error  # a forked process or another user cannot host, but can be a guest
+            raise
+        self.failure = None
+        return self._store
+
+    def _has_others(self) -> bool:
+        """Whether the folder has a host, or may be between hosts."""
+        card = self._card()
+        return card is not None and (bool(card.port or card.heir) or is_held(self.folder))
+
+    async def listen(self, greet: Callable[[], Awaitable[Receiver]]) -> None:
+        say_busy(self.folder)  # at once: without a card, the folder looks unshared
+        key = self._entropy.random_bytes(KEY_BYTES)
+        try:
+            write_card(self.folder, await self._listener.listen(key, greet), key)
+        except Exception as error:  # test tools that forbid sockets raise errors of their own
+            remove_card(self.folder)
+            await self._listener.close()
+            log.info("other processes cannot use %s: %s", self.folder, error)
+
+    async def dial(self, receiver: Receiver) -> Link:
+        card = self._hosts_card()
+        if not card.port:
+            raise Unreachable(f"{card} is opening or closing {self.folder}")
+        key = bytes.fromhex(card.key)
+        if WINDOWS or card.surroundings.network == Surroundings.here().network:
+            return await self._listener.dial(card.port, key, receiver)
+        return await self._listener.ask_for_call(key, receiver, lambda: self._card() == card and is_held(self.folder))
+
+    async def leave(self, heir: str) -> None:
+        store, self._store = self._store, None
+        if isinstance(store, DiskStore) and store.is_at(self.folder):  # otherwise this would overwrite the card of another host
+            say_busy(self.folder, heir)
+        await self._listener.close()
+
+    def problem(self) -> str:
+        try:
+            card = self._hosts_card()
+        except (StoreLocked, Unreachable) as error:
+            return str(error)
+        if (refused := self._listener.bind_error) is not None:
+            return (
+                f"{card} runs the workflows of {self.folder} in another container, and this process cannot put a socket into that "
+                f"folder to reach it ({refused}). Use a named volume, not a bind mount of Docker Desktop."
+            )
+        return f"{card} runs the workflows of {self.folder}, and {'is stopped' if is_stopped(card) else 'does not answer'}"
+
+    def _card(self) -> HostFile | None:
+        with suppress(PermissionError):
+            return read_card(self.folder)
+        return None
+
+    def _hosts_card(self) -> HostFile:
+        """Raises `Unreachable` if the folder has no host, and `StoreLocked` if this process cannot be its guest."""
+        if not is_held(self.folder):
+            raise Unreachable(self._nobody())
+        try:
+            card = holders_card(self.folder)
+        except PermissionError:
+            raise StoreLocked(f"{self.folder} is in use, and only users who may write to that folder can share it") from None
+        if card is None:
+            raise locked(self.folder)
+        if not card.is_on_this_machine:
+            raise StoreLocked(f"{self.folder} is hosted by {card}. One folder serves one machine; several machines need a cluster.")
+        if card.protocol != PROTOCOL:
+            raise StoreLocked(f"{self.folder} is hosted by {card}, whose version of durable cannot share a folder with this one")
+        return card
+
+    def _nobody(self) -> str:
+        if (moved := moved_notice(self.folder)) is not None:
+            return f"{self.folder}: {moved}"
+        text = f"nobody runs the workflows of {self.folder} now. Start the program that does, or `durable serve`."
+        if (card := self._card()) is not None:
+            end = "which did not close it" if card.port else f"until {datetime.fromtimestamp(card.at_ms // 1000)}"
+            text += f" The last to have it was {card}, {end}."
+        return text if self.failure is None else f"{text} This process cannot take over: {self.failure}"

@@ -1,0 +1,180 @@
+"""`Worker`: the workflows of one store, at work in this process. It ties an engine to its log and its store.
+
+A `NodeRuntime` can outlive it: a process that shares a folder has one only while it hosts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Protocol, Self
+
+from durable.client.desk import Desk
+from durable.errors import StoreError
+from durable.journal import keys
+from durable.ports import Clock, Entropy, Log, Store
+from durable.runtime.config import NodeConfig
+from durable.runtime.engine import Engine
+from durable.runtime.local_desk import LocalDesk
+from durable.runtime.sharing.host_choice import HostCard
+from durable.runtime.sharing.process_identity import own_card
+from durable.runtime.time_slices import Slices
+from durable.storage.log import LocalLog
+from durable.storage.node import NodeStorage
+from durable.storage.syncer import Syncs
+from durable.world import SystemClock, SystemEntropy
+
+LOOK_S = 0.02
+"""How often a host that wants to hand over checks whether its functions have ended."""
+UNRECORDED_MS = 5_000
+"""A process begins no function later than this after the last time in its store: a write shortly precedes every attempt."""
+WORK_PER_HOLD = 10
+"""After it has held functions back in vain, a busy host works this many times as long before it tries again."""
+
+
+class Backing(Protocol):
+    """The object behind a `NodeRuntime`: a `Worker`, a `FolderRole`, or `Elsewhere`."""
+
+    @property
+    def desk(self) -> Desk: ...
+
+    @property
+    def running(self) -> Worker | None:
+        """The workflows, if they run in this process."""
+
+    @property
+    def host(self) -> HostCard | None: ...
+
+    def guests(self) -> list[HostCard]: ...
+
+    @property
+    def standing(self) -> str:
+        """A few words that say where the workflows run."""
+
+    async def close(self) -> None: ...
+
+
+class Elsewhere:
+    """The `Backing` of a client whose workflows run in many other processes, so that there is no host to name."""
+
+    running = host = None
+    standing = "connected"
+
+    def __init__(self, desk: Desk, close: Callable[[], Awaitable[None]]) -> None:
+        self.desk = desk
+        self._close = close
+
+    def guests(self) -> list[HostCard]:
+        return []
+
+    async def close(self) -> None:
+        self.standing = "closed"
+        await self._close()
+
+
+class Worker:
+    """An engine, with the log and the store that are closed together with it. Nothing runs before `start`."""
+
+    standing = "hosted here"
+
+    def __init__(self, engine: Engine, owned_log: LocalLog | None = None, *, owns_store: bool = False) -> None:
+        self.engine = engine
+        self.desk = LocalDesk(engine)
+        self.owned_log = owned_log
+        self._owns_store = owns_store
+
+    @classmethod
+    def make(
+        cls,
+        storage: NodeStorage,
+        config: NodeConfig,
+        *,
+        log: Log | None = None,
+        clock: Clock | None = None,
+        entropy: Entropy | None = None,
+        syncer: Syncs | None = None,
+        owns_store: bool = False,
+    ) -> Self:
+        """Takes the arguments of `NodeRuntime.make`."""
+        if log is None and storage.is_clusters():
+            raise StoreError(
+                "the store is that of a node of a cluster. Run without the others, its executions would run here and there, and "
+                "the others would never hear of it. Nothing was touched. `durable node` runs it, `durable list --store` reads it; "
+                "when most of the cluster's disks are lost, `durable recover` makes a store of its own of those that are left."
+            )
+        owned = None if log is not None else LocalLog(storage.store, syncer=syncer)
+        simulated = getattr(asyncio.get_running_loop(), "durable_world", None)
+        clock = clock or (simulated.clock if simulated else SystemClock(at_least_ms=storage.old_clock_ms()))
+        entropy = entropy or (simulated.entropy if simulated else SystemEntropy())
+        engine = Engine(storage, config, log or owned, clock, entropy, together=log is None)  # type: ignore[arg-type]
+        if simulated:
+            simulated.prepare(engine)
+        last_ms = max(map(storage.clock_ms, range(keys.PARTITIONS)))  # one process had them all, and one clock
+        clock.at_least(last_ms)
+        engine.calls.alone_since_ms = min(clock.now_ms(), last_ms + UNRECORDED_MS)
+        return cls(engine, owned, owns_store=owns_store)
+
+    @classmethod
+    async def on(cls, store: Store, config: NodeConfig, syncer: Syncs | None = None) -> Self:
+        """Run the workflows of a store, and close that store at the end."""
+        return await cls.make(NodeStorage.make(store, config.keyring), config, syncer=syncer, owns_store=True).start()
+
+    async def start(self) -> Self:
+        """Take up the unfinished executions."""
+        engine, slices = self.engine, Slices()
+        engine.scheduler.hold()  # no function runs before the caller has the node and can store it where functions look for it
+        try:
+            for partition in range(keys.PARTITIONS):
+                engine.adopt(partition)
+                if slices.used_up:
+                    await slices.turn()
+        except BaseException:
+            await engine.close()
+            raise
+        engine.scheduler.begin()
+        engine.retention.start(self.desk.ask, self.desk.ask)
+        return self
+
+    async def come_to_rest(self, is_wanted: Callable[[], bool]) -> bool:
+        """Try to reach a moment at which no function runs, so that a hand-over interrupts none. If this returns True, no function
+        begins any more.
+
+        New calls are held back for up to `NodeConfig.drain` seconds. A function that takes longer is left to finish, and the others
+        run on meanwhile.
+        """
+        calls, drain_s, now = self.engine.calls, self.engine.config.drain, self.engine.loop.time
+        calls.hold()
+        under_way, until = calls.under_way(), now() + drain_s
+        while (under_way := calls.under_way(under_way)) and is_wanted() and now() < until:  # noqa: ASYNC110
+            await asyncio.sleep(LOOK_S)
+        if not under_way and is_wanted():
+            return True
+        calls.release()
+        until = now() + WORK_PER_HOLD * drain_s
+        while is_wanted() and (under_way := calls.under_way(under_way) or (calls.under_way() if now() < until else [])):  # noqa: ASYNC110
+            await asyncio.sleep(LOOK_S)
+        return False
+
+    async def close(self) -> None:
+        """See `NodeRuntime.close`."""
+        try:
+            await self.engine.close()
+        finally:
+            if self.engine.closed:  # not if it was called on a wrong event loop
+                if self.owned_log is not None:
+                    self.owned_log.close()
+                if self._owns_store:
+                    self.engine.storage.store.close()
+
+    # --- as the `Backing` of a store that is not shared
+
+    @property
+    def running(self) -> Self:
+        return self
+
+    @property
+    def host(self) -> HostCard | None:
+        return None if self.engine.closed else own_card()
+
+    def guests(self) -> list[HostCard]:
+        return []

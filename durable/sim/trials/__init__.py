@@ -1,0 +1,8 @@
+"""Trials of the simulated cluster: its workloads, its clients, and the invariants that it must keep.
+
+Read in this order: `journal_invariants` and `log_invariants` (the guarantees of replication), `workloads` (what runs),
+`linearizable` (the checker), `client_history` (the model of what clients may be told), `clients` (who asks, and checks the
+answers), `seed_runner` (one seed, from start to verdict).
+
+`python -m durable.sim` plays many of them.
+"""

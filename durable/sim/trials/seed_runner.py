@@ -1,0 +1,136 @@
+"""Plays one seed: start a cluster, put it through a storm, heal it, and check that every law holds.
+
+**How it works.** A `Scene` defines the world for a seed: what each process runs, which laws apply, and what clients ask
+for. `play` starts the nodes, lets the storm rage, heals the world, and waits for the liveness conditions. Everything
+follows from the seed, so the line that reports a failure is enough to reproduce it.
+"""
+
+from __future__ import annotations
+
+import gc
+import logging
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from durable.cluster.config import PRESETS
+from durable.os_compat import die_with_parent
+from durable.sim.faults import Fault, Storm
+from durable.sim.invariants import LawBroken, Laws, Membership, NothingUnhandled, hold_in_the_end
+from durable.sim.membership_monitor import Beliefs
+from durable.sim.trials.clients import Clients
+from durable.sim.trials.journal_invariants import Journals
+from durable.sim.trials.workloads import make_runner, partitions_in
+from durable.sim.world import SimWorld
+from durable.world import cpu_s
+
+BIRTH_LIMIT_S = 30.0
+PEACE_LIMIT_S = 300.0
+LAN_EVERY = 32
+
+
+@dataclass(frozen=True)
+class Scene:
+    """The setting in which a seed is played.
+
+    ``make_world`` creates an empty world, and ``laws`` creates its laws before the first process starts. Clients are a law
+    too, which requires that their requests are answered. For ``company`` and ``kinds``, see `Storm`.
+    """
+
+    make_world: Callable[[int], SimWorld]
+    laws: Callable[[SimWorld], Laws]
+    company: Callable[[SimWorld, str], Sequence[str]] | None = None
+    kinds: Mapping[str, Fault] | None = None
+
+
+@dataclass(frozen=True)
+class Played:
+    """The result of one seed. ``broken`` describes the violated law, if any, and ``cpu_s`` is the real CPU time used."""
+
+    seed: int
+    simulated_s: float
+    faults: Counter[str] = field(default_factory=Counter)
+    digest: str = ""
+    broken: str | None = None
+    trace: tuple[str, ...] = ()
+    cpu_s: float = 0.0
+
+
+def begin_worker(parent: int) -> None:
+    """Set up a worker process: exit when ``parent`` does, and silence the simulated nodes' logging."""
+    die_with_parent(parent)
+    logging.getLogger("durable").addHandler(logging.NullHandler())
+
+
+def members_only(world: SimWorld) -> Laws:
+    """The laws of membership."""
+    Beliefs(world)
+    return [Membership(world), NothingUnhandled(world)]
+
+
+def workflows_too(world: SimWorld) -> Laws:
+    """The laws of membership and of replicated journals, with clients that keep submitting work."""
+    journals = Journals(world, partitions_in(world))
+    return [*members_only(world), Clients(world, journals), journals]  # the most expensive check comes last
+
+
+def copies(world: SimWorld, name: str) -> Sequence[str]:
+    """The followers of one of a node's partitions. Cut off from them, it loses its majority but still looks alive to others."""
+    host = world.node(name)._host
+    if host is None or not host.owned_now:
+        return [other for other in world.machines if other != name][:2]
+    partition = world.random.choice(sorted(host.owned_now))
+    return [str(other) for other in host.core.replica_set(partition) if other != name]
+
+
+def preset(seed: int) -> dict[str, float]:
+    """The node settings for a seed: the defaults, except that one seed in `LAN_EVERY` uses the LAN preset."""
+    return dict(PRESETS["lan"]) if seed % LAN_EVERY == 1 else {}
+
+
+SCENES: dict[str, Scene] = {
+    "members": Scene(lambda seed: SimWorld(seed, drift=1e-3), members_only),
+    "workflows": Scene(
+        lambda seed: SimWorld(seed, make_node=make_runner, drift=1e-3, config=preset(seed)), workflows_too, company=copies
+    ),
+}
+
+
+def play(seed: int, scene: Scene | str = "workflows", *, nodes: int = 5, seconds: float = 60.0, faults: int = 12) -> Played:
+    """Play one seed. A broken law ends the run, and is reported in `Played.broken`.
+
+    >>> played = play(7, "members", seconds=10.0, faults=3)
+    >>> played.broken, played.faults.total()
+    (None, 3)
+    """
+    collects = gc.isenabled()
+    gc.disable()  # a world becomes garbage all at once, so collecting during the run would find almost nothing
+    try:
+        return _play(SCENES[scene] if isinstance(scene, str) else scene, seed, nodes, seconds, faults)
+    finally:
+        gc.collect(0)  # everything is still in the youngest generation
+        if collects:
+            gc.enable()
+
+
+def _play(chosen: Scene, seed: int, nodes: int, seconds: float, faults: int) -> Played:
+    began = cpu_s()
+    with chosen.make_world(seed) as world:
+        storm = Storm(world, seconds=seconds, count=faults, kinds=chosen.kinds, company=chosen.company)
+        broken = None
+        try:
+            laws = chosen.laws(world)
+            for number in range(1, nodes + 1):
+                world.start(f"node-{number}")
+            hold_in_the_end(world, laws, BIRTH_LIMIT_S)
+            storm.begin()
+            for law in laws:
+                law.begins()
+            world.run(seconds)
+            storm.heal()
+            for law in laws:
+                law.healed()
+            hold_in_the_end(world, laws, PEACE_LIMIT_S)
+        except LawBroken as error:
+            broken = str(error)
+        return Played(seed, world.now, storm.happened, world.digest(), broken, tuple(world.trace), cpu_s() - began)

@@ -1,0 +1,118 @@
+"""Times, errors, values and waits, in the words that all pages share."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import datetime
+
+import msgspec
+from markupsafe import Markup
+
+from durable.journal.entries import Command, EntryType, Failure, JournalEntry, Status, WorkflowMetadata
+from durable.notebook.formatting import shorten
+from durable.os_compat import utc_datetime
+from durable.ui.markup import el, join
+from durable.workflows.registry import SCHEDULE_WORKFLOW
+from durable.workflows.schedules import Schedule
+
+HOUR_MS = 3_600_000
+VALUE_CHARACTERS_MAX = 10_000
+_LAST_MS = 253_402_300_799_000
+"""The end of the year 9999. A workflow may sleep for longer than a `datetime` can express."""
+_MARKS = {
+    Status.PENDING: "…", Status.RUNNING: "▸", Status.WAITING: "◷", Status.PAUSED: "‖",
+    Status.COMPLETED: "✓", Status.FAILED: "✗", Status.CANCELLED: "⊘", Status.DIVERGED: "≠",
+}  # fmt: skip
+_OUR_FRAME = re.compile(
+    r'^  File ".*[/\\](durable[/\\](bodies|workflows|journal)|asyncio)[/\\]\w+\.py".*\n(    .*\n)*', re.MULTILINE
+)
+
+
+def counted(count: int, thing: str) -> str:
+    return f"{count:,} {thing}{'s' * (count != 1)}"
+
+
+def moment(ms: int) -> datetime:
+    return utc_datetime(min(max(ms, 0), _LAST_MS))
+
+
+def roughly(ms: float) -> str:
+    """
+    >>> [roughly(ms) for ms in (12_000, 200_000, 30 * HOUR_MS, 90 * HOUR_MS)]
+    ['12 s', '3 min', '30 h', '4 days']
+    """
+    for unit, size, least in ("days", 24 * HOUR_MS, 2), ("h", HOUR_MS, 1), ("min", 60_000, 1):
+        if ms >= least * size:
+            return f"{ms / size:,.0f} {unit}"
+    return f"{ms / 1000:.0f} s"
+
+
+def when(ms: int, now_ms: int) -> Markup:
+    """Return ``3 min ago`` or ``in 2 h``, with the exact time as its tooltip."""
+    exact, passed_ms = moment(ms), now_ms - ms
+    words = "just now" if abs(passed_ms) < 1000 else f"{roughly(passed_ms)} ago" if passed_ms > 0 else f"in {roughly(-passed_ms)}"
+    return el("time", words, datetime=exact.isoformat(timespec="seconds"), title=f"{exact:%Y-%m-%d %H:%M:%S} UTC")
+
+
+def badge(status: Status) -> Markup:
+    return el(f"span.badge.{status.value.lower()}", el("i", _MARKS[status], aria_hidden="true"), status.value.lower())
+
+
+def brief(text: str, characters: int) -> str:
+    """Like `shorten`, without reading all of a value that may be megabytes long."""
+    return shorten(text[: 10 * characters], characters)
+
+
+def value(json: str) -> Markup:
+    """Show a recorded value, indented if it does not fit on a line."""
+    if len(json) > VALUE_CHARACTERS_MAX:
+        json = f"{json[:VALUE_CHARACTERS_MAX]}… and {len(json) - VALUE_CHARACTERS_MAX:,} more characters"
+    else:
+        with suppress(msgspec.DecodeError, RecursionError):
+            json = msgspec.json.format(json, indent=0 if len(json) < 72 else 2)
+    return el("pre", json, tabindex=0)
+
+
+def kind_of(error: Failure) -> str:
+    return error.qualname.rpartition(".")[2]
+
+
+def failure(error: Failure, *remarks: str | None, opened: bool = False) -> Markup:
+    """Show an error, and its traceback without the frames of this library and of asyncio."""
+    lines = _OUR_FRAME.sub("", error.traceback).strip()
+    traceback = el("details.trace", el("summary", "Traceback"), el("pre", lines, tabindex=0), open=opened)
+    return join(el("p.message", el("b", kind_of(error)), " ", error.message), *remarks, traceback if 'File "' in lines else None)
+
+
+def wakes_at(sleep: Command | JournalEntry) -> int:
+    return int(sleep.input_json) + (0 if sleep.name == "until_ms" else sleep.timestamp)
+
+
+def doing(step: Command | JournalEntry, now_ms: int) -> Markup:
+    """Say what an execution is doing while this step has no answer."""
+    name = el("b", brief(step.name, 60))
+    if isinstance(step, JournalEntry) and step.attempts and (next_ms := step.attempts[-1].next_at_ms) > now_ms:
+        return join("tries ", name, " again ", when(next_ms, now_ms))
+    match step.entry_type:
+        case EntryType.SLEEP:
+            until_ms = wakes_at(step)
+            return join("sleeps, and wakes " if until_ms > now_ms else "was due to wake ", when(until_ms, now_ms))
+        case EntryType.RECEIVE:
+            return join("waits for the message ", name)
+        case EntryType.CHILD:
+            return join("waits for the child ", name)
+        case EntryType.SEND:
+            return join("sends the message ", name)
+        case EntryType.CALL | EntryType.SIDE_EFFECT:
+            return join("calls ", name)
+    return join()
+
+
+def plan_of(one: WorkflowMetadata, now_ms: int) -> Markup | None:
+    """Describe an execution that is a schedule. Its steps are the library's own, and would tell an operator little."""
+    if one.workflow != SCHEDULE_WORKFLOW or one.error is not None:
+        return None
+    plan = Schedule.of(one)
+    due = join(", due ", when(plan.next_at, now_ms)) if plan.next_at else None
+    return join("starts ", el("b", plan.workflow), ": ", el("code", plan.when), due)

@@ -1,0 +1,87 @@
+"""The port `Rendezvous`: over the loopback address, through a socket in the folder, and in the simulator."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+from support import skip_marks
+
+from durable import StoreLocked, Unreachable
+from durable.ports import Link, Rendezvous
+from durable.runtime.sharing import rendezvous as folders
+from durable.runtime.sharing.rendezvous import FolderRendezvous
+from durable.sim.shared_folder import SimFolder, SimRendezvous
+from durable.sim.world import SimWorld
+from durable.world import SystemEntropy
+
+
+class End:
+    """A process: its place, a way to run a coroutine in it, and what arrives there."""
+
+    def __init__(self, place: Rendezvous, run: Callable[[Any], Any]) -> None:
+        self.place, self.run = place, run
+        self.heard = asyncio.Queue[tuple[Link, bytes | None]]()
+
+    async def greet(self) -> End:
+        return self
+
+    def frame(self, link: Link, data: bytes) -> None:
+        self.heard.put_nowait((link, data))
+
+    def link_lost(self, link: Link) -> None:
+        self.heard.put_nowait((link, None))
+
+    def next(self) -> tuple[Link, bytes | None]:
+        return self.run(asyncio.wait_for(self.heard.get(), 30))
+
+
+@pytest.fixture(params=["loopback", pytest.param("socket", marks=skip_marks.linux), "simulated"])
+def ends(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[End]]:
+    if request.param == "simulated":
+        with SimWorld(0) as world:
+            shared = SimFolder(0)
+            yield [End(SimRendezvous(shared, world.enter(name)), lambda work, name=name: world.call(name, work)) for name in "ab"]
+        return
+    if request.param == "socket":
+        elsewhere = replace(folders.Surroundings.here(), network="another container's")
+        monkeypatch.setattr(folders, "Surroundings", type("Elsewhere", (), {"here": lambda: elsewhere}))
+        monkeypatch.delattr(asyncio, "open_connection")
+
+    async def place() -> Rendezvous:
+        return FolderRendezvous(tmp_path / "store" / ("longer than the name of a socket may be" * 3), SystemEntropy())
+
+    with asyncio.Runner() as runner:
+        yield [End(runner.run(place()), runner.run) for _ in "ab"]
+
+
+def test_two_processes_host_in_turn_and_reach_each_other(ends: list[End], tmp_path: Path) -> None:
+    for host, guest in (ends, ends[::-1], ends):
+        with pytest.raises(Unreachable, match="nobody runs"):
+            guest.run(guest.place.dial(guest))
+        store = host.place.take()
+        host.run(host.place.listen(host.greet))
+        assert not guest.place.is_free() and guest.place.heir() is None
+        with pytest.raises(StoreLocked):
+            guest.place.take()
+
+        link = guest.run(guest.place.dial(guest))
+        link.send(b"question")
+        back, question = host.next()
+        back.send(b"answer")
+        assert (question, guest.next()) == (b"question", (link, b"answer"))
+        if (tmp_path / "store").exists():
+            shutil.copytree(tmp_path / "store", tmp_path / "backup", dirs_exist_ok=True, ignore=shutil.ignore_patterns("LOCK"))
+
+        host.run(host.place.leave("the heir"))
+        assert (guest.next(), host.next()) == ((link, None), (back, None))
+        assert not guest.place.is_free()
+        with pytest.raises(Unreachable):
+            guest.run(guest.place.dial(guest))
+        store.close()
+        assert guest.place.is_free() and guest.place.heir() == "the heir"

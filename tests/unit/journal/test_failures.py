@@ -1,0 +1,414 @@
+"""Exceptions keep their class, their text and their attributes on the way through a journal."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import configparser
+import copy
+import dataclasses
+import enum
+import io
+import json
+import pickle
+import socket
+import sqlite3
+import ssl
+import subprocess
+import sys
+import threading
+import traceback
+import urllib.error
+from collections.abc import Callable
+from decimal import Decimal
+from email.message import Message
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+import attrs
+import httpx
+import msgspec
+import pydantic
+import pytest
+
+from durable.errors import FunctionFailed, ReplayError
+from durable.journal import exception_attributes, failures
+from durable.journal.codec import RowType, pack
+from durable.journal.entries import Failure
+
+ROW = RowType(Failure)
+
+
+def returned(error: BaseException) -> Exception:
+    """What a workflow gets for it, by way of the bytes of a row."""
+    return failures.rebuild(ROW.unpack(pack(failures.record(error))))
+
+
+def raised(do: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+    try:
+        do(*args, **kwargs)
+    except Exception as error:
+        return error
+    raise AssertionError("it raised nothing")
+
+
+class Reason(enum.Enum):
+    FUNDS = "funds"
+    PLACE = (1, 2)
+
+
+class Level(enum.StrEnum):
+    HIGH = "high"
+
+
+class Amount(msgspec.Struct):
+    cents: int
+
+
+class Customer(str):
+    """Text with a type of its own."""
+
+
+class Declined(Exception):
+    def __init__(self, reason: Any) -> None:
+        super().__init__(reason)
+        self.reason = reason
+
+
+class Keyworded(Exception):
+    def __init__(self, order: str, *, code: int) -> None:
+        super().__init__(f"{order}: {code}")
+        self.order, self.code = order, code
+
+
+class Shown(Exception):
+    def __init__(self, lock: Any) -> None:
+        super().__init__("locked")
+        self.lock = lock
+
+    def __repr__(self) -> str:
+        return f"Shown({self.lock.locked()})"
+
+
+class OfHost(OSError):
+    def __init__(self, host: str, *, port: int) -> None:
+        super().__init__(5, f"{host}:{port}")
+        self.host, self.port = host, port
+
+
+@dataclasses.dataclass(frozen=True)
+class Frozen(Exception):
+    code: int
+    why: str = "none"
+
+
+@attrs.define(kw_only=True)
+class Defined(Exception):
+    code: int
+
+
+class Family(Exception):
+    """Wants something of whoever derives from it, and keeps a list of them."""
+
+    known: list[str] = []
+
+    def __init_subclass__(cls, *, code: int) -> None:
+        cls.known.append(cls.__name__)
+
+
+class Member(Family, code=3):
+    def __init__(self, *, x: int) -> None:
+        self.x = x
+
+
+class Wrapping(Exception):
+    """Asks another object for what it does not have itself: made without a call, it would ask for ever."""
+
+    def __init__(self, *, inner: object) -> None:
+        super().__init__("wrapped")
+        self._inner = inner
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inner, name)
+
+
+class Unsent(ExceptionGroup[Exception]):
+    """Takes other arguments than a group does, as Python's documentation shows it."""
+
+    def __new__(cls, errors: list[Exception], code: int) -> Unsent:
+        made = super().__new__(cls, f"exit code: {code}", errors)
+        made.code = code
+        return made
+
+    code: int
+
+    def derive(self, errors: Any) -> Unsent:
+        return Unsent(errors, self.code)
+
+
+class Order(pydantic.BaseModel):
+    amount: int
+
+    @pydantic.field_validator("amount")
+    @classmethod
+    def positive(cls, amount: int) -> int:
+        if amount < 0:
+            raise ValueError("{amount} below 0")
+        return amount
+
+
+def breaks_a_rule() -> None:
+    table = sqlite3.connect(":memory:")
+    table.execute("create table orders(id unique)")
+    table.executemany("insert into orders values(?)", [(1,), (1,)])
+
+
+def not_found() -> httpx.Response:
+    headers = {"Retry-After": "7", "Set-Cookie": "secret"}
+    return httpx.Response(404, request=httpx.Request("GET", "http://localhost/", headers={"X-Key": "secret"}), headers=headers)
+
+
+REMEMBERED: dict[str, tuple[Any, tuple[str, ...]]] = {
+    "a missing file": (raised(open, "/no/such/file"), ("errno", "strerror", "filename")),
+    "no JSON": (raised(json.loads, "{"), ("msg", "doc", "pos", "lineno", "colno")),
+    "not UTF-8": (raised(b"a\xff".decode), ("encoding", "object", "start", "end", "reason")),
+    "no ASCII": (raised("é".encode, "ascii"), ("encoding", "object", "start", "end", "reason")),
+    "a failed command": (
+        raised(subprocess.run, [sys.executable, "-c", "print(7); exit(3)"], check=True, capture_output=True),
+        ("returncode", "cmd", "stdout", "stderr"),
+    ),
+    "a slow command": (subprocess.TimeoutExpired(["sleep", "9"], 0.5, output=b"x"), ("cmd", "timeout", "output")),
+    "an HTTP error": (urllib.error.HTTPError("http://x", 404, "No", Message(), io.BytesIO()), ("code", "reason", "filename")),
+    "httpx, a status": (raised(not_found().raise_for_status), ()),
+    "httpx, no connection": (httpx.ConnectError("refused", request=httpx.Request("GET", "http://x")), ()),
+    "a broken rule of a table": (raised(breaks_a_rule), ("sqlite_errorcode", "sqlite_errorname")),
+    "an unknown host": (socket.gaierror(-2, "Name or service not known"), ("errno", "strerror")),
+    "a bad certificate": (ssl.SSLCertVerificationError(1, "[SSL] verify failed"), ("errno", "strerror")),
+    "a missing key": (KeyError("amount"), ()),
+    "a missing module": (raised(__import__, "no_such_module"), ("name", "msg")),
+    "no Python": (raised(compile, "a b", "f.py", "exec"), ("lineno", "text", "filename")),
+    "no configuration": (raised(configparser.ConfigParser().read_string, "a"), ("lineno", "source")),
+    "half of a stream": (asyncio.IncompleteReadError(b"ab", 5), ("partial", "expected")),
+    "pydantic": (raised(Order, amount="many"), ("title",)),
+    "pydantic, by a validator": (raised(Order, amount=-1), ("title",)),
+    "an enum": (Declined(Reason.FUNDS), ("reason", "args")),
+    "an enum whose value is no text": (Declined(Reason.PLACE), ("reason", "args")),
+    "an enum that is a str": (Declined(Level.HIGH), ("reason", "args")),
+    "a Decimal": (Declined(Decimal("9.90")), ("reason", "args")),
+    "text of a class of its own": (Declined(Customer("ann")), ("reason", "args")),
+    "a deque, as the path of jsonschema": (Declined(collections.deque(["orders", 0])), ("reason", "args")),
+    "a Counter": (Declined(collections.Counter(a=2)), ("reason", "args")),
+    "a struct": (Declined(Amount(990)), ("reason", "args")),
+    "a path in a tuple": (Declined((Decimal(1), b"\0")), ("reason", "args")),
+    "keywords": (Keyworded("order-7", code=3), ("order", "code", "args")),
+    "an OSError of one's own": (OfHost("db", port=5432), ("errno", "strerror", "host", "port")),
+    "frozen": (Frozen(3, why="no"), ("code", "why")),
+    "attrs": (Defined(code=3), ("code",)),
+    "an attribute that is None": (Keyworded("order-7", code=None), ("code",)),  # type: ignore[arg-type]
+    "numbers as keys": (Declined({7: "sold out"}), ("reason", "args")),
+    "a class that knows its subclasses": (Member(x=1), ("x",)),
+    "a class that asks another object": (Wrapping(inner=3), ("_inner",)),
+}
+
+
+@pytest.mark.parametrize("name", REMEMBERED)
+def test_an_exception_keeps_its_class_its_text_and_its_attributes(name: str) -> None:
+    error, names = REMEMBERED[name]
+    first = returned(error)
+    for again in (first, returned(first)):  # a second time when the workflow lets it pass
+        assert isinstance(again, type(error))
+        assert (type(again).__name__, str(again)) == (type(error).__name__, str(error))
+        for each in names:
+            had, has = getattr(error, each), getattr(again, each)
+            assert (type(has), has) == (type(had), had), each
+        assert type(error).__name__ in "".join(traceback.format_exception(again))
+
+
+def test_whoever_caught_an_exception_as_function_failed_still_does() -> None:
+    again = returned(raised(open, "/no/such/file"))
+    assert isinstance(again, FunctionFailed)
+    assert (again.error_type, again.message) == ("FileNotFoundError", "[Errno 2] No such file or directory: '/no/such/file'")
+    for same in (copy.copy(again), pickle.loads(pickle.dumps(again))):
+        assert isinstance(same, FileNotFoundError) and str(same) == str(again)
+
+
+def test_another_exception_can_be_made_of_the_class_of_one_that_was_caught() -> None:
+    """As in ``raise type(error)(f"order 7: {error}") from error``."""
+    caught: Any = returned(Keyworded("order-7", code=3))
+    again = type(caught)("order-8", code=4)
+    assert (type(again), str(again), again.code) == (Keyworded, "order-8: 4", 4)
+    missing = type(returned(raised(open, "/no/such/file")))(f"order 7: {caught}")
+    assert (type(missing), str(missing)) == (FileNotFoundError, "order 7: order-7: 3")
+
+
+def test_a_class_that_only_a_function_knows_comes_back_as_its_nearest_base() -> None:
+    class Local(FileNotFoundError):
+        pass
+
+    class Bare(Exception):
+        pass
+
+    again = returned(Local(2, "gone"))
+    assert isinstance(again, FileNotFoundError) and isinstance(again, FunctionFailed)
+    assert type(again).__name__ == "Local"
+    assert type(returned(Bare("only here"))) is FunctionFailed
+    assert type(returned(SystemExit(3))) is FunctionFailed
+
+
+def test_a_group_comes_back_with_its_parts() -> None:
+    group = ExceptionGroup("two", [KeyError("a"), ExceptionGroup("inner", [raised(open, "/no/such/file")])])
+    caught: list[str] = []
+    try:
+        raise returned(group)
+    except* FileNotFoundError as missing:
+        caught += [str(each) for part in missing.exceptions for each in part.exceptions]  # type: ignore[attr-defined]
+    except* KeyError as keys:
+        caught += [str(each) for each in keys.exceptions]
+    assert sorted(caught) == ["'a'", "[Errno 2] No such file or directory: '/no/such/file'"]
+
+
+def test_a_group_of_an_own_class_comes_back_with_its_parts() -> None:
+    error = returned(Unsent([KeyError("a"), Keyworded("order-7", code=3)], 4))
+    assert isinstance(error, Unsent) and error.code == 4 and str(error) == "exit code: 4 (2 sub-exceptions)"
+    missing, others = error.split(KeyError)
+    assert isinstance(missing, Unsent) and isinstance(others, Unsent)
+    assert missing.exceptions[0].args == ("a",) and others.exceptions[0].code == 3  # type: ignore[attr-defined]
+
+
+def test_an_exception_in_an_attribute_keeps_its_class() -> None:
+    again = returned(urllib.error.URLError(ConnectionRefusedError(111, "refused")))
+    assert isinstance(again, urllib.error.URLError)
+    assert isinstance(again.reason, ConnectionRefusedError)
+
+
+def test_of_a_response_there_is_its_status_and_of_a_socket_nothing() -> None:
+    again: Any = returned(raised(not_found().raise_for_status))
+    assert (again.response.status_code, again.response.reason_phrase) == (404, "Not Found")
+    assert (again.request.method, again.request.url) == ("GET", "http://localhost/")
+    assert again.response.headers["Retry-After"] == again.response.headers.get("retry-after") == "7"
+    assert "Set-Cookie" not in again.response.headers and "secret" not in repr(failures.record(again))
+    with pytest.raises(AttributeError, match="read it in the function"):
+        again.response.json()
+    with socket.socket() as sock:
+        odd: Any = returned(Keyworded(sock, code=3))  # type: ignore[arg-type]
+    assert odd.code == 3
+    with pytest.raises(AttributeError, match="was not recorded"):
+        odd.order.close()
+
+
+def test_of_a_failed_connection_there_is_its_request() -> None:
+    error = httpx.ConnectError("refused", request=httpx.Request("GET", "http://localhost/"))
+    again: Any = returned(returned(error))
+    assert type(again) is httpx.ConnectError and again.request.url == "http://localhost/"
+
+
+def test_an_exception_can_be_shown_even_if_it_shows_what_was_not_recorded() -> None:
+    assert repr(returned(Shown(threading.Lock()))) == "Shown('locked')"
+
+
+def raising(name: str, error: BaseException) -> Exception:
+    """An exception that raises another one when it is asked for something."""
+
+    def ask(self: object, *_: object) -> Any:
+        raise error
+
+    asked = ask if name in ("__str__", "__eq__", "__hash__", "__reduce__", "__getattribute__") else property(ask)
+    kind: type[Exception] = type("Raising", (Exception,), {name: asked})
+    return kind("x")
+
+
+ASKED = ["__str__", "__eq__", "__hash__", "__getattribute__", "__notes__", "__dict__", "__cause__", "args"]
+
+
+@pytest.mark.parametrize("name", ASKED)
+@pytest.mark.parametrize("error", [ValueError("v"), RecursionError(), MemoryError(), SystemExit(3), StopIteration()], ids=repr)
+def test_recording_never_raises_whatever_an_exception_does_when_it_is_asked(name: str, error: BaseException) -> None:
+    failure = failures.record(raising(name, error))
+    assert failure.qualname == "Raising"
+    assert isinstance(failures.rebuild(ROW.unpack(pack(failure))), Exception)
+
+
+def test_a_circle_of_causes_ends() -> None:
+    first, second = ValueError("first"), KeyError("second")
+    first.__cause__, second.__cause__, first.args = second, first, (first,)
+    assert isinstance(returned(first).__cause__, KeyError)
+
+
+def test_the_line_that_raised_it_is_the_authors_and_not_a_librarys() -> None:
+    notes = returned(raised(json.loads, "{")).__notes__
+    assert [note.splitlines()[0] for note in notes] == [f'  File "{__file__}", line {line_of(raised)}, in raised']
+    assert notes[0].splitlines()[1].strip() == "do(*args, **kwargs)"
+    assert returned(returned(raised(json.loads, "{"))).__notes__ == notes
+
+
+def line_of(function: Any) -> int:
+    lines, first = function.__code__.co_lines(), function.__code__.co_firstlineno
+    return next(line for _, _, line in lines if line is not None and line >= first + 2)
+
+
+def test_the_line_is_found_in_code_that_was_installed_like_a_library() -> None:
+    """``pip install .`` puts an application beside the libraries that it uses."""
+    shop, other = ModuleType("shop.orders"), ModuleType("client")
+    packages = str(Path(json.__file__).parents[1] / "site-packages")
+    exec(compile("def ask(): raise OSError('away')", f"{packages}/client.py", "exec"), vars(other))
+    exec(compile("def pay(ask):\n  ask()", f"{packages}/shop/orders.py", "exec"), vars(shop))
+    error = raised(shop.pay, other.ask)
+    (note,) = returned(error.with_traceback(error.__traceback__.tb_next)).__notes__
+    assert note.startswith(f'  File "{packages}/shop/orders.py", line 2, in pay')
+
+
+def test_a_record_of_an_earlier_version_comes_back_as_it_did() -> None:
+    """Its rows end before ``restored``."""
+    old = msgspec.msgpack.encode(["builtins", "FileNotFoundError", "[Errno 2] no", b"[]", False, "", None])
+    again = failures.rebuild(msgspec.msgpack.decode(old, type=Failure))
+    assert (type(again), str(again)) == (FunctionFailed, "FileNotFoundError: [Errno 2] no")
+
+
+CALLED: list[object] = []
+
+
+class Calls:
+    def __init__(self, *args: object) -> None:
+        CALLED.append(args)
+
+
+@pytest.mark.parametrize("kind", [f"{__name__}:Calls", f"{__name__}:CALLED.append", "subprocess:Popen", "builtins:eval"])
+def test_a_journal_builds_no_value_of_a_class_that_holds_no_data(kind: str) -> None:
+    data = msgspec.json.encode({"$type": kind, "$value": ["called"]})
+    with pytest.raises(TypeError, match="is not a type that holds data"):
+        exception_attributes.from_json(data)
+    with pytest.raises(ReplayError, match="is not the class of an exception"):
+        failures.rebuild(Failure("m", "Q", "text", restored=kind))
+    assert CALLED == []
+
+
+def test_a_reader_without_the_class_is_told_its_name_its_text_and_its_line() -> None:
+    """A client of a cluster has not the code of its nodes."""
+    recorded = failures.record(raised(int, "x"))
+    recorded = msgspec.structs.replace(recorded, module="only.on.the.nodes", cause=failures.record(KeyError("why")))
+    with pytest.raises(ReplayError):
+        failures.rebuild(recorded)
+    again = failures.told(recorded)
+    assert str(again) == "only.on.the.nodes.ValueError: invalid literal for int() with base 10: 'x'"
+    assert isinstance(again.__cause__, KeyError)
+    assert f'File "{__file__}"' in again.__notes__[0]
+
+
+class Unpaid(Exception):
+    pass
+
+
+@pytest.mark.parametrize("bases", [(Unpaid, KeyError), (Unpaid, FileNotFoundError), (ValueError, OSError, Unpaid)])
+def test_a_class_without_a_name_comes_back_with_all_of_its_bases(bases: tuple[type[Exception], ...]) -> None:
+    error = returned(type("Local", bases, {})("no"))
+    assert all(isinstance(again, base) for base in bases for again in (error, returned(error)))
+    assert "__bases__" not in vars(error)
+
+
+def test_the_librarys_frames_are_known_where_it_is_installed_as_a_package(monkeypatch: pytest.MonkeyPatch) -> None:
+    packages = "/home/ann/shop/.venv/lib/python3.11/site-packages/"
+    monkeypatch.setattr(failures, "_HERE", f"{packages}durable/")
+    monkeypatch.setattr(failures, "_STANDARD", "/usr/lib/python3.11/")
+    assert failures.is_library(f"{packages}durable/runtime/calls.py") and failures.is_library("/usr/lib/python3.11/json/decoder.py")
+    assert not failures.is_library(f"{packages}shop.py") and not failures.is_library("/usr/lib/python3.11/site-packages/shop.py")

@@ -1,0 +1,97 @@
+"""The README is short, and everything in it is true. `.ci/run` runs its three long commands; these tests run the others."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support import skip_marks
+from support.postgres_servers import wait_for
+
+import durable
+
+ROOT = Path(__file__).resolve().parents[3]
+README = (ROOT / "README.md").read_text("utf8")
+
+
+def blocks(language: str) -> list[str]:
+    return re.findall(rf"```{language}\n(.*?)```", README, re.DOTALL)
+
+
+def test_it_is_short_and_its_first_screen_builds_the_book_and_runs_the_tests() -> None:
+    lines = README.splitlines()
+    assert len(lines) <= 150
+    assert [line.rpartition("/")[2] for line in lines[:25] if line.startswith("python3 ")] == ["nox -s book", "nox -s tests"]
+
+
+def test_the_gate_runs_every_shell_block_as_it_is_printed() -> None:
+    patterns = re.findall(r"\bas_printed '(.+?)'", (ROOT / ".ci/run").read_text("utf8"), re.MULTILINE)
+    taken = [next(line for line in README.splitlines() if re.search(pattern, line)) for pattern in patterns]
+    assert sorted(taken) == sorted(block.strip() for block in blocks("sh"))
+
+
+def test_every_session_that_it_names_exists() -> None:
+    sessions = set(re.findall(r"^def (\w+)\(session", (ROOT / "noxfile.py").read_text("utf8"), re.MULTILINE))
+    assert set(re.findall(r"nox -s (\w+)", README)) <= sessions
+
+
+@skip_marks.posix
+def test_the_example_is_interrupted_and_finishes_as_printed(tmp_path: Path) -> None:
+    [program], [transcript] = blocks("python"), blocks("console")
+    (tmp_path / "shop.py").write_text(program, "utf8")
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    shell = {"shell": True, "cwd": tmp_path, "text": True, "env": os.environ | {"PATH": path, "PYTHONUNBUFFERED": "1"}}
+    (first, begun), *others = re.findall(r"^\$ (.*)\n([^$]*)", transcript, re.MULTILINE)
+    with subprocess.Popen(f"exec {first}", stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, **shell) as running:
+        try:
+            assert running.stdout.readline() + "^C\n" == begun
+            with durable.connect(tmp_path / "orders.db") as orders:
+                wait_for(lambda: len(orders.handle("order-7").journal()) == 2, "the order to wait for its address")
+        finally:
+            running.send_signal(signal.SIGINT)
+    for command, printed in others:
+        said = subprocess.check_output(command, timeout=90, **shell)
+        assert said == printed or not printed  # the README leaves out what `send` answers
+    [look] = re.findall(r"`(durable journal .*?)`", README)
+    assert "12 Mill Lane" in subprocess.check_output(look, timeout=90, **shell)
+
+
+def test_every_link_and_picture_leads_to_a_file() -> None:
+    targets = re.findall(r'(?:\]\(|src=")([^)"#]+)', README)
+    assert len(targets) > 20
+    assert [target for target in targets if not (ROOT / target).exists()] == []
+
+
+def test_its_figures_are_the_headlines_of_the_benchmarks() -> None:
+    headlines = re.findall(r"^- \[\*\*(.*?)\*\*\]", (ROOT / "book/chapters/measures.md").read_text("utf8"), re.MULTILINE)
+    assert re.findall(r"\| (\d[^|]*) \|$", README, re.MULTILINE) == headlines
+
+
+def test_the_promise_is_the_book_s_word_for_word() -> None:
+    def words(path: str) -> str:
+        return " ".join((ROOT / path).read_text("utf8").replace("\n> ", "\n").split())
+
+    promise = (
+        "A function's or side effect's body runs at least once. Its recorded result, timers, messages and keyed state take "
+        "effect exactly once. A `once=True` function whose outcome is unknown fails with `OutcomeUnknown` instead of running "
+        "again."
+    )
+    assert promise in words("README.md")
+    assert promise in words("book/chapters/01-exactly-once.md")
+
+
+def test_the_colophon_names_every_folder() -> None:
+    rows = re.findall(r"^\| (`.*?) \| (.*) \|$", (ROOT / "book/chapters/colophon.md").read_text("utf8"), re.MULTILINE)
+    (tests,) = (words for folder, words in rows if folder == "`tests/`")
+    rooms = {name.removeprefix("durable/") for folder, _ in rows for name in re.findall(r"`(.*?)`", folder)}
+    listed = subprocess.run(["git", "ls-files", "durable", "tests"], capture_output=True, text=True, cwd=ROOT, check=False)
+    if listed.returncode:
+        pytest.skip("not in a git checkout")
+    folders = {tuple(path.split("/")[:2]) for path in listed.stdout.splitlines() if path.count("/") > 1}
+    assert {room for top, room in folders if top == "durable"} <= rooms
+    assert [name for top, name in sorted(folders) if top == "tests" and name not in tests and name != "journals"] == []

@@ -1,0 +1,273 @@
+"""Limits and `TryAgain` on a node, in virtual time unless threads or processes are the point."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from random import Random
+from typing import Any
+
+import pytest
+from support.memory_nodes import asynchronous, held, in_virtual_time, open_node, until
+
+from durable import Context, Limit, NodeRuntime, RetryPolicy, TryAgain, WorkflowFailed, current_call, function, workflow
+from durable.prometheus import exposition
+from durable.storage import InMemoryStore
+
+PARKING = pytest.mark.parametrize("config", [{"park_after": 1e6}, {"park_after": 0.0}, {"max_waiting_in_memory": 0}], ids=str)
+ONCE = pytest.mark.parametrize("once", [False, True])
+
+
+@workflow("limits-calls")
+async def calls(ctx: Context, n: int) -> Any:
+    return await ctx.call("limits-body", n=n)
+
+
+class Service:
+    """Registers the function that `calls` calls, and notes when it runs."""
+
+    def __init__(self, takes_s: float = 0.0, raises: dict[int, Exception] | None = None, **settings: Any) -> None:
+        self.times: list[float] = []
+        self.order: list[int] = []
+        self.running = self.peak = 0
+
+        @function("limits-body", **settings)
+        async def body(n: int) -> int:
+            self.times.append(round(asyncio.get_running_loop().time(), 2))
+            self.order.append(n)
+            if raises and len(self.order) in raises:
+                raise raises[len(self.order)]
+            self.running += 1
+            self.peak = max(self.peak, self.running)
+            try:
+                await asyncio.sleep(takes_s)
+            finally:
+                self.running -= 1
+            return current_call().attempt
+
+
+async def submit(node: NodeRuntime, count: int) -> list[Any]:
+    return [await node.submit(calls, n, f"call-{n}") for n in range(count)]
+
+
+async def results(count: int, store: Any = None, **config: Any) -> list[Any]:
+    async with await open_node(store, **config) as node:
+        return await asyncio.gather(*await submit(node, count))
+
+
+@ONCE
+@PARKING
+@in_virtual_time
+async def test_calls_begin_in_order_as_soon_as_every_number_allows(config: dict[str, Any], once: bool) -> None:
+    service = Service(5, limit=Limit(at_once=3, per_second=2, per_minute=5), once=once, timeout=6)
+    assert await results(8, **config) == [1] * 8
+    assert service.times == [0, 0, 1, 5, 5, 60, 60, 61]
+    assert [service.order[n] for n in (2, 7)] == [2, 7]
+
+
+@ONCE
+@in_virtual_time
+async def test_a_waiting_call_holds_no_slot_and_is_parked(once: bool) -> None:
+    Service(100, limit=Limit(at_once=1), once=once)
+    async with await open_node(max_concurrent_workflows=2) as node:
+        await submit(node, 10)
+        await asyncio.sleep(5)
+        assert [node.counts[name] for name in ("in_memory", "running", "queued", "limited")] == [1, 1, 0, 9]
+        assert b"durable_limit_wait_seconds 5.0" in await exposition(node)
+
+
+@pytest.mark.parametrize("verb", ["pause", "cancel", "terminate"])
+@in_virtual_time
+async def test_a_caller_that_is_stopped_leaves_the_queue(verb: str) -> None:
+    service = Service(10, limit=Limit(at_once=1))
+    async with await open_node() as node:
+        _, stopped, last = await submit(node, 3)
+        await asyncio.sleep(5)
+        await getattr(stopped, verb)()
+        assert node.counts["limited"] == 1
+        await last
+    assert (service.order, service.times) == ([0, 2], [0, 10])
+
+
+@in_virtual_time
+async def test_one_customers_backlog_does_not_fill_a_shared_limit() -> None:
+    service = Service(1, limit=[Limit("all", at_once=2), Limit("each", at_once=1, key=lambda number: number < 4)])
+    await results(6)
+    assert dict(zip(service.order, service.times, strict=True)) == {0: 0, 1: 1, 2: 2, 3: 3, 4: 0, 5: 1}
+
+
+@in_virtual_time
+async def test_urgent_calls_go_first() -> None:
+    service = Service(1, limit=Limit(at_once=1, priority=lambda n: n % 3 == 0))
+    await results(7)
+    assert service.order == [0, 3, 6, 1, 2, 4, 5]
+
+
+@ONCE
+@pytest.mark.parametrize(("crash", "down_s", "then"), [(False, 0, 60), (True, 0, 65), (True, 500, 510)])
+@in_virtual_time
+async def test_a_rate_holds_across_a_restart(crash: bool, down_s: int, then: int, once: bool) -> None:
+    service, log = Service(limit=Limit(per_minute=2, key=lambda n: ("ann", 7)), once=once), held()
+    async with await open_node(log=log, park_after=0.0) as node:
+        await submit(node, 5)
+        await asyncio.sleep(10)
+        left = log.survivors() if crash else log.store
+    await asyncio.sleep(down_s)
+    assert await results(5, left) == [1] * 5
+    assert service.times == [0, 0, then, then, then + 60]
+
+
+@ONCE
+@PARKING
+@in_virtual_time
+async def test_no_place_is_lost_whatever_happens_to_the_callers(config: dict[str, Any], once: bool) -> None:
+    limits = [Limit(at_once=2, per_second=3), Limit(at_once=1, key=lambda n: n % 3)]
+    raises = {n: OSError() if n % 2 else TryAgain(n % 3) for n in range(3, 60, 5)}
+    service, random = Service(0.5, raises, limit=limits, once=once, retry=RetryPolicy()), Random(1)
+
+    @workflow("limits-impatient")
+    async def impatient(ctx: Context, n: int) -> None:
+        await ctx.first(call=ctx.call("limits-body", n), late=ctx.sleep(n % 4))
+        await asyncio.gather(ctx.call("limits-body", n), ctx.call("limits-body", n + 1))
+        ctx.continue_as_new(n + 100) if n < 100 else await ctx.receive("end")
+
+    async with await open_node(max_concurrent_workflows=3, **config) as node:
+        handles = [await node.submit(impatient, n) for n in range(14)]
+        for step in range(100):
+            await asyncio.sleep(random.choice([0, 0.25, 0.5]))
+            handle = random.choice(handles)
+            await (random.choice([handle.pause, handle.resume, handle.resume]) if step % 20 else handles.pop().cancel)()
+        for handle in handles:
+            await handle.resume()
+            await handle.send("end", None)
+        await asyncio.gather(*handles)
+        await asyncio.sleep(5)
+        assert not node._engine.at_gate
+        assert not any(each.lanes for each in node._engine.calls.gate.limits._limiters.values())
+    assert service.peak == 2
+    assert all(later - earlier > 0.98 for earlier, later in zip(service.times, service.times[3:], strict=False))
+
+
+@pytest.mark.parametrize("limit", [lambda: None, lambda: Limit(at_once=9)])
+@in_virtual_time
+async def test_a_function_can_be_redefined_while_its_calls_wait(limit: Callable[[], Limit | None]) -> None:
+    Service(10, limit=Limit(at_once=1))
+    async with await open_node() as node:
+        await submit(node, 4)
+        await asyncio.sleep(5)
+        service = Service(10, limit=limit())
+        await asyncio.gather(*await submit(node, 7))
+    assert service.peak >= 3
+
+
+@asynchronous
+async def test_a_thread_keeps_its_place_until_it_has_really_ended() -> None:
+    begun, release = list[int](), threading.Event()
+
+    @function("limits-body", limit=Limit(at_once=1))
+    def body(n: int) -> None:
+        begun.append(n)
+        release.wait(20)
+
+    async with await open_node() as node:
+        first, second = await submit(node, 2)
+        await until(lambda: begun and node.counts["limited"])
+        await first.cancel()
+        await until(lambda: node.counts["stuck_threads"])
+        assert node.counts["limited"] == 1
+        release.set()
+        await second
+
+
+@ONCE
+@in_virtual_time
+async def test_try_again_holds_back_the_calls_with_the_same_key_even_across_a_restart(once: bool) -> None:
+    service, store = Service(0, {1: TryAgain(30)}, limit=Limit(at_once=1, key=lambda n: n % 2), once=once), InMemoryStore.open()
+    async with await open_node(store) as node:
+        await submit(node, 1)
+        await until(lambda: service.order)
+        await submit(node, 4)
+        await asyncio.sleep(5)
+    assert await results(4, store) == [1] * 4
+    assert sorted(zip(service.times, service.order, strict=True)) == [(0, 0), (0, 1), (0, 3), (30, 0), (30, 2)]
+
+
+@in_virtual_time
+async def test_try_again_ends_at_the_deadline() -> None:
+    service = Service(0, {n: TryAgain(30) for n in range(9)}, retry=RetryPolicy(deadline=70))
+    with pytest.raises(WorkflowFailed, match="TryAgain: try again in 30 s"):
+        await results(1)
+    assert service.times == [0, 30, 60]
+
+
+@pytest.mark.parametrize("mistake", [{"key": lambda: 1}, {"key": lambda n: object()}, {"priority": lambda n: "high"}])
+@in_virtual_time
+async def test_a_key_that_fails_fails_the_call(mistake: dict[str, Any]) -> None:
+    Service(limit=Limit(at_once=1, **mistake))
+    with pytest.raises(WorkflowFailed, match="did not run, because the key or the priority"):
+        await results(1)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "words"),
+    [
+        (lambda: Limit(5), "numbers need a keyword"),
+        (lambda: Limit("stripe"), "needs at_once"),
+        (lambda: Limit(at_once=0), "at least 1"),
+        (lambda: Limit(per_second=0.5), "use per_minute"),
+        (lambda: Limit(at_once=1, key="customer"), "must be a plain function"),
+        (lambda: Service(limit=5), "must be a Limit"),
+        (lambda: Service(limit=[Limit(at_once=1)] * 2), "same name"),
+        (lambda: TryAgain("30"), "number of seconds"),
+        (lambda: TryAgain(float("nan")), "number of seconds"),
+    ],
+)
+def test_a_mistake_is_refused_where_it_is_written(mistake: Callable[[], object], words: str) -> None:
+    with pytest.raises((TypeError, ValueError), match=words):
+        mistake()
+
+
+@ONCE
+@pytest.mark.parametrize("newest_first", [False, True])
+@in_virtual_time
+async def test_the_queue_keeps_its_order_across_a_restart_with_more_calls_than_slots(newest_first: bool, once: bool) -> None:
+    service, store = Service(60, limit=Limit(at_once=1, priority=lambda n: n * newest_first), once=once), InMemoryStore.open()
+    async with await open_node(store, max_concurrent_workflows=3, drain=100) as node:
+        for n in range(30):
+            await node.submit(calls, n, f"call-{n}")
+            await asyncio.sleep(0.01 * newest_first)  # otherwise all within one millisecond
+        await asyncio.sleep(5)
+    async with await open_node(store, max_concurrent_workflows=3) as node:
+        await asyncio.gather(*(node.handle(f"call-{n}") for n in range(30)))
+    assert service.order == [0, *sorted(range(1, 30), reverse=newest_first)]
+
+
+@in_virtual_time
+async def test_executions_that_waited_for_a_slot_keep_their_order_across_a_restart() -> None:
+    service, store = Service(60), InMemoryStore.open()
+    async with await open_node(store, max_concurrent_workflows=1) as node:
+        for n in range(10):
+            await node.submit(calls, n, f"call-{n}")
+            await asyncio.sleep(0.01)
+    async with await open_node(store, max_concurrent_workflows=1) as node:
+        await asyncio.gather(*(node.handle(f"call-{n}") for n in range(10)))
+    assert service.order == [0, *range(10)]
+
+
+@pytest.mark.parametrize("together", [True, False])
+@pytest.mark.parametrize("park_after", [0.0, 1.0])
+@in_virtual_time
+async def test_many_calls_at_a_rate_are_not_replayed_for_every_window(together: bool, park_after: float) -> None:
+    replays = []
+
+    @workflow("limits-newsletter")
+    async def newsletter(ctx: Context) -> None:
+        replays.append(ctx.workflow_id)
+        made = (ctx.call("limits-body", n=n) for n in range(200))
+        await asyncio.gather(*made) if together else [await call for call in made]
+
+    Service(limit=Limit(per_minute=10))
+    async with await open_node(park_after=park_after) as node:
+        await (await node.submit(newsletter))
+    assert len(replays) <= 3  # only while its journal is short

@@ -1,0 +1,170 @@
+"""Encryption at rest: what the files hold, which keys open them, and how keys change."""
+
+from __future__ import annotations
+
+import base64
+import tarfile
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from support.memory_nodes import asynchronous, until
+from support.store_engines import DISK_ENGINES
+
+import durable
+from durable import Keyring, NodeConfig, NodeRuntime, NodeStorage, StoreCorrupted, StoreError, StoreFull
+from durable.cli import main
+from durable.cluster import ClusterConfig, ClusterNode
+from durable.cluster.recovery import recover
+from durable.storage import InMemoryStore, encrypted, keyring, open_store
+
+CARD = "4q9Zk-7Xw2M-p5Rv8"
+"""Nothing repeats in it, so compression does not hide it."""
+A, B = b"a" * 32, b"b" * 32
+OLD, BOTH, NEW = Keyring({1: A}), Keyring({1: A, 2: B}), Keyring({2: B})
+
+
+@durable.workflow
+async def pay_by_card(ctx: durable.Context, card: str) -> str:
+    return card
+
+
+def pay(url: str, ring: Keyring | None, workflow_id: str) -> None:
+    with durable.open(url, NodeConfig(keyring=ring)) as orders:
+        assert orders.submit(pay_by_card, CARD, workflow_id).result() == CARD
+
+
+def files_hold(folder: Path, text: bytes = CARD.encode()) -> bool:
+    return any(text in file.read_bytes() for file in folder.iterdir() if file.is_file())
+
+
+def rows_of(url: str) -> dict[bytes, bytes]:
+    with closing(open_store(url)) as store:
+        return dict(store.scan(b""))
+
+
+@pytest.fixture
+def both_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DURABLE_KEYS", f"2:{base64.b64encode(B).decode()}, 1:{base64.b64encode(A).decode()}")
+
+
+@pytest.mark.parametrize("engine", DISK_ENGINES)
+def test_seal_leaves_neither_plain_text_nor_a_need_for_old_keys(engine: str, tmp_path: Path, both_keys: None) -> None:
+    url = f"{engine}:{tmp_path}"
+    pay(url, None, "plain")
+    pay(url, OLD, "old")
+    assert files_hold(tmp_path) and files_hold(tmp_path, keyring.MARK + b"\1")
+    pay(url, BOTH, "new")
+    assert main(["seal", "--store", str(tmp_path)]) == 0
+    assert not files_hold(tmp_path) and not files_hold(tmp_path, keyring.MARK + b"\1")
+    with durable.open(url, NodeConfig(keyring=NEW)) as orders:
+        assert [orders.handle(name).result() for name in ("plain", "old", "new")] == [CARD] * 3
+
+
+@pytest.mark.parametrize(("ring", "why"), [(None, "keyring="), (NEW, "lacks it"), (Keyring({1: B, 2: B}), "another key")])
+def test_a_wrong_key_changes_nothing(ring: Keyring | None, why: str, tmp_path: Path) -> None:
+    pay(str(tmp_path), OLD, "first")
+    assert not files_hold(tmp_path)
+    before = rows_of(str(tmp_path))
+    with pytest.raises(StoreError, match=why):
+        pay(str(tmp_path), ring, "second")
+    assert rows_of(str(tmp_path)) == before
+
+
+def test_an_interrupted_seal_of_a_released_store_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with tarfile.open(Path(__file__).parents[2] / "released/v1/stores/closed.tar.gz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    url = str(next(tmp_path.rglob("CURRENT")).parent)
+    before, writes = rows_of(url), iter(range(5))
+    with closing(open_store(url)) as store, monkeypatch.context() as patch:
+        write = store.write
+
+        def until_full(batch: list[tuple[bytes, bytes]]) -> None:
+            if next(writes, None) is None:
+                raise StoreFull("no space left")
+            write(batch)
+
+        patch.setattr(encrypted, "BATCH_BYTES", 1000)
+        patch.setattr(store, "write", until_full)
+        with pytest.raises(StoreFull):
+            encrypted.seal_all(store, OLD)
+    with closing(open_store(url)) as store:
+        assert before.items() <= dict(encrypted.SealedStore.around(store, OLD).scan(b"")).items()
+
+
+def test_a_value_that_was_changed_moved_or_written_in_plain_is_damage() -> None:
+    inner = InMemoryStore.open()
+    store = encrypted.SealedStore.around(inner, OLD)
+    store.write([(b"a", b"1"), (b"b", b"1")])
+    good = inner.get(b"a")
+    flipped = [good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :] for at in range(len(good))]
+    for bad in (inner.get(b"b"), b"1", *flipped, *(good[:at] for at in range(1, len(good)))):
+        inner.write([(b"a", bad)])
+        with pytest.raises(StoreCorrupted):
+            store.get(b"a")
+
+
+def test_a_derived_key_seals_a_bounded_number_of_values(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(keyring, "VALUES_PER_SALT", 2)
+    ring = Keyring({1: A})
+    values = [ring.seal(b"row", b"same") for _ in range(6)]
+    assert len(set(values)) == 6 and len({value[:14] for value in values}) == 3
+    assert {OLD.unseal(b"row", value) for value in values} == {b"same"}
+
+
+def test_the_form_of_a_sealed_value_stays() -> None:
+    value = bytes.fromhex("c167636dc101d605f8ba890cc11425759ae80cfcf66cf35da654a81e6270f99936ab946ce57ec13332aff1")
+    assert OLD.unseal(b"row", value) == b"7"
+
+
+def test_commands_use_the_keys_but_do_not_seal_a_plain_store(tmp_path: Path, both_keys: None, capsys) -> None:
+    for name, ring in (("plain", None), ("sealed", BOTH)):
+        pay(url := str(tmp_path / name), ring, "first")
+        assert main(["export", "first", "--store", url]) == 0 and CARD in capsys.readouterr().out
+        assert main(["purge", "--store", url]) == 0
+        pay(url, ring, "second")
+
+
+@pytest.mark.parametrize("text", ["", "hunter2", "hunter2:1", "1:hunter2", "1:hunter22", "1:AAAA,1:AAAA", "0:" + "A" * 43 + "="])
+def test_bad_keys_are_refused_and_not_quoted(text: str, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
+    monkeypatch.setenv("DURABLE_KEYS", text)
+    assert main(["seal"]) == 2
+    assert "hunter2" not in capsys.readouterr().err
+
+
+def test_a_new_key_has_the_next_number(both_keys: None, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
+    assert main(["seal", "--new-key"]) == 0
+    monkeypatch.setenv("DURABLE_KEYS", capsys.readouterr().out)
+    assert repr(Keyring.from_env()) == "<Keyring of keys [3]>"
+
+
+@asynchronous
+async def test_a_keyring_is_never_ignored() -> None:
+    with pytest.raises(ValueError, match="cannot encrypt PostgreSQL"):
+        durable.open("postgresql:///shop", NodeConfig(keyring=OLD))
+    with pytest.raises(ValueError, match="made without the keyring"):
+        await NodeRuntime.make(NodeStorage.make(InMemoryStore.open()), NodeConfig(keyring=OLD))
+
+
+@asynchronous
+async def test_a_node_of_a_cluster_is_sealed_and_so_is_what_is_recovered_from_it(tmp_path: Path) -> None:
+    with closing(open_store(tmp_path / "node")) as store:
+        node = ClusterNode(ClusterConfig.lan("a", bind_address="127.0.0.1:0"), NodeStorage.make(store, OLD))
+        try:
+            await node.bootstrap()
+            assert await (await node.submit(pay_by_card, CARD, "first")) == CARD
+        finally:
+            await node.close()
+    assert recover([tmp_path / "node"], tmp_path / "new", OLD).executions == 1
+    assert not files_hold(tmp_path / "node") and not files_hold(tmp_path / "new")
+
+
+@asynchronous
+async def test_processes_that_disagree_about_keys_say_so(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async with durable.open(tmp_path) as plain, durable.open(tmp_path, NodeConfig(keyring=OLD)) as keyed:
+        assert "has no keyring" in caplog.text
+        await plain.close()
+        await keyed.totals()
+        async with durable.open(tmp_path):
+            await keyed.close()
+            await until(lambda: "cannot take over" in caplog.text and "is encrypted" in caplog.text)
