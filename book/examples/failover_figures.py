@@ -11,7 +11,7 @@ from typing import Any
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication.effects import Committed, Lost, Owned, ReadConfirmed
-from durable.cluster.replication.messages import Append, Confirm, Confirmed, Digest, Piece, Prepare, PreVote, Promise, Refused
+from durable.cluster.replication.messages import Append, Confirm, Confirmed, Heartbeat, Piece, Prepare, PreVote, Promise, Refused
 from durable.notebook import Figure, table
 from durable.notebook.sequence import BAD, GOOD, Arrow, Event, Note, Row, sequence
 from durable.sim.experiments.replica_transcripts import effect_words, is_shown, message_words
@@ -78,7 +78,7 @@ def recorded(happen: Callable[[Replicas], Iterator[str]], shows: Callable[[Said 
     timed: list[tuple[float, Row]] = [(replicas.queue.now, Event(words)) for words in happen(replicas)]
     timed += [(one.at, row_of(one)) for one in replicas.seen if shows(one)]
     rows = [(f"{at - begin:.3f}", row) for at, row in sorted(timed, key=lambda pair: pair[0])]
-    return sequence(rows, list(replicas.stations), f"{len(rows)} events between {len(replicas.stations)} nodes")
+    return sequence(rows, list(replicas.shells), f"{len(rows)} events between {len(replicas.shells)} nodes")
 
 
 def only(*kinds: type) -> Callable[[Said | Told], bool]:
@@ -159,8 +159,8 @@ def a_silence() -> Figure:
         replicas.crash(NODE_2)
         replicas.run(5.0)
 
-    digest, election = only(Digest), only(PreVote, Prepare, Promise, Owned)
-    return recorded(happen, lambda seen: election(seen) or (isinstance(seen, Said) and seen.source == NODE_2 and digest(seen)))
+    heartbeat, election = only(Heartbeat), only(PreVote, Prepare, Promise, Owned)
+    return recorded(happen, lambda seen: election(seen) or (isinstance(seen, Said) and seen.source == NODE_2 and heartbeat(seen)))
 
 
 def a_move() -> Figure:

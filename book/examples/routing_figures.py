@@ -3,7 +3,7 @@
 from swim_figures import ring_of
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication import Roster
+from durable.cluster.replication import VoterSet
 from durable.cluster.replication.tuning import ReplicationTuning
 from durable.cluster.replication.voter_changes import replica_sets
 from durable.cluster.routing.ring import hash_of
@@ -16,7 +16,7 @@ VOTERS = {NodeId(f"node-{number}"): b"" for number in range(1, 6)}
 
 
 def the_way() -> Figure:
-    sets = replica_sets(Roster(1, b"", VOTERS, (), ReplicationTuning().settings))
+    sets = replica_sets(VoterSet(1, b"", VOTERS, (), ReplicationTuning().settings))
     rows = [
         (order, f"{hash_of(order):016x}"[:6] + "…", partition_of(order), " ".join(sets[partition_of(order)])) for order in ORDERS
     ]

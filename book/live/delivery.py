@@ -15,7 +15,7 @@ import durable
 from durable import Context, JournalEntry, NodeRuntime, NodeStorage
 from durable.errors import MailRefused
 from durable.journal.journal import entries
-from durable.sim.process import BIRTH_S
+from durable.sim.process import WALL_START_S
 from durable.sim.world import SimWorld
 
 SHOP, ORDER, CHANNEL = "shop", "order-7", "delivery-day"
@@ -109,7 +109,7 @@ def wait(sleep: JournalEntry, lasts: timedelta, ended: float | None) -> Wait:
 
 
 def day_of(timestamp: int | None) -> float | None:
-    return (timestamp / 1000 - BIRTH_S) / DAY_S if timestamp else None
+    return (timestamp / 1000 - WALL_START_S) / DAY_S if timestamp else None
 
 
 class Shop(SimWorld):

@@ -14,7 +14,7 @@ import durable
 from durable import Context, NodeConfig, NodeRuntime, NodeStorage
 from durable.journal.entries import EntryType
 from durable.journal.journal import entries
-from durable.sim.process import BIRTH_S
+from durable.sim.process import WALL_START_S
 from durable.sim.world import SimWorld
 
 STEPS = ("charge", "wait", "ship")
@@ -146,7 +146,7 @@ def journal(storage: NodeStorage, order: str) -> dict[str, Entry]:
     found = entries(storage.rows(order, row.incarnation, row.run)) if row else ()
     return {
         "wait" if entry.entry_type is EntryType.SLEEP else entry.name.removeprefix("live-"): Entry(
-            entry.timestamp / 1000 - BIRTH_S, entry.completed_at / 1000 - BIRTH_S if entry.completed_at else None
+            entry.timestamp / 1000 - WALL_START_S, entry.completed_at / 1000 - WALL_START_S if entry.completed_at else None
         )
         for entry in found
     }

@@ -162,17 +162,17 @@ class Core(Copies):
         return [Letter(said.source, said.target, plain_words(said.message)) for said, _ in self.letters]
 
     def journal(self, name: str) -> list[str]:
-        core = self.replicas.stations[NodeId(name)].core
+        core = self.replicas.shells[NodeId(name)].core
         assert core is not None
         log = core.replicas[P].log
         return [entry_words(log.entry(place)) for place in range(log.base + 1, log.last + 1)]
 
     def owners(self) -> list[str]:
-        stations = self.replicas.stations
-        return [name for name in RING if (core := stations[NodeId(name)].core) and P in core.owned]
+        shells = self.replicas.shells
+        return [name for name in RING if (core := shells[NodeId(name)].core) and P in core.owned]
 
     def note(self, name: str) -> str:
-        core = self.replicas.stations[NodeId(name)].core
+        core = self.replicas.shells[NodeId(name)].core
         return f"epoch {core.epoch(P)[0]}" if core else ""
 
     def write(self, name: str, entry: str) -> None:

@@ -54,9 +54,9 @@ def store_id(store: Store, entropy: Entropy) -> bytes:
 def claim(store: Store, core: Replication) -> None:
     """Record that the store belongs to ``core``'s node. Raises `JoinRejected`, and changes nothing, if it belongs to another
     node."""
-    me, named = core.home.me, store.get(NAME_KEY)
+    me, named = core.shared.me, store.get(NAME_KEY)
     if next(iter(store.scan(PREFIX)), None) is not None:
-        disks = {core.home.store_id, store.get(STORE_ID)}
+        disks = {core.shared.store_id, store.get(STORE_ID)}
         names = [NodeId(named.decode())] if named is not None else names_of(disks, core)
         if names and me not in names:
             folder = disk.folder if (disk := on_disk(store)) else "this store"
@@ -76,12 +76,12 @@ def notice_copy(store: Store, core: Replication) -> None:
     known, inode = store.get(INODE_KEY), b"%d" % disk.folder.stat().st_ino
     if known != inode:
         store.write([(INODE_KEY, inode)])
-    if known not in (None, inode) and core.roster is not None and len(core.roster.voters) > 1:
+    if known not in (None, inode) and core.voter_set is not None and len(core.voter_set.voters) > 1:
         log.warning(
             "%s is a copy of the folder that %s last ran on. That is fine if it was moved. If it is a backup or a clone, stop the "
             "node, and start it on an empty folder: it may have forgotten what it acknowledged",
             disk.folder,
-            core.home.me,
+            core.shared.me,
         )
 
 
@@ -93,9 +93,9 @@ def release(store: Store) -> None:
 
 def names_of(disks: Collection[bytes | None], core: Replication) -> list[NodeId]:
     """Return the names under which the newest roster knows these disks; if it knows none, those in the newest copy that does."""
-    rosters = [core.roster.voters] if core.roster is not None else []
+    voter_sets = [core.voter_set.voters] if core.voter_set is not None else []
     copies = sorted((copy for copy in core.replicas.values() if copy.ready), key=lambda copy: -copy.generation)
-    for members in [*rosters, *(copy.members for copy in copies)]:
+    for members in [*voter_sets, *(copy.members for copy in copies)]:
         if names := [node for node, disk in members.items() if disk in disks]:
             return names
     return []

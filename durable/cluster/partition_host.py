@@ -43,7 +43,7 @@ from durable.cluster.remote_desk import RemoteDesk
 from durable.cluster.replicated_log import ReplicatedLog
 from durable.cluster.replication import lag
 from durable.cluster.replication.disk_rows import PREFIX
-from durable.cluster.replication.messages import Epoch, Roster
+from durable.cluster.replication.messages import Epoch, VoterSet
 from durable.cluster.replication.node_replicas import Replication
 from durable.cluster.replication.voter_status import Role
 from durable.cluster.routing.partitions import PartitionRing
@@ -106,7 +106,7 @@ class Host:
     """The replication protocol. It decides, and ``log`` carries out its effects."""
     log: ReplicatedLog
     """Makes the engine's batches durable at a majority."""
-    pulses: PeerReports
+    peer_reports: PeerReports
     """What this node knows of its peers' links, clocks, versions and disks."""
     departures: Departures
     """Stops this node, lets it leave, or removes another."""
@@ -120,7 +120,7 @@ class Host:
     """Answers the requests of other nodes and of clients."""
     desk: RemoteDesk
     """Answers this process's own requests, here or through ``calls``."""
-    on_roster: Callable[[], None]
+    on_voter_set: Callable[[], None]
     """Called when a new roster is known."""
     on_failed: Callable[[BaseException], None]
     """Called when the disk has failed, and the node has to end."""
@@ -161,22 +161,22 @@ class Host:
             busy=lambda: self.engine.busy(),
             now=asyncio.get_running_loop().time(),
         )
-        if self.core.roster is not None:
-            differ = settings_that_differ(config.replication().settings, self.core.roster.settings)
+        if self.core.voter_set is not None:
+            differ = settings_that_differ(config.replication().settings, self.core.voter_set.settings)
             if differ:
                 raise JoinRejected(f"the cluster of this folder was born with other settings: {differ}. Give the node the same")
         claim(storage.store, self.core)
         notice_copy(storage.store, self.core)
-        stamps = Stamps(storage.store, self.core.home.store_id, life)
-        self.pulses = PeerReports(self.core, stamps, clock, self._link_to, self._set_back)
-        self.log = ReplicatedLog(self.core, storage.store, syncer, self._post, self, self.pulses)
-        self.departures = Departures(self.log, self.pulses)
+        stamps = Stamps(storage.store, self.core.shared.store_id, life)
+        self.peer_reports = PeerReports(self.core, stamps, clock, self._link_to, self._set_back)
+        self.log = ReplicatedLog(self.core, storage.store, syncer, self._post, self, self.peer_reports)
+        self.departures = Departures(self.log, self.peer_reports)
         self.engine = Engine(storage, node_config, self.log, clock, entropy, courier=self, elsewhere=self._elsewhere)
         self._open_desks(config, ring)
         self._declarer = Declarer(self.desk.ask, lambda: self.engine) if node_config.declare_schedules else None
         if store := on_disk(storage.store):
             store.on_sync_failed = lambda error: self._distrust(store.folder, entropy, error)
-        self.on_roster = lambda: None
+        self.on_voter_set = lambda: None
         self.on_failed = lambda error: None
 
     def _open_desks(self, config: ClusterConfig, ring: PartitionRing) -> None:
@@ -218,12 +218,12 @@ class Host:
 
     def bootstrap(self) -> None:
         """Found a cluster of this node alone. Raises `ClusterError` for a witness."""
-        if not self.core.home.electable and self.core.roster is None:
+        if not self.core.shared.electable and self.core.voter_set is None:
             raise ClusterError(WITNESS_ALONE)
         self.log.tell(self.core.bootstrap)
 
     def _replication(self, data: bytes) -> None:
-        if self.ran_alone and self.core.roster is None:
+        if self.ran_alone and self.core.voter_set is None:
             self._dropped["it ran alone"] += 1
             return
         length = int.from_bytes(data[1:2])
@@ -233,7 +233,7 @@ class Host:
             self.log.receive(sender, data[2 + length :])
         except (ProtocolError, UnicodeDecodeError) as error:
             self._dropped["unreadable"] += 1
-            self.pulses.unreadable(sender, str(error))
+            self.peer_reports.unreadable(sender, str(error))
 
     async def _relay(self, to: NodeAddress, request: Request[Any]) -> Any:
         """Pass a client's request on to a member that has no room for the client."""
@@ -260,8 +260,8 @@ class Host:
         if member.node_id != self._me:
             if not member.status.is_live:
                 self.calls.gone(member.address)
-            elif not self.core.home.is_live(member.node_id):
-                self.pulses.came_alive(member.node_id)
+            elif not self.core.shared.is_live(member.node_id):
+                self.peer_reports.came_alive(member.node_id)
                 self.core.withdraw(member.node_id)  # an order to remove it was meant for a dead node
             self.log.seen(member.node_id, member.status.is_live)
 
@@ -280,9 +280,9 @@ class Host:
             self.router.learn(partition, NodeId(why.owner), why.epoch)
         self._tell()
 
-    def roster_changed(self, roster: Roster) -> None:
-        log.info("%s knows roster %d, with the voters %s", self._me, roster.version, ", ".join(roster.voters))
-        self.on_roster()
+    def voter_set_changed(self, voter_set: VoterSet) -> None:
+        log.info("%s knows roster %d, with the voters %s", self._me, voter_set.version, ", ".join(voter_set.voters))
+        self.on_voter_set()
 
     def failed(self, error: BaseException) -> None:
         """The disk has failed: stop the engine, and give up every partition. Acknowledged writes are safe on other nodes."""
@@ -299,8 +299,8 @@ class Host:
         A failed *write* or a full disk doesn't damage what was already durable, and leaves no mark: three disks that fill up at
         once must not cost a cluster its majority. Nor is the only voter marked, because no other node could fill it.
         """
-        roster = self.core.roster
-        if isinstance(error, StoreFull) or roster is None or list(roster.voters) == [self._me]:
+        voter_set = self.core.voter_set
+        if isinstance(error, StoreFull) or voter_set is None or list(voter_set.voters) == [self._me]:
             return
         lacks = f"{self._me}: after the failed fsync {folder} may lack what this node acknowledged"
         try:
@@ -320,14 +320,14 @@ class Host:
                 mark,
             )
 
-    def _set_back(self, peer: NodeId, its_roster_version: int) -> None:
+    def _set_back(self, peer: NodeId, its_voter_set_version: int) -> None:
         """R7. A peer has proved that this disk once held more. Give the disk a new id, and stop the node: raises `StoreError`."""
         store, new_id = self.engine.storage.store, self._entropy.random_bytes(STORE_ID_BYTES)
         what = (
             f"the store of {self._me} holds less than it had acknowledged to {peer}: it was restored from a backup, or cloned, or "
             "its disk has lost writes"
         )
-        if list(self.voters) == [self._me] and its_roster_version <= self.core.hello.roster_version:
+        if list(self.voters) == [self._me] and its_voter_set_version <= self.core.hello.voter_set_version:
             log.critical("%s. It carries on, because it knows no other voter that could fill it", what)
             return
         if disk := on_disk(store):
@@ -362,55 +362,55 @@ class Host:
         return self.engine.storage.final(workflow_id, self.engine.clock.now_ms())
 
     def _keep(self, rows: Batch) -> None:
-        self.core.home.persist(rows)
+        self.core.shared.persist(rows)
         self.log.tell(self.core.tick)
 
     @property
     def cluster_id(self) -> bytes:
         """The random id that the cluster got when it was founded; empty until this node has a roster."""
-        return self.core.roster.cluster_id if self.core.roster is not None else b""
+        return self.core.voter_set.cluster_id if self.core.voter_set is not None else b""
 
     @property
     def voters(self) -> Collection[NodeId]:
         """The names in the roster; empty until there is one."""
-        return self.core.roster.voters if self.core.roster is not None else ()
+        return self.core.voter_set.voters if self.core.voter_set is not None else ()
 
     def on_ring(self, live: dict[NodeId, None]) -> dict[NodeId, None]:
         """Return the live voters that may own, or else the live witnesses. Without a roster, return all live members."""
         voters = {node: None for node in live if node in (self.voters or live)}
-        return {node: None for node in voters if node not in self.core.home.witnesses} or voters
+        return {node: None for node in voters if node not in self.core.shared.witnesses} or voters
 
     def standing(self, members: Iterable[Member]) -> tuple[dict[NodeId, Role], Copies]:
         """Return the role of every member and voter, and the counts of this node's own copies."""
         named = dict.fromkeys([*(one.node_id for one in members), *self.voters])
         owned, complete, lacking = self.core.copies
-        if self.core.roster is None:
+        if self.core.voter_set is None:
             lacking = self.core.tuning.partitions  # any of them may turn out to be its share
         lagging = len(lag.adrift(self.core, asyncio.get_running_loop().time()))
         return {node: self.core.role(node) for node in named}, Copies(owned, complete - lagging, lacking, lagging)
 
     def is_last_voter(self) -> bool:
         """Whether the cluster has shrunk to this node alone."""
-        roster = self.core.roster
-        return roster is not None and roster.version > 1 and list(roster.voters) == [self._me]
+        voter_set = self.core.voter_set
+        return voter_set is not None and voter_set.version > 1 and list(voter_set.voters) == [self._me]
 
     def report(self) -> Report:
         """Return what this node knows of its copies and its peers."""
         core, now = self.core, asyncio.get_running_loop().time()
-        everybody = {node: self.pulses.contact(node) for node in core.home.live if node != self._me}
+        everybody = {node: self.peer_reports.contact(node) for node in core.shared.live if node != self._me}
         contacts = {node: one for node, one in everybody.items() if one.unreadable or core.role(node) is not Role.MEMBER}
         heard = [self._me, *(node for node, one in contacts.items() if not one.silent_s)]
         votes = {node for node in heard if core.role(node) is not Role.NEW_DISK}
         sets = enumerate(map(core.replica_set, range(core.tuning.partitions)))
-        buried = [node for node in self.voters if node in self._addresses and not core.home.is_live(node)]
+        buried = [node for node in self.voters if node in self._addresses and not core.shared.is_live(node)]
         return Report(
             replicas=core.tuning.replicas,
-            roster=core.roster.version if core.roster is not None else 0,
+            roster=core.voter_set.version if core.voter_set is not None else 0,
             owned=lag.of_owned(core, now),
             adrift=lag.adrift(core, now),
             no_majority=[partition for partition, nodes in sets if nodes and 2 * len(votes.intersection(nodes)) <= len(nodes)],
             contacts=contacts,
-            tcp_only=[self._addresses[node] for node in buried if not self.pulses.contact(node).silent_s],
+            tcp_only=[self._addresses[node] for node in buried if not self.peer_reports.contact(node).silent_s],
             hung_s=self.log.hung_s(),
             has_workflows=None if self._is_witness else bool(REGISTRY.workflows.keys() - {SCHEDULE_WORKFLOW}),
             unknown_workflows=self.engine.late_code.unknown(),

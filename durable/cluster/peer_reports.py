@@ -55,7 +55,7 @@ _decode = msgspec.msgpack.Decoder(PeerReport).decode
 class _Peer:
     heard_at: float
     """When its last frame arrived, or when it came alive if that was later."""
-    pulse: PeerReport | None = None
+    report: PeerReport | None = None
     version: str = ""
     """Empty until it has been heard."""
     lead_ms: int = 0
@@ -98,21 +98,21 @@ class PeerReports:
 
     def due(self, to: NodeId, synced_mark: int) -> bytes:
         """Return the pulse for the next frame to a peer; empty if none is due."""
-        home, peer, link = self._core.home, self._peer(to), self._link_to(to)
-        is_urgent = peer.pulse is not None and not self.stamps.is_of_this_life(peer.pulse.your_stamp) and self._core.voter
-        if link is not None and link is peer.link and home.now < peer.due_at and not is_urgent:
+        shared, peer, link = self._core.shared, self._peer(to), self._link_to(to)
+        is_urgent = peer.report is not None and not self.stamps.is_of_this_life(peer.report.your_stamp) and self._core.voter
+        if link is not None and link is peer.link and shared.now < peer.due_at and not is_urgent:
             return b""
-        peer.link, peer.due_at = link, home.now + home.tuning.gossip_interval_s / 2
-        pulse = PeerReport(
+        peer.link, peer.due_at = link, shared.now + shared.tuning.gossip_interval_s / 2
+        report = PeerReport(
             version=durable.__version__,
             now_ms=self._clock.now_ms(),
             your_lead_ms=peer.lead_ms,
             stamp=self.stamps.own(synced_mark),
             your_stamp=self.stamps.of_peers.get(to),
-            checked=peer.pulse.your_stamp if peer.pulse is not None else None,
-            copying=being_copied(self._core) if to in home.unelectable else 0,
+            checked=peer.report.your_stamp if peer.report is not None else None,
+            copying=being_copied(self._core) if to in shared.unelectable else 0,
         )
-        return msgspec.msgpack.encode(pulse)
+        return msgspec.msgpack.encode(report)
 
     def heard(self, now: float, sender: NodeId, hello: Hello) -> None:
         """Take note of a frame, and of its pulse if it has one. Raises `ProtocolError`, `StoreError`."""
@@ -121,21 +121,21 @@ class PeerReports:
         if now - self._heard_at > self._late_s:
             self._heard_since = now
         self._heard_at = now
-        if not hello.pulse:
+        if not hello.report:
             peer.version = peer.version or OLDER  # a newer node's first frame has a pulse
             return
         try:
-            pulse = _decode(hello.pulse)
+            report = _decode(hello.report)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise ProtocolError(f"a pulse was dropped: {error}") from error
-        is_checked = peer.pulse is not None and peer.pulse.your_stamp == pulse.your_stamp
-        if pulse.your_stamp is not None and not is_checked:
-            if self.stamps.lacks(pulse.your_stamp):
-                self._set_back(sender, hello.roster_version)
-            self.stamps.write_off(pulse.your_stamp)
-        peer.pulse, peer.version, peer.lead_ms = pulse, pulse.version, max(0, pulse.now_ms - self._clock.now_ms())
-        if self._core.roster is not None and self._core.roster.voters.get(sender) == pulse.stamp.disk:
-            self.stamps.keep(sender, pulse.stamp, pulse.checked)
+        is_checked = peer.report is not None and peer.report.your_stamp == report.your_stamp
+        if report.your_stamp is not None and not is_checked:
+            if self.stamps.lacks(report.your_stamp):
+                self._set_back(sender, hello.voter_set_version)
+            self.stamps.write_off(report.your_stamp)
+        peer.report, peer.version, peer.lead_ms = report, report.version, max(0, report.now_ms - self._clock.now_ms())
+        if self._core.voter_set is not None and self._core.voter_set.voters.get(sender) == report.stamp.disk:
+            self.stamps.keep(sender, report.stamp, report.checked)
 
     def unreadable(self, sender: NodeId, why: str) -> None:
         """Take note of a frame that could not be read."""
@@ -151,7 +151,7 @@ class PeerReports:
         silent_s = self._loop.time() - peer.heard_at
         if silent_s <= self._late_s:
             silent_s = 0.0
-        behind_ms = peer.pulse.your_lead_ms if peer.pulse is not None else 0
+        behind_ms = peer.report.your_lead_ms if peer.report is not None else 0
         return Contact(silent_s, peer.unreadable, peer.version, (peer.lead_ms - behind_ms) / 1000)
 
     def heard_for_s(self) -> float:
@@ -160,12 +160,12 @@ class PeerReports:
 
     def copying(self) -> int:
         """Count the partitions that live peers are still copying to new members."""
-        return sum(peer.pulse.copying for node, peer in self._peers.items() if peer.pulse and self._core.home.is_live(node))
+        return sum(peer.report.copying for node, peer in self._peers.items() if peer.report and self._core.shared.is_live(node))
 
     def _peer(self, node: NodeId) -> _Peer:
         peer = self._peers.get(node)
         if peer is None:
             if len(self._peers) >= PEERS_MAX:
-                self._peers = {name: one for name, one in self._peers.items() if self._core.home.is_live(name)}
+                self._peers = {name: one for name, one in self._peers.items() if self._core.shared.is_live(name)}
             peer = self._peers[node] = _Peer(self._loop.time())
         return peer

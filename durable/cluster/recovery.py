@@ -30,7 +30,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from durable.cluster.replication.disk_rows import PREFIX, ROSTER, Loaded, ReplicaState, decode_entry, decode_seal, is_seal
+from durable.cluster.replication.disk_rows import (
+    PREFIX,
+    VOTER_SET_PARTITION,
+    Loaded,
+    ReplicaState,
+    decode_closing_entry,
+    decode_entry,
+    is_closing_entry,
+)
 from durable.cluster.replication.messages import Epoch
 from durable.errors import StoreError
 from durable.journal import keys
@@ -84,8 +92,8 @@ class Copy:
     @property
     def leads_to(self) -> int:
         """The newest generation that this copy knows of."""
-        seals = [decode_seal(entry).version for _, entry in self.entries if is_seal(entry)]
-        return max(self.state.generation, self.state.next_generation, *seals)
+        closings = [decode_closing_entry(entry).version for _, entry in self.entries if is_closing_entry(entry)]
+        return max(self.state.generation, self.state.next_generation, *closings)
 
 
 def copies_in(reader: Reader, store_id: bytes | None, loaded: Loaded) -> dict[int, Copy]:
@@ -94,7 +102,7 @@ def copies_in(reader: Reader, store_id: bytes | None, loaded: Loaded) -> dict[in
     for number, state in loaded.states.items():
         applied, entries = loaded.applied.get(number, 0), loaded.logs.get(number, ())
         unbroken = [index for index, _ in entries] == list(range(state.base + 1, state.base + 1 + len(entries)))
-        if number != ROSTER and state.ready and unbroken and state.base <= applied <= state.base + len(entries):
+        if number != VOTER_SET_PARTITION and state.ready and unbroken and state.base <= applied <= state.base + len(entries):
             found[number] = Copy(store_id, reader, state, applied, entries)
     return found
 
@@ -129,12 +137,12 @@ class _Folder:
             if NodeStorage(self.reader).check_format() is None:
                 raise StoreError(f"{path} is a store, but not one of durable's. Nothing was touched. Check the path.")
             loaded = Loaded(self.reader.scan(PREFIX))
-            if loaded.roster is None:
+            if loaded.voter_set is None:
                 raise StoreError(
                     f"{path} does not belong to a cluster node, so there is nothing to recover: durable.open takes it as is, and "
                     "`durable node --bootstrap` founds a cluster with it. Nothing was touched."
                 )
-            self.cluster_id = loaded.roster.cluster_id
+            self.cluster_id = loaded.voter_set.cluster_id
             self.copies = copies_in(self.reader, distrusted(path) or self.reader.get(keys.STORE_ID), loaded)
         except BaseException:
             self.reader.close()
@@ -221,5 +229,5 @@ def writes_of(partition: int, copy: Copy) -> Iterator[Batch]:
             batch, size = [], 0
     yield batch
     for index, entry in copy.entries:
-        if index > copy.applied and not is_seal(entry):
+        if index > copy.applied and not is_closing_entry(entry):
             yield decode_entry(entry)

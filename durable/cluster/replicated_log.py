@@ -47,12 +47,12 @@ from durable.cluster.replication.effects import (
     Owned,
     Persist,
     ReadConfirmed,
-    RosterChanged,
     Send,
     SendSnapshot,
     SendSynced,
+    VoterSetChanged,
 )
-from durable.cluster.replication.messages import Epoch, Hello, Message, Roster, decode, encode
+from durable.cluster.replication.messages import Epoch, Hello, Message, VoterSet, decode, encode
 from durable.cluster.replication.node_replicas import Replication
 from durable.cluster.replication.size_limits import ENTRY_BYTES_MAX, frames
 from durable.cluster.snapshots import SnapshotSender
@@ -77,7 +77,7 @@ class Listener(Protocol):
     def lost(self, partition: int, why: ClusterError) -> None:
         """This node no longer runs the partition. Unacknowledged appends may or may not be committed."""
 
-    def roster_changed(self, roster: Roster) -> None: ...
+    def voter_set_changed(self, voter_set: VoterSet) -> None: ...
 
     def failed(self, error: BaseException) -> None:
         """The store has failed: nothing is durable here any more."""
@@ -102,14 +102,14 @@ class ReplicatedLog:
         syncer: Syncs,
         post: Callable[[NodeId, bytes], bool],
         owner: Listener,
-        pulses: PeerReports | None = None,
+        peer_reports: PeerReports | None = None,
     ) -> None:
         self.core = core
         self._store = store
         self._syncer = syncer
         self._post = post
         self._owner = owner
-        self._pulses = pulses
+        self._peer_reports = peer_reports
         self._loop = asyncio.get_running_loop()
         self._snapshots = SnapshotSender(store, self._say, core.tuning.piece_bytes)
         self._waiting: dict[int, deque[tuple[int, asyncio.Future[None]]]] = {}
@@ -191,9 +191,9 @@ class ReplicatedLog:
             return
         messages = decode(frame)
         now = self._loop.time()
-        if self._pulses is not None and messages and isinstance(messages[0], Hello):
+        if self._peer_reports is not None and messages and isinstance(messages[0], Hello):
             try:
-                self._pulses.heard(now, sender, messages[0])
+                self._peer_reports.heard(now, sender, messages[0])
             except StoreError as error:  # perhaps the disk was set back: then it must not answer even this frame
                 self._fail(error)
                 return
@@ -308,9 +308,9 @@ class ReplicatedLog:
         self._touch()
 
     def _write(self, writes: list[Write]) -> None:
-        if self._pulses is not None and self._stamped < self._written:
+        if self._peer_reports is not None and self._stamped < self._written:
             self._stamped = self._written
-            writes.append(self._pulses.stamps.row(self._written))
+            writes.append(self._peer_reports.stamps.row(self._written))
         if writes:
             self._store.write(writes)
 
@@ -322,7 +322,7 @@ class ReplicatedLog:
         plain = self.core.hello
         said: list[tuple[Hello, list[Message], list[NodeId]]] = []
         for to, mine in messages.items():
-            hello = self._with_pulse(plain, to)
+            hello = self._with_report(plain, to)
             if said and said[-1][0] is hello and said[-1][1] == mine:  # an owner says the same to all its copies
                 said[-1][2].append(to)
             else:
@@ -333,11 +333,11 @@ class ReplicatedLog:
                     self._give(to, frame)
 
     def _say(self, to: NodeId, message: Message) -> bool:
-        return self._give(to, encode([self._with_pulse(self.core.hello, to), message]))
+        return self._give(to, encode([self._with_report(self.core.hello, to), message]))
 
-    def _with_pulse(self, hello: Hello, to: NodeId) -> Hello:
-        pulse = self._pulses.due(to, self._synced) if self._pulses is not None else b""
-        return replace(hello, pulse=pulse) if pulse else hello
+    def _with_report(self, hello: Hello, to: NodeId) -> Hello:
+        report = self._peer_reports.due(to, self._synced) if self._peer_reports is not None else b""
+        return replace(hello, report=report) if report else hello
 
     def _give(self, to: NodeId, frame: bytes) -> bool:
         """A frame that cannot be sent is lost, whatever the reason: the rest of the turn has to be done."""
@@ -386,7 +386,7 @@ class ReplicatedLog:
             log.warning(
                 "an fsync of %s took %.1f s, and elections count on less than %.1f s: nothing is lost, but owners may change "
                 "without need, or not be found. Give the node a faster disk, or all nodes a longer gossip_interval (it is %g s)",
-                self.core.home.me,
+                self.core.shared.me,
                 took_s,
                 SLOW_INTERVALS * interval_s,
                 interval_s,
@@ -428,8 +428,8 @@ class ReplicatedLog:
                     self._owner.lost(effect.partition, lost)
                 finally:
                     self._let_go(effect.partition, lost)
-            case RosterChanged():
-                self._owner.roster_changed(effect.roster)
+            case VoterSetChanged():
+                self._owner.voter_set_changed(effect.voter_set)
             case SendSnapshot():
                 self._snapshots.send(effect)
             case Kept():
@@ -437,7 +437,7 @@ class ReplicatedLog:
                     "%s keeps copies of %d partitions that it is no longer a member of: %s did not confirm that they hold them, so "
                     "these copies may be the last. They are deleted when a majority has confirmed it. If those nodes are lost, "
                     "`durable recover` makes a store from what this folder holds",
-                    self.core.home.me,
+                    self.core.shared.me,
                     effect.partitions,
                     ", ".join(effect.silent),
                 )

@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from durable.cluster.replication.disk_rows import ROSTER
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION
 from durable.sim.disk import SYNC_S
 
 if TYPE_CHECKING:
@@ -145,7 +145,9 @@ class Storm:
         hosts, needed = self._hosts(), {*self._voters()}
         owned = {partition for host in hosts for partition in host.owned_now}
         for host in hosts:
-            needed.update(*(copy.members for number, copy in host.core.replicas.items() if number not in {*owned, ROSTER}))
+            needed.update(
+                *(copy.members for number, copy in host.core.replicas.items() if number not in {*owned, VOTER_SET_PARTITION})
+            )
         for name in [name for name in self.left if name in needed and not self.world.machines[name].running]:
             del self.left[name]
             self.world.start(name)
@@ -155,8 +157,8 @@ class Storm:
 
     def _voters(self) -> Collection[NodeId]:
         """The voters in the newest roster that any running node knows, if there is one."""
-        rosters = [host.core.roster for host in self._hosts() if host.core.roster is not None]
-        return max(rosters, key=lambda roster: roster.version).voters if rosters else ()
+        voter_sets = [host.core.voter_set for host in self._hosts() if host.core.voter_set is not None]
+        return max(voter_sets, key=lambda voter_set: voter_set.version).voters if voter_sets else ()
 
     # Helpers for faults
 

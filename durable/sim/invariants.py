@@ -144,20 +144,20 @@ class Membership(Law):
 
 
 LOOK_S = 0.1
-Laws = Sequence[Law]
+Invariants = Sequence[Law]
 """The laws that a world must obey."""
 
 
-def missing(laws: Laws) -> str | None:
+def missing(laws: Invariants) -> str | None:
     """Describe the first liveness condition that does not hold yet, or return None."""
-    for law in laws:
-        found = law.missing()
+    for invariant in laws:
+        found = invariant.missing()
         if found is not None:
-            return f"{type(law).__name__}: {found}"
+            return f"{type(invariant).__name__}: {found}"
     return None
 
 
-def hold_in_the_end(world: SimWorld, laws: Laws, limit_s: float) -> None:
+def hold_in_the_end(world: SimWorld, invariants: Invariants, limit_s: float) -> None:
     """Run the world until every liveness condition holds. Raises `LawBroken` after ``limit_s``."""
-    if not world.run_until(lambda: missing(laws) is None, limit_s, look_s=LOOK_S):
-        raise LawBroken("the truth in the end", world, f"after {limit_s:g} s of peace: {missing(laws)}")
+    if not world.run_until(lambda: missing(invariants) is None, limit_s, look_s=LOOK_S):
+        raise LawBroken("the truth in the end", world, f"after {limit_s:g} s of peace: {missing(invariants)}")

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 LOOK_S = 0.01
-BIRTH_LIMIT_S = 30.0
+FOUNDING_LIMIT_S = 30.0
 SETTLE_S = 5.0
 _pack_moment = Struct("<d").pack
 SECRET = "a-secret-for-a-world-that-no-intruder-enters"
@@ -146,8 +146,8 @@ class SimWorld:
         def all_know_all() -> bool:
             return all(len(self.node(name).members()) == count for name in names)
 
-        if not self.run_until(all_know_all, BIRTH_LIMIT_S):
-            raise RuntimeError(f"{count} nodes have not found each other within {BIRTH_LIMIT_S:g} s")
+        if not self.run_until(all_know_all, FOUNDING_LIMIT_S):
+            raise RuntimeError(f"{count} nodes have not found each other within {FOUNDING_LIMIT_S:g} s")
         self.run(SETTLE_S)
 
     def machine(self, name: str) -> Machine:

@@ -29,7 +29,7 @@ def apply(folder: Path) -> None:
         return (folder / node).exists()
 
     def clings(replica: Any) -> bool:
-        return replica.owner is not None and exempt(replica.home.me)
+        return replica.owner is not None and exempt(replica.shared.me)
 
     def unchecked(replica: Any, sender: Any, append: Any) -> None:
         if append.epoch >= replica.promised or append.generation != replica.generation or not exempt(sender):
@@ -37,7 +37,7 @@ def apply(folder: Path) -> None:
             return
         follower.take_entries(replica, append.prev, append.entries, append.commit)
         last = append.prev + len(append.entries)
-        replica.home.send_synced(sender, Ack(replica.partition, replica.generation, append.epoch, last))
+        replica.shared.send_synced(sender, Ack(replica.partition, replica.generation, append.epoch, last))
 
     def deaf(handler: Any) -> Any:
         def unless_clinging(replica: Any, sender: Any, message: Any) -> None:

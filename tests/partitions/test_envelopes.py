@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.shared_store_nodes import Twins
+from support.shared_store_nodes import SharedStoreCluster
 
 from durable import Context, Status, workflow
 from durable.errors import MailRefused, NotOwner, Overloaded, Unanswered, WorkflowAlreadyExists
@@ -52,101 +52,101 @@ async def child(ctx: Context) -> int:
     return await ctx.receive("box", int)
 
 
-async def begin(twins: Twins, receiver_at: str, count: int) -> None:
-    twins.give("a")
-    twins.move(THERE, receiver_at)
-    await twins.node(RECEIVER).desk.submit("letters-takes", 1, b"3", RECEIVER)
-    twins.hold(RECEIVER)
-    await twins.nodes["a"].desk.submit("letters-sends", 1, b"%d" % count, SENDER)
+async def begin(cluster: SharedStoreCluster, receiver_at: str, count: int) -> None:
+    cluster.give("a")
+    cluster.move(THERE, receiver_at)
+    await cluster.node(RECEIVER).desk.submit("letters-takes", 1, b"3", RECEIVER)
+    cluster.hold(RECEIVER)
+    await cluster.nodes["a"].desk.submit("letters-sends", 1, b"%d" % count, SENDER)
     await asyncio.sleep(0.3)
 
 
-async def all_arrived(twins: Twins) -> None:
+async def all_arrived(cluster: SharedStoreCluster) -> None:
     for name, wanted in ((RECEIVER, b"[0,1,2]"), (SENDER, b'["ok","ok","ok"]')):
-        row = await twins.desk.outcome(name, 60.0)
+        row = await cluster.desk.outcome(name, 60.0)
         assert row.output_json == wanted
-    assert not list(twins.nodes["a"].engine.storage.outbox(HERE))
-    await twins.close()
+    assert not list(cluster.nodes["a"].engine.storage.outbox(HERE))
+    await cluster.close()
 
 
 def test_what_was_accepted_and_not_durable_starts_anew_when_its_receiver_leaves() -> None:
     async def main() -> None:
-        twins = Twins()
-        await begin(twins, "a", 3)
-        assert twins.nodes["a"].log.waiting(THERE)
-        twins.move(THERE, "b")  # the sender stays where it is, and nobody recovers it
-        await all_arrived(twins)
+        cluster = SharedStoreCluster()
+        await begin(cluster, "a", 3)
+        assert cluster.nodes["a"].log.waiting(THERE)
+        cluster.move(THERE, "b")  # the sender stays where it is, and nobody recovers it
+        await all_arrived(cluster)
 
     run(main())
 
 
 def test_a_later_message_does_not_overtake_those_that_start_anew() -> None:
     async def main() -> None:
-        twins = Twins()
-        await begin(twins, "a", 3)
-        engine = twins.nodes["a"].engine
+        cluster = SharedStoreCluster()
+        await begin(cluster, "a", 3)
+        engine = cluster.nodes["a"].engine
         letters = list(engine.storage.outbox(HERE))
-        twins.move(THERE, "b")
+        cluster.move(THERE, "b")
         engine.deliver(*letters[-1])  # its batch is durable in this very moment
-        await all_arrived(twins)
+        await all_arrived(cluster)
 
     run(main())
 
 
 def test_a_message_does_not_overtake_one_that_is_being_carried_to_where_its_receiver_was() -> None:
     async def main() -> None:
-        twins = Twins()
-        await begin(twins, "b", 1)
-        twins.move(THERE, "a")
+        cluster = SharedStoreCluster()
+        await begin(cluster, "b", 1)
+        cluster.move(THERE, "a")
         for number in (1, 2):
-            await twins.nodes["a"].desk.send(SENDER, "more", b"%d" % number, None)
-        await all_arrived(twins)
+            await cluster.nodes["a"].desk.send(SENDER, "more", b"%d" % number, None)
+        await all_arrived(cluster)
 
     run(main())
 
 
 def test_messages_are_carried_on_when_somebody_has_cancelled_every_task_and_the_program_goes_on() -> None:
     async def main() -> None:
-        twins = Twins()
-        await begin(twins, "b", 3)
+        cluster = SharedStoreCluster()
+        await begin(cluster, "b", 3)
         for task in asyncio.all_tasks() - {asyncio.current_task()}:
             task.cancel()
-        twins.nodes["b"].log.let(THERE)
-        await all_arrived(twins)
+        cluster.nodes["b"].log.let(THERE)
+        await all_arrived(cluster)
 
     run(main())
 
 
 def test_a_sender_that_leaves_is_carried_on_by_its_next_owner_alone() -> None:
     async def main() -> None:
-        twins = Twins("abc")
-        await begin(twins, "b", 3)
-        twins.move(HERE, "c")
-        assert twins.nodes["a"].engine.post._carrier._ways == {}
-        twins.nodes["b"].log.let(THERE)
+        cluster = SharedStoreCluster("abc")
+        await begin(cluster, "b", 3)
+        cluster.move(HERE, "c")
+        assert cluster.nodes["a"].engine.post._carrier._ways == {}
+        cluster.nodes["b"].log.let(THERE)
         for name, wanted in ((RECEIVER, b"[0,1,2]"), (SENDER, b'["ok","ok","ok"]')):
-            row = await twins.desk.outcome(name, 60.0)
+            row = await cluster.desk.outcome(name, 60.0)
             assert row.output_json == wanted
-        await twins.close()
+        await cluster.close()
 
     run(main())
 
 
 def test_an_overtaken_node_refuses_nothing_in_the_name_of_the_owner() -> None:
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        twins.move(THERE, "b", told=False)  # a still believes that it has the receiver's partition, where there is none
-        await twins.nodes["b"].desk.submit("letters-takes", 1, b"3", RECEIVER)
-        stale = twins.nodes["a"]
-        twins.hide(RECEIVER)  # and its copy is behind: it has not seen the receiver
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        cluster.move(THERE, "b", told=False)  # a still believes that it has the receiver's partition, where there is none
+        await cluster.nodes["b"].desk.submit("letters-takes", 1, b"3", RECEIVER)
+        stale = cluster.nodes["a"]
+        cluster.hide(RECEIVER)  # and its copy is behind: it has not seen the receiver
         await stale.desk.submit("letters-sends", 1, b"3", SENDER)
         with pytest.raises(NotOwner):
             await stale.desk.post(letter(7))
         await asyncio.sleep(3)
-        twins.show()
-        stale.engine.drop(THERE, twins.elsewhere(THERE))
-        await all_arrived(twins)
+        cluster.show()
+        stale.engine.drop(THERE, cluster.elsewhere(THERE))
+        await all_arrived(cluster)
 
     run(main())
 
@@ -158,14 +158,14 @@ def letter(number: int, previous: int = 0, **changes: Any) -> Envelope:
 
 def test_the_same_letter_is_accepted_once_wherever_it_arrives_again() -> None:
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        node = twins.nodes["a"]
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        node = cluster.nodes["a"]
         await node.desk.submit("letters-takes", 1, b"2", RECEIVER)
         gap = await node.desk.post(letter(2, previous=1))
         assert gap is not None
         assert isinstance(failures.rebuild(gap), MailRefused)
-        twins.hold(RECEIVER)
+        cluster.hold(RECEIVER)
         posted = [asyncio.ensure_future(node.desk.post(letter(n, n - 1))) for n in (1, 1, 2, 2)]
         await asyncio.sleep(0.1)
         assert not any(each.done() for each in posted)
@@ -176,41 +176,41 @@ def test_the_same_letter_is_accepted_once_wherever_it_arrives_again() -> None:
         node.log.let(THERE)
         assert await asyncio.gather(*posted[1:]) == [None, None, None, None]
         assert await node.desk.outcome(RECEIVER, 5.0) is not None
-        twins.move(THERE, "b")
-        assert await twins.nodes["b"].desk.post(letter(2, 1)) is None
-        refused = await twins.nodes["b"].desk.post(letter(3, 2))
+        cluster.move(THERE, "b")
+        assert await cluster.nodes["b"].desk.post(letter(2, 1)) is None
+        refused = await cluster.nodes["b"].desk.post(letter(3, 2))
         assert refused is not None
         assert "has finished" in refused.message
-        await twins.close()
+        await cluster.close()
 
     run(main())
 
 
 def test_a_letter_that_waits_for_long_waits_once() -> None:
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        twins.move(THERE, "b")
-        await twins.nodes["a"].desk.submit("letters-parent", 1, b"null", SENDER)
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        cluster.move(THERE, "b")
+        await cluster.nodes["a"].desk.submit("letters-parent", 1, b"null", SENDER)
         await asyncio.sleep(1)
-        await twins.nodes["a"].desk.pause(SENDER)
-        await twins.nodes["b"].desk.send(RECEIVER, "box", b"5", None)
+        await cluster.nodes["a"].desk.pause(SENDER)
+        await cluster.nodes["b"].desk.send(RECEIVER, "box", b"5", None)
         await asyncio.sleep(100)  # the child's result was carried some ten times, and each try was given up
-        assert len(twins.nodes["a"].engine.live[SENDER].inbox) == 1
-        await twins.nodes["a"].desk.resume(SENDER)
-        row = await twins.desk.outcome(SENDER, 60.0)
+        assert len(cluster.nodes["a"].engine.live[SENDER].inbox) == 1
+        await cluster.nodes["a"].desk.resume(SENDER)
+        row = await cluster.desk.outcome(SENDER, 60.0)
         assert row.output_json == b"5"
-        await twins.close()
+        await cluster.close()
 
     run(main())
 
 
 def test_where_there_is_too_much_to_do_a_letter_is_carried_again_and_nobody_is_alarmed(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        twins.move(THERE, "b")
-        carry, refused = twins.carry, 0
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        cluster.move(THERE, "b")
+        carry, refused = cluster.carry, 0
 
         async def full(envelope: Envelope) -> Any:
             nonlocal refused
@@ -219,12 +219,12 @@ def test_where_there_is_too_much_to_do_a_letter_is_carried_again_and_nobody_is_a
                 raise Overloaded("too many requests are under way")
             return await carry(envelope)
 
-        twins.carry = full  # type: ignore[method-assign]
-        await twins.nodes["b"].desk.submit("letters-takes", 1, b"3", RECEIVER)
-        await twins.nodes["a"].desk.submit("letters-sends", 1, b"3", SENDER)
-        row = await twins.nodes["b"].desk.outcome(RECEIVER, 60.0)
+        cluster.carry = full  # type: ignore[method-assign]
+        await cluster.nodes["b"].desk.submit("letters-takes", 1, b"3", RECEIVER)
+        await cluster.nodes["a"].desk.submit("letters-sends", 1, b"3", SENDER)
+        row = await cluster.nodes["b"].desk.outcome(RECEIVER, 60.0)
         assert row is not None and row.output_json == b"[0,1,2]" and refused >= 4
-        await twins.close()
+        await cluster.close()
 
     run(main())
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
@@ -235,9 +235,9 @@ def test_letters_that_nobody_answers_do_not_hold_up_the_others(monkeypatch: pyte
     kept, under_way, most = [f"letters-kept-{n}" for n in range(40)], 0, 0
 
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        carry, answers = twins.carry, asyncio.Event()
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        carry, answers = cluster.carry, asyncio.Event()
 
         async def slow(envelope: Envelope) -> Any:
             nonlocal under_way, most
@@ -253,13 +253,13 @@ def test_letters_that_nobody_answers_do_not_hold_up_the_others(monkeypatch: pyte
             finally:
                 under_way -= 1
 
-        twins.carry = slow  # type: ignore[method-assign]
+        cluster.carry = slow  # type: ignore[method-assign]
         for partition in dict.fromkeys(map(keys.partition_of, [RECEIVER, *kept])):
-            twins.move(partition, "b")
+            cluster.move(partition, "b")
         for name in kept:
-            await twins.node(name).desk.submit("letters-takes", 1, b"2", name)
-        await twins.node(RECEIVER).desk.submit("letters-takes", 1, b"3", RECEIVER)
-        engine, senders = twins.nodes["a"].engine, next(each for each in range(256) if each in twins.nodes["a"].engine.here)
+            await cluster.node(name).desk.submit("letters-takes", 1, b"2", name)
+        await cluster.node(RECEIVER).desk.submit("letters-takes", 1, b"3", RECEIVER)
+        engine, senders = cluster.nodes["a"].engine, next(each for each in range(256) if each in cluster.nodes["a"].engine.here)
         ownership = engine.here[senders]
         for name in kept:
             for number in (1, 2):
@@ -268,25 +268,25 @@ def test_letters_that_nobody_answers_do_not_hold_up_the_others(monkeypatch: pyte
                 )
                 engine.post._carrier.add(ownership, b"%d %s" % (number, name.encode()), post)
         await asyncio.sleep(0.1)
-        await twins.node(SENDER).desk.submit("letters-sends", 1, b"3", SENDER)
-        row = await twins.node(RECEIVER).desk.outcome(RECEIVER, 20.0)
+        await cluster.node(SENDER).desk.submit("letters-sends", 1, b"3", SENDER)
+        row = await cluster.node(RECEIVER).desk.outcome(RECEIVER, 20.0)
         assert row is not None and row.output_json == b"[0,1,2]"
         await asyncio.sleep(100)
         assert most == 8
         answers.set()
         for name in kept:
-            row = await twins.node(name).desk.outcome(name, 60.0)
+            row = await cluster.node(name).desk.outcome(name, 60.0)
             assert row is not None and row.output_json == b"[1,2]", "in their order"
-        await twins.close()
+        await cluster.close()
 
     run(main())
 
 
 def test_a_child_that_was_purged_is_not_started_again() -> None:
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        node = twins.nodes["a"]
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        node = cluster.nodes["a"]
         start = Envelope(EnvelopeKind.START, Address("far-away", b"12345678", 0, 1), RECEIVER, 1, "letters-takes", 0, b"0")
         assert await node.desk.post(start) is None
         assert await node.desk.outcome(RECEIVER, 5.0) is not None
@@ -300,14 +300,14 @@ def test_a_child_that_was_purged_is_not_started_again() -> None:
         await asyncio.sleep(TOMBSTONE_MS / 1000 + 1)
         assert await node.desk.post(start) is None, "also when its sender was cut off for longer than the id stays taken"
         assert await node.desk.listing(None, None, None, 10, None) == []
-        await twins.close()
+        await cluster.close()
 
     run(main())
 
 
-async def received_and_purged(twins: Twins) -> None:
+async def received_and_purged(cluster: SharedStoreCluster) -> None:
     """Two letters and a request from outside were accepted; their receiver has finished, and is gone."""
-    node = twins.nodes["a"]
+    node = cluster.nodes["a"]
     await node.desk.submit("letters-takes", 1, b"3", RECEIVER)
     assert await node.desk.post(letter(1)) is None
     assert await node.desk.post(letter(2, 1)) is None
@@ -318,11 +318,11 @@ async def received_and_purged(twins: Twins) -> None:
 
 def test_who_repeats_himself_after_a_purge_is_told_what_he_would_have_been_told_before() -> None:
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        await received_and_purged(twins)
-        twins.move(THERE, "b")
-        node = twins.nodes["b"]
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        await received_and_purged(cluster)
+        cluster.move(THERE, "b")
+        node = cluster.nodes["b"]
         assert await node.desk.post(letter(2, 1)) is None, "it was accepted, and received"
         await node.desk.send(RECEIVER, "box", b"2", "a request")
         assert await node.desk.purge(None, 0, "first") == [RECEIVER] and await node.desk.purge(None, 0, "second") == []
@@ -331,17 +331,17 @@ def test_who_repeats_himself_after_a_purge_is_told_what_he_would_have_been_told_
         assert isinstance(failures.rebuild(refused), MailRefused)
         with pytest.raises(MailRefused):
             await node.desk.send(RECEIVER, "box", b"2", "another request")
-        await twins.close()
+        await cluster.close()
 
     run(main())
 
 
 def test_a_sender_goes_on_in_its_order_when_its_receiver_was_purged_and_begins_again() -> None:
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        await received_and_purged(twins)
-        node = twins.nodes["a"]
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        await received_and_purged(cluster)
+        node = cluster.nodes["a"]
         await asyncio.sleep(TOMBSTONE_MS / 1000 + 1)
         await node.desk.submit("letters-takes", 1, b"2", RECEIVER)
         assert await node.desk.post(letter(2, 1)) is None
@@ -350,17 +350,17 @@ def test_a_sender_goes_on_in_its_order_when_its_receiver_was_purged_and_begins_a
         row = await node.desk.outcome(RECEIVER, 5.0)
         assert row is not None
         assert row.output_json == b"[2,9]", "the letter of the first life is not for the second, and the request is a new one"
-        await twins.close()
+        await cluster.close()
 
     run(main())
 
 
 def test_what_a_purged_id_had_accepted_is_forgotten_in_the_end() -> None:
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        await received_and_purged(twins)
-        node = twins.nodes["a"]
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        await received_and_purged(cluster)
+        node = cluster.nodes["a"]
 
         def known() -> int:
             tables = (keys.TOMBSTONE, *keys.OF_ONE_EXECUTION, *keys.OF_ONE_ID)
@@ -373,19 +373,19 @@ def test_what_a_purged_id_had_accepted_is_forgotten_in_the_end() -> None:
         await asyncio.sleep(11)
         assert await node.desk.purge(None, 0, "") == []
         assert known() == 0
-        await twins.close()
+        await cluster.close()
 
     run(main())
 
 
 def test_a_request_to_a_new_life_is_not_taken_for_one_to_the_old_before_that_life_is_durable() -> None:
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        await received_and_purged(twins)
-        node = twins.nodes["a"]
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        await received_and_purged(cluster)
+        node = cluster.nodes["a"]
         await asyncio.sleep(TOMBSTONE_MS / 1000 + 1)
-        twins.hold(RECEIVER)
+        cluster.hold(RECEIVER)
         begun = asyncio.ensure_future(node.desk.submit("letters-takes", 1, b"1", RECEIVER))
         await asyncio.sleep(0.01)
         sent = asyncio.ensure_future(node.desk.send(RECEIVER, "box", b"9", "a request"))
@@ -394,7 +394,7 @@ def test_a_request_to_a_new_life_is_not_taken_for_one_to_the_old_before_that_lif
         await asyncio.gather(begun, sent)
         row = await node.desk.outcome(RECEIVER, 5.0)
         assert row is not None and row.output_json == b"[9]", "what was acknowledged arrives"
-        await twins.close()
+        await cluster.close()
 
     run(main())
 
@@ -403,10 +403,10 @@ def test_a_tombstone_beside_an_execution_that_cannot_be_read_stops_no_purge() ->
     """An older version left the tombstone where it was when an id began again."""
 
     async def main() -> None:
-        twins = Twins()
-        twins.give("a")
-        await received_and_purged(twins)
-        node = twins.nodes["a"]
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        await received_and_purged(cluster)
+        node = cluster.nodes["a"]
         tombstone = keys.of(THERE, keys.TOMBSTONE, RECEIVER)
         kept = node.engine.storage.number_at(tombstone)
         await asyncio.sleep(TOMBSTONE_MS / 1000 + 1)
@@ -414,9 +414,9 @@ def test_a_tombstone_beside_an_execution_that_cannot_be_read_stops_no_purge() ->
         row = await node.desk.outcome(RECEIVER, 5.0)
         assert row is not None and kept is not None
         start = journal_prefix(RECEIVER, row.incarnation, 0) + keys.number(0)
-        twins.store.write([(tombstone, keys.number(kept, 8)), (start, b"?")])
+        cluster.store.write([(tombstone, keys.number(kept, 8)), (start, b"?")])
         await asyncio.sleep(FORGOTTEN_MS / 1000 + 1)
         assert await node.desk.purge(None, 0, "later") == [RECEIVER]
-        await twins.close()
+        await cluster.close()
 
     run(main())

@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from support.shared_store_nodes import Twins
+from support.shared_store_nodes import SharedStoreCluster
 
 from durable import Context, RetryPolicy, function, workflow
 from durable.errors import MailRefused
@@ -56,24 +56,24 @@ async def busy(ctx: Context, number: int) -> list[Any]:
     return got
 
 
-def watched(twins: Twins, witness: Witness) -> None:
-    write = twins.store.write
+def watched(cluster: SharedStoreCluster, witness: Witness) -> None:
+    write = cluster.store.write
 
     def watch(batch: Any) -> None:
         write(batch)
         witness.kept(batch)
 
-    twins.store.write = watch  # type: ignore[method-assign]
+    cluster.store.write = watch  # type: ignore[method-assign]
 
 
-async def shuffle(twins: Twins, chance: random.Random) -> None:
+async def shuffle(cluster: SharedStoreCluster, chance: random.Random) -> None:
     """Move partitions for ever: told or not, with some of what was on its way durable or not."""
-    names = list(twins.nodes)
+    names = list(cluster.nodes)
     used = sorted({keys.partition_of(each) for number in range(4) for each in (f"busy-{number}", f"sum-{number}")})
     while True:
         await asyncio.sleep(chance.random() * 0.06)
         partition = chance.choice(used) if chance.random() < 0.7 else chance.randrange(keys.PARTITIONS)
-        twins.move(partition, chance.choice(names), told=chance.random() < 0.6, committed=chance.randrange(3))
+        cluster.move(partition, chance.choice(names), told=chance.random() < 0.6, committed=chance.randrange(3))
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -81,25 +81,25 @@ def test_whatever_moves_every_execution_ends_once_as_it_would_have(seed: int) ->
     witness = Witness()
 
     async def main() -> list[Any]:
-        twins = Twins("abc", seed=seed, loss=0.1 if seed % 2 else 0.0, park_after=0.03, max_concurrent_workflows=5)
-        watched(twins, witness)
-        twins.give("a", "b", "c")
-        mover = asyncio.ensure_future(shuffle(twins, random.Random(seed)))
-        sums = [await twins.client.submit(summing, 6, workflow_id=f"sum-{number}") for number in range(4)]
-        works = [await twins.client.submit(busy, number, workflow_id=f"busy-{number}") for number in range(4)]
+        cluster = SharedStoreCluster("abc", seed=seed, loss=0.1 if seed % 2 else 0.0, park_after=0.03, max_concurrent_workflows=5)
+        watched(cluster, witness)
+        cluster.give("a", "b", "c")
+        mover = asyncio.ensure_future(shuffle(cluster, random.Random(seed)))
+        sums = [await cluster.client.submit(summing, 6, workflow_id=f"sum-{number}") for number in range(4)]
+        works = [await cluster.client.submit(busy, number, workflow_id=f"busy-{number}") for number in range(4)]
         results = await asyncio.wait_for(asyncio.gather(*(each.result() for each in [*works, *sums])), 3_000)
         mover.cancel()
-        listed = await twins.client.list(limit=1_000)
+        listed = await cluster.client.list(limit=1_000)
         assert {each.status.value for each in listed if each.workflow != "moves-leaf"} == {"COMPLETED"}
         assert [each.workflow_id for each in listed] == sorted(
             (each.workflow_id for each in listed), key=lambda name: (keys.partition_of(name), name)
         )
-        for node in twins.nodes.values():
+        for node in cluster.nodes.values():
             assert node.engine.failure is None
             await asyncio.sleep(1)
             assert (node.engine.scheduler.running, node.engine.scheduler.queued) == (0, 0)
             assert not node.engine.runner.threads.stuck
-        await twins.close()
+        await cluster.close()
         return list(results)
 
     results = run(main(), seed=seed)
@@ -122,12 +122,12 @@ def test_a_refusal_travels_and_a_message_behind_it_is_refused_too() -> None:
         return told
 
     async def main() -> list[str]:
-        twins = Twins()
-        twins.give("a")
-        twins.move(keys.partition_of("moves-nobody"), "b")
-        handle = await twins.client.submit(refused, workflow_id="moves-refused-1")
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        cluster.move(keys.partition_of("moves-nobody"), "b")
+        handle = await cluster.client.submit(refused, workflow_id="moves-refused-1")
         found: list[str] = await handle.result(timeout=60)
-        await twins.close()
+        await cluster.close()
         return found
 
     assert keys.partition_of("moves-nobody") != keys.partition_of("moves-refused-1")

@@ -38,8 +38,8 @@ def main() -> int:
         except Violation as violation:
             broken.append((seed, str(violation)))
         counts.update(world.counts)
-        counts["rosters"] += max(world.laws.rosters) - 1
-        counts["moves"] += len(world.laws.seals)
+        counts["rosters"] += max(world.invariants.voter_sets) - 1
+        counts["moves"] += len(world.invariants.closings)
     took_s = time.process_time() - began
     found = f"{options.seeds} seeds, {len(broken)} broke a law"
     print(f"{options.kind} {options.mutation}: {found}, {dict(counts)}, {took_s:.0f} s of CPU")

@@ -28,10 +28,10 @@ def make() -> Iterator[Callable[..., Made]]:
         world = SimWorld(seed, faults, **options)  # type: ignore[arg-type]
         worlds.append(world)
         beliefs = Beliefs(world)
-        laws = [Membership(world), NothingUnhandled(world)]
+        invariants = [Membership(world), NothingUnhandled(world)]
         if count:
             world.start_converged(count)
-        return world, beliefs, lambda within_s: world.run_until(lambda: missing(laws) is None, within_s)
+        return world, beliefs, lambda within_s: world.run_until(lambda: missing(invariants) is None, within_s)
 
     yield made
     for world in worlds:
@@ -188,15 +188,15 @@ def test_machines_whose_clocks_run_apart_are_no_worse_members(make: Callable[...
     assert agree(0.0)
 
 
-def test_the_laws_speak_of_a_member_that_is_believed_dead_and_runs(make: Callable[..., Made]) -> None:
+def test_the_invariants_speak_of_a_member_that_is_believed_dead_and_runs(make: Callable[..., Made]) -> None:
     """The law itself is held to something: in the middle of a partition it is not satisfied, and says with what."""
     world, _, agree = make(8)
-    laws = [Membership(world)]
+    invariants = [Membership(world)]
     world.partition([["node-1"], NAMES[1:]])
     world.run(30.0)
-    assert missing(laws) == "Membership: node-1 does not believe node-2 alive, which runs"
+    assert missing(invariants) == "Membership: node-1 does not believe node-2 alive, which runs"
     with pytest.raises(AssertionError, match=r"truth in the end.*seed 8.*after 3 s of peace"):
-        hold_in_the_end(world, laws, 3.0)
+        hold_in_the_end(world, invariants, 3.0)
     assert NodeId("node-1") in world.node("node-1").ring
     world.heal()
     assert agree(90.0)

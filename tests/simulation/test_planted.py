@@ -35,9 +35,9 @@ ALIVE, SUSPECT, DEAD, LEFT = MemberStatus
 def world_of(seed: int, count: int) -> tuple[SimWorld, list[Law]]:
     """Whole nodes that know each other, and the law of membership over them."""
     world = SimWorld(seed)
-    laws: list[Law] = [Membership(world)]
+    invariants: list[Law] = [Membership(world)]
     world.start_converged(count)
-    return world, laws
+    return world, invariants
 
 
 def test_without_boots_a_restart_has_to_answer_for_its_former_life(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -90,13 +90,13 @@ def test_without_refutation_loss_kills_the_living(monkeypatch: pytest.MonkeyPatc
 @pytest.mark.slow
 def test_without_calls_to_the_dead_two_halves_never_meet(monkeypatch: pytest.MonkeyPatch) -> None:
     def meet() -> bool:
-        world, laws = world_of(1, 6)
+        world, invariants = world_of(1, 6)
         with world:
             names = [f"node-{number}" for number in range(1, 7)]
             world.partition([names[:3], names[3:]])
             world.run(120.0)
             world.heal()
-            return world.run_until(lambda: missing(laws) is None, 120.0)
+            return world.run_until(lambda: missing(invariants) is None, 120.0)
 
     assert meet()
     on_exchange = Swim._on_exchange
@@ -138,7 +138,7 @@ def test_a_member_that_says_more_than_it_must_is_seen_in_the_load(monkeypatch: p
     assert message_load(10, seed=1, periods=20) > 2.5
 
 
-def test_an_incarnation_that_another_raises_breaks_a_law(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_incarnation_that_another_raises_breaks_an_invariant(monkeypatch: pytest.MonkeyPatch) -> None:
     def raised(self: view.View, of: object, status: MemberStatus) -> object:
         made = about(self, of, status)
         return type(made)(made.node_id, made.address, made.boot, made.incarnation + 1, made.status, made.origin)

@@ -49,11 +49,11 @@ def played(what: str, seed: int) -> Played:
 
 
 @pytest.mark.parametrize("bug", PLANTED)
-def test_a_broken_rule_breaks_a_law_in_a_whole_world(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    what, seeds, laws = FOUND[bug]
+def test_a_broken_rule_breaks_an_invariant_in_a_whole_world(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    what, seeds, invariants = FOUND[bug]
     PLANTED[bug](monkeypatch)
     broken = next(filter(None, (played(what, seed).broken for seed in range(2, 2 + seeds))), "")
-    assert any(f"'{law}'" in broken for law in laws), broken or f"not found in {seeds} seeds"
+    assert any(f"'{invariant}'" in broken for invariant in invariants), broken or f"not found in {seeds} seeds"
 
 
 @pytest.mark.parametrize("what", [STORM, *PLOTS])

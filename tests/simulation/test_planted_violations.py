@@ -85,12 +85,12 @@ FOUND: dict[str, tuple[Callable[[int], Played], int]] = {
 """What is played, and within how many seeds from seed 1 it is found."""
 
 
-@pytest.mark.parametrize("law", PLANTED)
-def test_a_bug_breaks_the_law_that_is_there_for_it_and_no_other(law: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    played, seeds = FOUND[law]
-    PLANTED[law](monkeypatch)
+@pytest.mark.parametrize("invariant", PLANTED)
+def test_a_bug_breaks_the_invariant_that_is_there_for_it_and_no_other(invariant: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    played, seeds = FOUND[invariant]
+    PLANTED[invariant](monkeypatch)
     broken = next(filter(None, (played(seed).broken for seed in range(1, 1 + seeds))), f"not found in {seeds} seeds")
-    assert broken.startswith(f"the law '{law.partition(',')[0]}' is broken"), broken
+    assert broken.startswith(f"the law '{invariant.partition(',')[0]}' is broken"), broken
 
 
 @pytest.mark.parametrize("played", [breeze, late, burnt])

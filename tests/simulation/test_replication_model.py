@@ -55,7 +55,7 @@ def run(kind: str, seed: int, mutation: str = "") -> ReplicaWorld:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_no_law_is_broken_and_work_is_done(kind: str) -> None:
+def test_no_invariant_is_broken_and_work_is_done(kind: str) -> None:
     counts: Counter[str] = Counter()
     for seed in range(SEEDS):
         counts.update(run(kind, seed).counts)
@@ -66,7 +66,7 @@ def test_no_law_is_broken_and_work_is_done(kind: str) -> None:
 
 
 @pytest.mark.parametrize("plot", PLOTS)
-def test_with_the_rules_whole_no_plot_breaks_a_law(plot: str) -> None:
+def test_with_the_rules_whole_no_plot_breaks_an_invariant(plot: str) -> None:
     commits = [run(plot, seed).counts["commits"] for seed in range(4 * SEEDS)]
     assert sum([count > 0 for count in commits]) > 3 * SEEDS
 
@@ -85,6 +85,6 @@ def test_each_rule_is_needed(mutation: str) -> None:
 
 def test_a_seed_replays_to_the_byte() -> None:
     first, again = run("moving", 7), run("moving", 7)
-    assert first.laws.committed == again.laws.committed
+    assert first.invariants.committed == again.invariants.committed
     assert [node.disk.rows for node in first.nodes] == [node.disk.rows for node in again.nodes]
     assert first.random.random() == again.random.random()

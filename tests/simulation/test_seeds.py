@@ -27,7 +27,7 @@ SEEDS = 12
 
 @pytest.mark.parametrize("scene", ["members", "workflows"])
 @pytest.mark.slow
-def test_no_law_is_broken_in_a_dozen_fresh_storms(scene: str) -> None:
+def test_no_invariant_is_broken_in_a_dozen_fresh_storms(scene: str) -> None:
     first = int.from_bytes(os.urandom(3), "big")
     for seed in range(first, first + SEEDS):
         played = play(seed, scene)
@@ -119,13 +119,13 @@ def test_a_client_that_is_cut_off_when_a_storm_begins_tries_again_until_it_is_le
     """Found by seed 93001126: a partition came before a client had been answered by anybody."""
     scene = SCENES["workflows"]
     with scene.make_world(1) as world:
-        laws = scene.laws(world)
-        clients = next(law for law in laws if isinstance(law, Clients))
+        invariants = scene.invariants(world)
+        clients = next(invariant for invariant in invariants if isinstance(invariant, Clients))
         for number in range(1, 6):
             world.start(f"node-{number}")
-        hold_in_the_end(world, laws, 30.0)
-        for law in laws:
-            law.begins()
+        hold_in_the_end(world, invariants, 30.0)
+        for invariant in invariants:
+            invariant.begins()
         nodes = [name for name in world.machines if name.startswith("node-")]
         world.partition([nodes, ["client-1", "client-2", "client-3"]])
         world.run(30.0)
@@ -133,6 +133,6 @@ def test_a_client_that_is_cut_off_when_a_storm_begins_tries_again_until_it_is_le
         world.heal()
         world.run(30.0)
         assert {"client-1", "client-2", "client-3"} <= set(clients.accepted.values())
-        for law in laws:
-            law.healed()
-        hold_in_the_end(world, laws, 60.0)
+        for invariant in invariants:
+            invariant.healed()
+        hold_in_the_end(world, invariants, 60.0)

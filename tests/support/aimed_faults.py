@@ -41,7 +41,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, TypeAlias
 
 from durable.cluster.node import ClusterNode
-from durable.cluster.replication.disk_rows import ROSTER
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION
 from durable.cluster.replication.log_transfer import Kind
 from durable.cluster.replication.messages import ZERO, Epoch
 from durable.errors import DurableError
@@ -354,15 +354,15 @@ def empty_voter(aim: Aim) -> Course:
     yield lambda: False, 1.0
 
 
-def lone_seal(aim: Aim) -> Course:
-    version = aim.core.roster.version
+def lone_closing_entry(aim: Aim) -> Course:
+    version = aim.core.voter_set.version
     FAULTS["grow"].begin(aim.storm)
 
-    def about_to_seal() -> bool:
+    def about_to_close() -> bool:
         """Any partition that is to move, by its owner's roster, and whose copies are made."""
         for process in aim.world.running():
             host = getattr(process.node, "_host", None)
-            if process.paused or host is None or host.core.roster is None or host.core.roster.version <= version:
+            if process.paused or host is None or host.core.voter_set is None or host.core.voter_set.version <= version:
                 continue
             for partition in host.owned_now:
                 replica, goal = host.core.replicas[partition], host.core._voters.sets[partition]
@@ -373,7 +373,7 @@ def lone_seal(aim: Aim) -> Course:
                     return len(aim.others) == 2
         return False
 
-    if not (yield about_to_seal, GROWTH_S):
+    if not (yield about_to_close, GROWTH_S):
         return
     before = aim.promised(aim.owner)
     aim.part(aim.owner, *aim.others)
@@ -384,21 +384,21 @@ def lone_seal(aim: Aim) -> Course:
     yield lambda: False, 3.0
 
 
-def lone_roster(aim: Aim) -> Course:
-    version, names = aim.core.roster.version, list(aim.world.machines)
+def lone_voter_set(aim: Aim) -> Course:
+    version, names = aim.core.voter_set.version, list(aim.world.machines)
     FAULTS["grow"].begin(aim.storm)
     deciding: list[str] = []
 
-    def has_sealed() -> bool:
+    def has_closed() -> bool:
         """Somebody has written the next roster, and nobody else has it yet."""
         for process in aim.world.running():
             host = getattr(process.node, "_host", None)
-            log = None if process.paused or host is None else host.core.replicas.get(ROSTER)
-            if log is not None and log.owner is not None and log.closed() and log.commit < log.log.last:
+            log = None if process.paused or host is None else host.core.replicas.get(VOTER_SET_PARTITION)
+            if log is not None and log.owner is not None and log.is_closed() and log.commit < log.log.last:
                 deciding[:] = [process.name, *(str(voter) for voter in log.order if voter != process.name)]
         return bool(deciding)
 
-    if not (yield has_sealed, GROWTH_S):
+    if not (yield has_closed, GROWTH_S):
         return
     one, *others = deciding
     for name in [name for name in aim.world.machines if name not in names]:
@@ -410,7 +410,7 @@ def lone_roster(aim: Aim) -> Course:
 
     def others_decided() -> bool:
         hosts = [getattr(process.node, "_host", None) for process in aim.world.running() if process.name in others]
-        return any(host.core.roster.version > version for host in hosts if host is not None and host.core.roster is not None)
+        return any(host.core.voter_set.version > version for host in hosts if host is not None and host.core.voter_set is not None)
 
     yield others_decided, GROWTH_S
     yield lambda: False, 3.0
@@ -460,9 +460,9 @@ PLOTS: dict[str, Plot] = {
     "half a log": half_a_log,
     "back at once": back_at_once,
     "empty voter": empty_voter,
-    "lone seal": lone_seal,
+    "lone seal": lone_closing_entry,
     "stale owner": stale_owner,
-    "lone roster": lone_roster,
+    "lone roster": lone_voter_set,
 }
 AIMED = {name: Fault(2, aimed(name, plot), LASTS_S, LASTS_S) for name, plot in PLOTS.items()}
 

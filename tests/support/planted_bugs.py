@@ -23,7 +23,7 @@ import pytest
 from durable.cluster import partition_host
 from durable.cluster.identity import STORE_ID_BYTES
 from durable.cluster.replicated_log import ReplicatedLog
-from durable.cluster.replication.disk_rows import ROSTER, ReplicaState, encode_row, state_key
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION, ReplicaState, encode_row, state_key
 from durable.cluster.replication.effects import Owned
 from durable.cluster.replication.messages import ZERO
 from durable.cluster.replication.node_replicas import Replication
@@ -43,7 +43,7 @@ class EveryPartition:
     """In place of the one partition that the small worlds have."""
 
     def __eq__(self, other: object) -> bool:
-        return other != ROSTER
+        return other != VOTER_SET_PARTITION
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -135,12 +135,12 @@ def epochs_resumed(patch: pytest.MonkeyPatch) -> None:
     def make(self: Replication, *args: Any, **kwargs: Any) -> None:
         made(self, *args, **kwargs)
         for partition, replica in self.replicas.items():
-            led = replica.promised == replica.log_epoch != ZERO and replica.promised[1] == self.home.me
-            if partition != ROSTER and led and replica.may_vote():
+            led = replica.promised == replica.log_epoch != ZERO and replica.promised[1] == self.shared.me
+            if partition != VOTER_SET_PARTITION and led and replica.may_vote():
                 owner = replica.owner = Owner(replica, replica.promised)
                 owner.adopted = owner.in_office = True
                 owner.own_last = replica.log.last
-                self.home.tell(Owned(partition, owner.epoch))
+                self.shared.tell(Owned(partition, owner.epoch))
 
     patch.setattr(Replication, "__init__", make)
 
@@ -156,11 +156,11 @@ def disks_by_name(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Stamps, "lacks", lambda *_: False)  # or its peers would notice
 
 
-def rosters_alone(patch: pytest.MonkeyPatch) -> None:
+def voter_sets_alone(patch: pytest.MonkeyPatch) -> None:
     """Whoever owns the roster decides it alone."""
 
     def copies_needed(self: Replica) -> int:
-        return 1 if self.partition == ROSTER else self.quorum()
+        return 1 if self.partition == VOTER_SET_PARTITION else self.quorum()
 
     patch.setattr(Replica, "copies_needed", copies_needed)
 
@@ -182,5 +182,5 @@ PLANTED: dict[str, Callable[[pytest.MonkeyPatch], None]] = {
     "epochs resumed": epochs_resumed,
     "disks known by name": disks_by_name,
     "moved before the seal": a_rule_of_the_core("earlyinstall"),
-    "a roster decided alone": rosters_alone,
+    "a roster decided alone": voter_sets_alone,
 }

@@ -27,7 +27,7 @@ from typing import Any
 import pytest
 
 from durable.cluster.replication.effects import Apply
-from durable.cluster.replication.messages import ZERO, Roster
+from durable.cluster.replication.messages import ZERO, VoterSet
 from durable.cluster.replication.node_replicas import Replication
 from durable.cluster.replication.reconfiguration import Move
 from durable.cluster.replication.replica import Replica
@@ -94,7 +94,7 @@ def time_not_copied(patch: pytest.MonkeyPatch) -> None:
     apply = Replica.apply
 
     def without_time(self: Replica) -> None:
-        effects, before = self.home.effects, len(self.home.effects)
+        effects, before = self.shared.effects, len(self.shared.effects)
         apply(self)
         for place in range(before, len(effects)):
             effect = effects[place]
@@ -108,13 +108,13 @@ def time_not_copied(patch: pytest.MonkeyPatch) -> None:
 def witnesses_stand(patch: pytest.MonkeyPatch) -> None:
     begin, use = Voters.__init__, Voters._use
 
-    def made(self: Voters, home: SharedState, *rest: Any) -> None:
-        begin(self, home, *rest)
-        home.electable, self.witness = True, False
+    def made(self: Voters, shared: SharedState, *rest: Any) -> None:
+        begin(self, shared, *rest)
+        shared.electable, self.witness = True, False
 
-    def used(self: Voters, roster: Roster) -> None:
-        use(self, roster)
-        self.home.witnesses = ()
+    def used(self: Voters, voter_set: VoterSet) -> None:
+        use(self, voter_set)
+        self.shared.witnesses = ()
 
     patch.setattr(Voters, "__init__", made)
     patch.setattr(Voters, "_use", used)

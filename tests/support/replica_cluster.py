@@ -161,10 +161,10 @@ class Cluster:
         """Nothing passes between them. Membership still holds everybody alive: the hard case."""
         self.cuts |= {pair for a in ones for b in others for pair in ((a, b), (b, a))}
 
-    def birth(self, *names: str) -> None:
+    def found_cluster(self, *names: str) -> None:
         founders = tuple(NodeId(name) for name in names)
         for name in names:
-            self.core(name).birth(self.now, tuple(f"{name}:7800" for name in names), founders)
+            self.core(name).found_cluster(self.now, tuple(f"{name}:7800" for name in names), founders)
             self[name].turn()
 
     def owners(self) -> dict[int, str]:
@@ -180,13 +180,13 @@ class Cluster:
         return len(self.owners()) == self.tuning.partitions
 
     def born(self, *names: str) -> Cluster:
-        self.birth(*names)
+        self.found_cluster(*names)
         self.run(10, until=self.all_owned)
         return self
 
     def version(self) -> int:
         cores = [host.core for host in self.hosts.values()]
-        return max(core.roster.version for core in cores if core is not None and core.roster is not None)
+        return max(core.voter_set.version for core in cores if core is not None and core.voter_set is not None)
 
 
 def cluster_with_data(*names: str, **tuning: object) -> Cluster:

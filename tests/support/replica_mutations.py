@@ -25,7 +25,7 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
-from durable.cluster.replication.disk_rows import Loaded, decode_seal, encode_row, state_key
+from durable.cluster.replication.disk_rows import Loaded, decode_closing_entry, encode_row, state_key
 from durable.cluster.replication.log_transfer import Kind, Transfer
 from durable.cluster.replication.messages import Epoch, Promise
 from durable.cluster.replication.owner import Owner, Peer
@@ -43,14 +43,14 @@ class Longest(WatchedReplica):
     __slots__ = ()
 
     def rank(self, promise: Promise) -> tuple[Epoch, int]:
-        return (0, self.home.me), promise.last
+        return (0, self.shared.me), promise.last
 
 
 class NoRecover(WatchedReplica):
     __slots__ = ()
 
     def rank(self, promise: Promise) -> tuple[Epoch, int]:
-        return (0, self.home.me), 0
+        return (0, self.shared.me), 0
 
 
 class OneAck(WatchedReplica):
@@ -86,10 +86,10 @@ class PieceByPiece(WatchedReplica):
         return super().is_whole(transfer) or (transfer.kind is Kind.SYNC and bool(transfer.entries))
 
 
-class SealOpen(WatchedReplica):
+class NeverClosed(WatchedReplica):
     __slots__ = ()
 
-    def closed(self) -> bool:
+    def is_closed(self) -> bool:
         return False
 
 
@@ -98,9 +98,9 @@ class EarlyInstall(WatchedReplica):
 
     def extend(self, entries: Sequence[bytes]) -> None:
         super().extend(entries)
-        if self.sealed and self.partition == P and self.applied == self.commit:
+        if self.closed and self.partition == P and self.applied == self.commit:
             self.applied = self.commit = self.log.last
-            self.leave_generation(decode_seal(entries[-1]), self.log.last)
+            self.leave_generation(decode_closing_entry(entries[-1]), self.log.last)
 
 
 BROKEN: dict[str, type[WatchedReplica]] = {
@@ -110,7 +110,7 @@ BROKEN: dict[str, type[WatchedReplica]] = {
     "oneack": OneAck,
     "nosync": NoSync,
     "piece": PieceByPiece,
-    "sealopen": SealOpen,
+    "sealopen": NeverClosed,
     "earlyinstall": EarlyInstall,
 }
 
@@ -124,7 +124,7 @@ class ForgetfulWorld(ReplicaWorld):
         if state is not None:
             row = encode_row(structs.replace(state, promised=state.log_epoch))
             node.disk.safe[state_key(P)] = node.disk.rows[state_key(P)] = row
-        self.laws.promised.pop(node.name, None)
+        self.invariants.promised.pop(node.name, None)
 
 
 class AmnesiacWorld(ReplicaWorld):
@@ -134,7 +134,7 @@ class AmnesiacWorld(ReplicaWorld):
         if self.random.random() < 0.15:
             node.disk.safe = dict(self.first_rows[node.name])
             node.disk.rows = dict(node.disk.safe)
-            self.laws.promised.pop(node.name, None)
+            self.invariants.promised.pop(node.name, None)
         super().restart(node)
 
 

@@ -11,10 +11,10 @@ from random import Random
 from typing import Any
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication import ZERO, Replication, ReplicationTuning, Roster
-from durable.cluster.replication.disk_rows import Seal, decode_entry, decode_seal, is_seal
+from durable.cluster.replication import ZERO, Replication, ReplicationTuning, VoterSet
+from durable.cluster.replication.disk_rows import ClosingEntry, decode_closing_entry, decode_entry, is_closing_entry
 from durable.cluster.replication.effects import Committed, InstallSnapshot, Owned, ReadConfirmed, Send, SendSynced
-from durable.cluster.replication.messages import RosterNews, decode, encode
+from durable.cluster.replication.messages import VoterSetNews, decode, encode
 from durable.cluster.replication.replica import Replica
 from durable.cluster.replication.voter_changes import replica_sets
 from durable.errors import NoQuorum, NotOwner
@@ -28,21 +28,21 @@ class Violation(AssertionError):
     """A law was broken."""
 
 
-class Laws:
+class Invariants:
     """What must hold, whatever happens."""
 
     def __init__(self) -> None:
         self.committed: dict[int, tuple[bytes, int]] = {}
         """By index: the entry that was committed first, and in which generation."""
         self.last = 0
-        self.seals: dict[int, int] = {}
+        self.closings: dict[int, int] = {}
         """By generation: where its base ends."""
         self.owners: dict[Any, NodeId] = {}
         self.logs: dict[Any, dict[int, bytes]] = {}
         """By epoch: what its owner's log held."""
         self.promised: dict[NodeId, Any] = {}
         self.seen: dict[NodeId, tuple[Any, int]] = {}
-        self.rosters: dict[int, Roster] = {}
+        self.voter_sets: dict[int, VoterSet] = {}
 
     def restarted(self, node: NodeId, core: Replication) -> None:
         self.seen.pop(node, None)
@@ -60,8 +60,8 @@ class Laws:
             return
         self._logs_are_prefixes(node, replica)
         self.commits_agree(node, replica)
-        if core.roster is not None and self.rosters.setdefault(core.roster.version, core.roster) != core.roster:
-            raise Violation(f"two rosters of version {core.roster.version}")
+        if core.voter_set is not None and self.voter_sets.setdefault(core.voter_set.version, core.voter_set) != core.voter_set:
+            raise Violation(f"two rosters of version {core.voter_set.version}")
 
     def _logs_are_prefixes(self, node: NodeId, replica: Replica) -> None:
         log, epoch = replica.log, replica.log_epoch
@@ -85,7 +85,7 @@ class Laws:
                 elif whole.get(index, entry) != entry or (index not in whole and index > replica.commit):
                     raise Violation(f"{node}'s log is no prefix of that of the owner of {epoch}, at {index}")
         elif replica.ready and replica.generation > 1 and state != key and not replica.next_generation:
-            base = self.seals.get(replica.generation)
+            base = self.closings.get(replica.generation)
             if log.last != base:
                 raise Violation(f"{node} began generation {replica.generation} with {log.last} entries; it has {base}")
         self.seen[node] = (key, log.last)
@@ -116,20 +116,20 @@ class Laws:
     def _commit(self, index: int, entry: bytes, generation: int, node: NodeId) -> None:
         before = self.committed.get(index - 1)
         if before is not None:
-            expected = decode_seal(before[0]).version if is_seal(before[0]) else before[1]
+            expected = decode_closing_entry(before[0]).version if is_closing_entry(before[0]) else before[1]
             if generation != expected:
                 raise Violation(f"{node} committed {index} in generation {generation}; it belongs to {expected}")
         self.committed[index] = (entry, generation)
         self.last = index
-        if is_seal(entry):
-            self.seals[decode_seal(entry).version] = index
+        if is_closing_entry(entry):
+            self.closings[decode_closing_entry(entry).version] = index
 
     def applied(self, node: NodeId, index: int, rows: dict[bytes, bytes]) -> None:
         """The applied range is what the committed entries up to the index make of nothing."""
         expected: dict[bytes, bytes] = {}
         for number in range(1, index + 1):
             entry = self.committed[number][0]
-            if not is_seal(entry):
+            if not is_closing_entry(entry):
                 put(expected, (), decode_entry(entry))
         found = {key: value for key, value in rows.items() if key.startswith(b"\0\0")}
         if found != expected:
@@ -143,17 +143,17 @@ class WatchedReplica(Replica):
 
     def apply(self) -> None:
         if self.partition == P:
-            self.home.laws.commits_agree(self.home.me, self)  # type: ignore[attr-defined]
+            self.shared.invariants.commits_agree(self.shared.me, self)  # type: ignore[attr-defined]
         super().apply()
 
 
 class WatchedReplication(Replication):
     replica_class = WatchedReplica
 
-    def __init__(self, *args: Any, laws: Laws, **kwargs: Any) -> None:
-        self.laws = laws
+    def __init__(self, *args: Any, invariants: Invariants, **kwargs: Any) -> None:
+        self.invariants = invariants
         super().__init__(*args, **kwargs)
-        self.home.laws = laws  # type: ignore[attr-defined]
+        self.shared.invariants = invariants  # type: ignore[attr-defined]
 
 
 class Node(ReplicaShell):
@@ -218,7 +218,7 @@ class ReplicaWorld:
             handovers_max=1,
         )
         self.now = 0.0
-        self.laws = Laws()
+        self.invariants = Invariants()
         self.net: list[tuple[NodeId, NodeId, Any, Any]] = []
         self.value = 0
         self.counts = {"commits": 0, "owned": 0, "snapshots": 0, "reads": 0}
@@ -226,35 +226,35 @@ class ReplicaWorld:
         self.nodes = [Node(name) for name in names]
         self.by_name = {node.name: node for node in self.nodes}
         self.names = names
-        roster = Roster(1, b"cluster", {name: name.encode() for name in names[:voters]}, (), self.tuning.settings)
-        self.laws.rosters[1] = roster
-        self.rosters = [roster]
+        voter_set = VoterSet(1, b"cluster", {name: name.encode() for name in names[:voters]}, (), self.tuning.settings)
+        self.invariants.voter_sets[1] = voter_set
+        self.voter_sets = [voter_set]
         for node in self.nodes:
             self.start(node)
-            self.hear_roster(node, roster)
+            self.hear_voter_set(node, voter_set)
             self.sync(node)
         self.first_rows = {node.name: dict(node.disk.safe) for node in self.nodes}
-        self.laws.committed[0] = (b"\x90", 1)
+        self.invariants.committed[0] = (b"\x90", 1)
 
     # Nodes
 
     def start(self, node: Node) -> None:
-        core = node.boot(self.core_class, laws=self.laws, tuning=self.tuning, random=self.random, now=self.now)
+        core = node.boot(self.core_class, invariants=self.invariants, tuning=self.tuning, random=self.random, now=self.now)
         node.rounds = {}
         if self.change:  # rosters fall from the sky: nobody plans any
             core._voters.planner.ask = lambda change: None  # type: ignore[method-assign]
         for other in self.names:
             core.seen(self.now, other, True)
-        self.laws.restarted(node.name, core)
+        self.invariants.restarted(node.name, core)
 
     def stop(self, node: Node) -> None:
         node.crash(self.random)
 
-    def hear_roster(self, node: Node, roster: Roster) -> None:
+    def hear_voter_set(self, node: Node, voter_set: VoterSet) -> None:
         core = node.core
         assert core is not None
-        core.home.stores.setdefault(NodeId("operator"), b"")
-        core.receive(self.now, NodeId("operator"), RosterNews(roster))
+        core.shared.stores.setdefault(NodeId("operator"), b"")
+        core.receive(self.now, NodeId("operator"), VoterSetNews(voter_set))
         self.take(node)
 
     def sync(self, node: Node) -> None:
@@ -268,7 +268,7 @@ class ReplicaWorld:
         for send in fsync.held:
             self.put_on_net(node, send)
         core.synced(self.now, fsync.mark)
-        self.laws.synced(node.name, core)
+        self.invariants.synced(node.name, core)
         self.take(node)
 
     def take(self, node: Node) -> None:
@@ -283,11 +283,11 @@ class ReplicaWorld:
                 self.put_on_net(node, node.held.pop())
             elif kind is InstallSnapshot:
                 self.counts["snapshots"] += 1
-                self.laws.applied(node.name, effect.index, node.disk.rows)
+                self.invariants.applied(node.name, effect.index, node.disk.rows)
             elif kind is Owned:
                 self.counts["owned"] += 1
-                self.laws.check(node.name, core)
-                self.laws.applied(node.name, core.replicas[P].applied, node.disk.rows)
+                self.invariants.check(node.name, core)
+                self.invariants.applied(node.name, core.replicas[P].applied, node.disk.rows)
             elif kind is ReadConfirmed:
                 self.counts["reads"] += 1
                 asked, known = node.rounds[effect.round], core.replicas[P].commit
@@ -295,7 +295,7 @@ class ReplicaWorld:
                     raise Violation(f"{node.name} reads as of {known}; when it asked, {asked} were committed")
             elif kind is Committed:
                 self.counts["commits"] = max(self.counts["commits"], effect.index)
-        self.laws.check(node.name, core)
+        self.invariants.check(node.name, core)
 
     def put_on_net(self, node: Node, send: Any) -> None:
         if send.to in self.by_name:
@@ -353,7 +353,7 @@ class ReplicaWorld:
     def restart(self, node: Node) -> None:
         if self.distrust and self.random.random() < self.distrust:
             node.lose(self.random)
-            self.laws.promised.pop(node.name, None)
+            self.invariants.promised.pop(node.name, None)
             self.rename(node.disk)
         self.start(node)
         self.take(node)
@@ -369,15 +369,15 @@ class ReplicaWorld:
             if replica is not None:
                 replica.election.campaign()
         elif dice < 0.60:
-            if replica is not None and replica.owner is not None and replica.owner.in_office and not replica.closed():
+            if replica is not None and replica.owner is not None and replica.owner.in_office and not replica.is_closed():
                 self.value += 1
                 key = b"\0\0" + b"%05d" % (self.value if random.random() < 0.7 else self.value % 7)
                 with suppress(NotOwner, NoQuorum):
                     core.append(self.now, P, [(key, b"%d" % self.value)])
                     if random.random() < 0.3:
-                        node.rounds.setdefault(core.confirm(self.now, P), self.laws.last)
+                        node.rounds.setdefault(core.confirm(self.now, P), self.invariants.last)
         elif dice < 0.60 + self.change:
-            self.change_roster(node, core)
+            self.change_voter_set(node, core)
         elif dice < 0.60 + self.change + self.wishes:
             self.wish(core)
         else:
@@ -397,26 +397,26 @@ class ReplicaWorld:
         else:
             core.seen(self.now, self.names[random.randrange(len(self.names))], random.random() < 0.8)
 
-    def change_roster(self, node: Node, core: Replication) -> None:
+    def change_voter_set(self, node: Node, core: Replication) -> None:
         """The roster's own log is one law of its own; here its decisions fall from the sky, so that partitions move often."""
         random = self.random
         if random.random() < 0.25:
-            last = self.rosters[-1]
+            last = self.voter_sets[-1]
             voters = sorted(random.sample(self.names, 3))
-            if voters != sorted(last.voters) and len(self.rosters) < 6:
+            if voters != sorted(last.voters) and len(self.voter_sets) < 6:
                 stores = {name: self.by_name[name].disk.store_id for name in voters}
-                roster = Roster(last.version + 1, last.cluster_id, stores, (), last.settings)
-                self.rosters.append(roster)
-                self.laws.rosters[roster.version] = roster
+                voter_set = VoterSet(last.version + 1, last.cluster_id, stores, (), last.settings)
+                self.voter_sets.append(voter_set)
+                self.invariants.voter_sets[voter_set.version] = voter_set
         else:
-            roster = self.rosters[-1]
-            if core.roster is not None and core.roster.version < roster.version:
-                self.hear_roster(node, roster)
+            voter_set = self.voter_sets[-1]
+            if core.voter_set is not None and core.voter_set.version < voter_set.version:
+                self.hear_voter_set(node, voter_set)
         replica = core.replicas.get(P)
-        if replica is not None and replica.owner is not None and replica.owner.in_office and core.roster is not None:
-            goal = replica_sets(core.roster)[P]
-            if goal != replica.members and core.roster.version > replica.generation:
-                replica.owner.seal(Seal(core.roster.version, goal))
+        if replica is not None and replica.owner is not None and replica.owner.in_office and core.voter_set is not None:
+            goal = replica_sets(core.voter_set)[P]
+            if goal != replica.members and core.voter_set.version > replica.generation:
+                replica.owner.close_generation(ClosingEntry(core.voter_set.version, goal))
 
     def run(self) -> None:
         for _ in range(self.steps):

@@ -34,7 +34,7 @@ class ScriptedDesk:
         return await answer if asyncio.iscoroutine(answer) or asyncio.isfuture(answer) else answer
 
 
-class Station:
+class RpcNode:
     """One node's edge: what arrives goes to the client or the server in it."""
 
     def __init__(self, desk: Any, owners: Callable[[], list[Ownership]] | None = None, copy: Any = None) -> None:
@@ -46,7 +46,7 @@ class Station:
         self.links: list[Link] = []
         self.view = b""
 
-    async def open(self) -> Station:
+    async def open(self) -> RpcNode:
         self.address = await self.transport.open(self)
         return self
 
@@ -76,9 +76,9 @@ class Station:
 
 
 @asynccontextmanager
-async def stations(*desks: Any) -> AsyncIterator[list[Station]]:
+async def rpc_nodes(*desks: Any) -> AsyncIterator[list[RpcNode]]:
     """One for each desk."""
-    opened = [await Station(desk).open() for desk in desks]
+    opened = [await RpcNode(desk).open() for desk in desks]
     try:
         yield opened
     finally:

@@ -1,9 +1,9 @@
-"""Several engines, one truth: partitions that move between nodes, without the network and the replicas between them.
+"""Several engines on one store: partitions move between nodes, with no network and no replication.
 
-The nodes share a store, as if every row that is durable were everywhere at once; each has a `DelayedLog` of its own on it. Who
-owns a partition, `Twins.move` says. The old owner's log is fenced in that moment: what it had not made durable never will be, and
-its engine is told at once, later, or only by its next append. `Twins.carry` and `RoutedDesk` are the network, which may lose a
-request or an answer.
+The nodes share a store, as if every durable row were everywhere at once, and each has its own `DelayedLog` on it.
+`SharedStoreCluster.move` decides who owns a partition. It fences the old owner's log, so whatever that log had not made durable
+is lost. The old owner's engine is told at once, later, or only by its next append. `SharedStoreCluster.carry` and `RoutedDesk`
+stand for the network, which may lose a request or an answer.
 """
 
 from __future__ import annotations
@@ -59,28 +59,28 @@ class _Behind:
         return self._store(prefix).scan(prefix, start=start, reverse=reverse)
 
 
-class Twin:
+class SharedStoreNode:
     """One node."""
 
-    def __init__(self, twins: Twins, name: str, ahead_ms: int, config: dict[str, Any]) -> None:
+    def __init__(self, cluster: SharedStoreCluster, name: str, ahead_ms: int, config: dict[str, Any]) -> None:
         world = asyncio.get_running_loop().durable_world  # type: ignore[attr-defined]
         self.name = name
-        self.log = DelayedLog(twins.store, seed=twins.random.randrange(2**32))
-        storage = NodeStorage.make(twins.store)
+        self.log = DelayedLog(cluster.store, seed=cluster.random.randrange(2**32))
+        storage = NodeStorage.make(cluster.store)
         self.engine = Engine(
             storage,
             NodeConfig(node_id=name, **config),
             self.log,
             SkewedClock(world.clock, ahead_ms),
             world.entropy,
-            twins,
-            twins.elsewhere,
+            cluster,
+            cluster.elsewhere,
         )
         world.prepare(self.engine)
         self.desk = LocalDesk(self.engine)
 
 
-class Twins:
+class SharedStoreCluster:
     """The nodes, and who owns what. Made inside a virtual loop. Implements `durable.runtime.remote_delivery.Courier`."""
 
     def __init__(self, names: Sequence[str] = ("a", "b"), seed: int = 0, loss: float = 0.0, **config: Any) -> None:
@@ -89,12 +89,12 @@ class Twins:
         self.loss = loss
         self.owner: dict[int, str] = {}
         self.epoch: dict[int, int] = {}
-        self.nodes = {name: Twin(self, name, 700 * number, config) for number, name in enumerate(names)}
+        self.nodes = {name: SharedStoreNode(self, name, 700 * number, config) for number, name in enumerate(names)}
         self.desk = RoutedDesk(self)
         world = asyncio.get_running_loop().durable_world  # type: ignore[attr-defined]
         self.client = Client(self.desk, world.entropy, 2**20)
 
-    def node(self, workflow_id: str) -> Twin:
+    def node(self, workflow_id: str) -> SharedStoreNode:
         return self.nodes[self.owner[keys.partition_of(workflow_id)]]
 
     def elsewhere(self, partition: int) -> ClusterError:
@@ -162,14 +162,14 @@ class Twins:
 class RoutedDesk(ByName):
     """Implements `durable.client.desk.Desk` by asking whoever owns the execution, again and again."""
 
-    def __init__(self, twins: Twins) -> None:
-        self._twins = twins
+    def __init__(self, cluster: SharedStoreCluster) -> None:
+        self._cluster = cluster
 
     async def ask(self, request: Any) -> Any:
         if isinstance(request, OfMany):
-            return request.merged([await node.desk.ask(request) for node in self._twins.nodes.values()], {})
+            return request.merged([await node.desk.ask(request) for node in self._cluster.nodes.values()], {})
         if isinstance(request, SendMessage):
-            request = replace(request, key=request.key or self._twins.random.randbytes(8).hex())
+            request = replace(request, key=request.key or self._cluster.random.randbytes(8).hex())
         if not isinstance(request, Wait):
             return await self._ask(request)
         timeout_s = request.timeout_s
@@ -180,8 +180,8 @@ class RoutedDesk(ByName):
 
     async def _ask(self, request: Any) -> Any:
         while True:
-            desk = self._twins.node(request.about).desk
+            desk = self._cluster.node(request.about).desk
             try:
-                return await self._twins.over_network(lambda: desk.ask(request))  # noqa: B023
+                return await self._cluster.over_network(lambda: desk.ask(request))  # noqa: B023
             except (ClusterError, OutcomeUnknown):
                 await asyncio.sleep(0.05)

@@ -1,7 +1,7 @@
 """Towns: several nodes over real sockets, each with an engine and a share of the partitions, on one store in memory.
 
 The one store stands for a journal that is replicated to all of them: a partition that is given to another node is recovered there
-from what was durable. Who owns what is decided by the test (`Town.give`), and nowhere else.
+from what was durable. Who owns what is decided by the test (`SocketCluster.give`), and nowhere else.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ from durable.runtime.local_desk import LocalDesk
 from durable.storage import InMemoryStore
 from durable.storage.log import LocalLog
 from durable.world import SystemClock, SystemEntropy
-from support.rpc_endpoints import Station
+from support.rpc_endpoints import RpcNode
 
 
-class Townsman:
+class SocketNode:
     """One node: an engine, its desk, and the desk of the whole town."""
 
-    def __init__(self, town: Town, name: str, rpc_timeout_s: float) -> None:
+    def __init__(self, cluster: SocketCluster, name: str, rpc_timeout_s: float) -> None:
         self.name = NodeId(name)
-        self.town = town
-        storage = NodeStorage.make(town.store)
-        self.log = LocalLog(town.store)
+        self.cluster = cluster
+        storage = NodeStorage.make(cluster.store)
+        self.log = LocalLog(cluster.store)
         entropy, clock = SystemEntropy(), SystemClock()
         self.engine = Engine(storage, NodeConfig(node_id=name), self.log, clock, entropy, courier=self, elsewhere=self.elsewhere)
         desk = LocalDesk(self.engine)
@@ -47,21 +47,21 @@ class Townsman:
         def copy(workflow_id: str) -> StatusRow | None:
             return storage.final(workflow_id, clock.now_ms())
 
-        self.station = Station(desk, self.owners, copy)
-        self.router = Router(town.ring, me=self.name)
+        self.rpc = RpcNode(desk, self.owners, copy)
+        self.router = Router(cluster.ring, me=self.name)
         self.desk = RemoteDesk(
-            self.router, self.station.client, town.address_of, entropy,
+            self.router, self.rpc.client, cluster.address_of, entropy,
             local=desk, copy=copy, owners=self.owners, rpc_timeout_s=rpc_timeout_s,
         )  # fmt: skip
         self.client = Client(self.desk, entropy, 2**24)
         self.up = True
 
     def elsewhere(self, partition: int) -> ClusterError:
-        owner, epoch = self.town.owners[partition]
-        return NotOwner(partition, owner, epoch) if self.town.tells else NotOwner(partition)
+        owner, epoch = self.cluster.owners[partition]
+        return NotOwner(partition, owner, epoch) if self.cluster.tells else NotOwner(partition)
 
     def owners(self) -> list[Ownership]:
-        return [(partition, owner, epoch) for partition, (owner, epoch) in self.town.owners.items()]
+        return [(partition, owner, epoch) for partition, (owner, epoch) in self.cluster.owners.items()]
 
     async def carry(self, envelope: Envelope) -> Failure | None:
         return await self.desk.carry(envelope)
@@ -70,27 +70,27 @@ class Townsman:
         if self.up:
             self.up = False
             await self.engine.close()
-            await self.station.close()
+            await self.rpc.close()
             self.log.close()
 
 
-class Town:
+class SocketCluster:
     """``tells``: whether a node that is not the owner says who is."""
 
     def __init__(self) -> None:
         self.store = InMemoryStore.open()
         self.ring = PartitionRing()
-        self.nodes: dict[NodeId, Townsman] = {}
+        self.nodes: dict[NodeId, SocketNode] = {}
         self.owners: dict[int, tuple[NodeId, int]] = {}
         self.tells = True
 
-    def __getitem__(self, name: str) -> Townsman:
+    def __getitem__(self, name: str) -> SocketNode:
         return self.nodes[NodeId(name)]
 
     def address_of(self, node: NodeId) -> NodeAddress | None:
-        return self.nodes[node].station.address if node in self.nodes else None
+        return self.nodes[node].rpc.address if node in self.nodes else None
 
-    def owner_of(self, workflow_id: str) -> Townsman:
+    def owner_of(self, workflow_id: str) -> SocketNode:
         return self.nodes[self.owners[keys.partition_of(workflow_id)][0]]
 
     def id_at(self, name: str, count: int = 1) -> list[str]:
@@ -118,21 +118,21 @@ class Town:
     def views(self, without: str = "") -> None:
         """What each says when it is asked who is there; ``without`` one that they have not heard of yet."""
         members = tuple(
-            Member(node.name, node.station.address, MemberStatus.ALIVE if node.up else MemberStatus.DEAD, 0, 1, 0.0)
+            Member(node.name, node.rpc.address, MemberStatus.ALIVE if node.up else MemberStatus.DEAD, 0, 1, 0.0)
             for node in self.nodes.values()
             if node.name != without
         )
         for node in self.nodes.values():
-            node.station.view = encode_view(NodeView(node.name, members, {}, 0))
+            node.rpc.view = encode_view(NodeView(node.name, members, {}, 0))
 
 
 @asynccontextmanager
-async def town(*names: str, rpc_timeout_s: float = 10.0) -> AsyncIterator[Town]:
+async def socket_cluster(*names: str, rpc_timeout_s: float = 10.0) -> AsyncIterator[SocketCluster]:
     """Nodes with these names; each partition is with whom the ring prefers."""
-    made = Town()
+    made = SocketCluster()
     for name in names:
-        made.nodes[NodeId(name)] = Townsman(made, name, rpc_timeout_s)
-        await made[name].station.open()
+        made.nodes[NodeId(name)] = SocketNode(made, name, rpc_timeout_s)
+        await made[name].rpc.open()
         made.ring.add_node(NodeId(name))
     for partition in range(keys.PARTITIONS):
         made.give(partition, Router(made.ring).candidates(partition, 1)[0])
@@ -145,12 +145,14 @@ async def town(*names: str, rpc_timeout_s: float = 10.0) -> AsyncIterator[Town]:
                 await node.stop()
 
 
-def in_town(*names: str, patience_s: float = 30.0, **how: Any) -> Callable[[Callable[[Town], Awaitable[None]]], Callable[[], None]]:
+def in_socket_cluster(
+    *names: str, patience_s: float = 30.0, **how: Any
+) -> Callable[[Callable[[SocketCluster], Awaitable[None]]], Callable[[], None]]:
     """A test that is given a town."""
 
-    def decorate(test: Callable[[Town], Awaitable[None]]) -> Callable[[], None]:
+    def decorate(test: Callable[[SocketCluster], Awaitable[None]]) -> Callable[[], None]:
         async def run() -> None:
-            async with town(*names, **how) as made:
+            async with socket_cluster(*names, **how) as made:
                 await test(made)
 
         def sync() -> None:

@@ -68,21 +68,21 @@ These are the main stops, in the order in which a real run first reaches them. H
         owner ReplicatedLog._committed    Completes the future.
 """
 
-from durable.cluster.replication.disk_rows import PREFIX, ROSTER, applied_index
-from durable.cluster.replication.messages import ZERO, Epoch, Message, Roster, decode, encode
+from durable.cluster.replication.disk_rows import PREFIX, VOTER_SET_PARTITION, applied_index
+from durable.cluster.replication.messages import ZERO, Epoch, Message, VoterSet, decode, encode
 from durable.cluster.replication.node_replicas import ReplicaStatus, Replication
 from durable.cluster.replication.tuning import ReplicationTuning
 
 __all__ = [
     "PREFIX",
-    "ROSTER",
+    "VOTER_SET_PARTITION",
     "ZERO",
     "Epoch",
     "Message",
     "ReplicaStatus",
     "Replication",
     "ReplicationTuning",
-    "Roster",
+    "VoterSet",
     "applied_index",
     "decode",
     "encode",

@@ -24,15 +24,15 @@ from __future__ import annotations
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication.disk_rows import FOUND_KEY, encode_row
-from durable.cluster.replication.messages import Accepted, Members, Proposal, Roster
+from durable.cluster.replication.messages import Accepted, Members, Proposal, VoterSet
 from durable.cluster.replication.shared_state import SharedState
 
 
-class Birth:
+class ClusterBootstrap:
     """One node's part in founding a cluster."""
 
-    def __init__(self, home: SharedState, proposal: Proposal | None, *, witness: bool) -> None:
-        self._home = home
+    def __init__(self, shared: SharedState, proposal: Proposal | None, *, witness: bool) -> None:
+        self._shared = shared
         self._witness = witness
         self._promised = proposal
         """The proposal that this node has accepted. It is on stable storage, or on its way there."""
@@ -42,7 +42,7 @@ class Birth:
         """For each founder that has accepted: whether it is a witness, and its store id at the time."""
         self._mark = 0
         """The mark of the write that stores ``_promised``."""
-        self.decided: Roster | None = None
+        self.decided: VoterSet | None = None
         """The first roster, if this node has created it."""
 
     @property
@@ -52,54 +52,54 @@ class Birth:
 
     def want(self, seeds: tuple[str, ...], founders: tuple[NodeId, ...]) -> None:
         """Start founding a cluster. Membership has reached every seed, and ``founders`` are their names."""
-        self._wanted = Proposal(tuple(sorted(seeds)), tuple(sorted(founders)), self._home.tuning.settings)
+        self._wanted = Proposal(tuple(sorted(seeds)), tuple(sorted(founders)), self._shared.tuning.settings)
         self.beat()
 
     def beat(self) -> None:
         """Called every gossip interval. The first founder asks the nodes that have not accepted yet."""
-        proposal, home = self._wanted, self._home
-        if proposal is None or home.me != proposal.founders[0] or not self._accept(proposal):
+        proposal, shared = self._wanted, self._shared
+        if proposal is None or shared.me != proposal.founders[0] or not self._accept(proposal):
             return
         for node in proposal.founders:
-            if node != home.me and node not in self._accepted:
-                home.send_synced(node, proposal)
+            if node != shared.me and node not in self._accepted:
+                shared.send_synced(node, proposal)
 
     def _accept(self, proposal: Proposal) -> bool:
         if self._promised is None:
             self._promised = proposal
-            self._mark = self._home.persist([(FOUND_KEY, encode_row(proposal))])
+            self._mark = self._shared.persist([(FOUND_KEY, encode_row(proposal))])
         return self._promised == proposal
 
     def on_proposal(self, sender: NodeId, proposal: Proposal) -> None:
         """Accept a proposal only if it matches our own and comes from its first founder."""
-        home = self._home
+        shared = self._shared
         if proposal != self._wanted or sender != proposal.founders[0]:
-            home.dropped["another birth"] += 1
+            shared.dropped["another birth"] += 1
         elif self._accept(proposal):
-            home.send_synced(sender, Accepted(proposal.founders, self._witness, home.stores.get(sender, b"")))
+            shared.send_synced(sender, Accepted(proposal.founders, self._witness, shared.stores.get(sender, b"")))
 
     def on_accepted(self, sender: NodeId, accepted: Accepted) -> None:
-        home = self._home
-        if accepted.asked_by != home.store_id:
-            home.dropped["another birth"] += 1  # this node asked with an earlier disk, which may have founded a cluster
+        shared = self._shared
+        if accepted.asked_by != shared.store_id:
+            shared.dropped["another birth"] += 1  # this node asked with an earlier disk, which may have founded a cluster
         elif self._wanted is not None and accepted.founders == self._wanted.founders and sender in self.founders:
-            self._accepted[sender] = accepted.witness, home.stores.get(sender, b"")
+            self._accepted[sender] = accepted.witness, shared.stores.get(sender, b"")
             self.settle(self._mark)
 
     def settle(self, synced_mark: int) -> None:
         """Create the first roster if all founders have accepted and this node's own acceptance is durable."""
-        proposal, home = self._wanted, self._home
-        if proposal is None or self._promised != proposal or home.me != proposal.founders[0] or synced_mark < self._mark:
+        proposal, shared = self._wanted, self._shared
+        if proposal is None or self._promised != proposal or shared.me != proposal.founders[0] or synced_mark < self._mark:
             return
-        self._accepted = {node: said for node, said in self._accepted.items() if home.stores.get(node) == said[1]}
-        self._accepted[home.me] = self._witness, home.store_id
+        self._accepted = {node: said for node, said in self._accepted.items() if shared.stores.get(node) == said[1]}
+        self._accepted[shared.me] = self._witness, shared.store_id
         if all(node in self._accepted for node in proposal.founders):
-            self.decided = self.first_roster({node: self._accepted[node][1] for node in proposal.founders})
+            self.decided = self.first_voter_set({node: self._accepted[node][1] for node in proposal.founders})
 
-    def first_roster(self, voters: Members) -> Roster:
+    def first_voter_set(self, voters: Members) -> VoterSet:
         """Roster 1, with an id that no other cluster has."""
-        home = self._home
-        cluster_id = home.random.getrandbits(128).to_bytes(16, "big")
-        accepted = self._accepted or {home.me: (self._witness, home.store_id)}
+        shared = self._shared
+        cluster_id = shared.random.getrandbits(128).to_bytes(16, "big")
+        accepted = self._accepted or {shared.me: (self._witness, shared.store_id)}
         witnesses = tuple(node for node in voters if node in accepted and accepted[node][0])
-        return Roster(1, cluster_id, dict(sorted(voters.items())), witnesses, home.tuning.settings)
+        return VoterSet(1, cluster_id, dict(sorted(voters.items())), witnesses, shared.tuning.settings)

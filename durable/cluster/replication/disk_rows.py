@@ -9,11 +9,11 @@ table  key after ``0xffff R``  value
 ``a``  partition               the applied index, written in the same batch as the rows that it covers
 ``l``  partition, index        a log entry
 ``s``  partition               `ReplicaState`: the generation, the promised epoch and the log's epoch
-``r``  (nothing)               `Roster`: the newest decided roster that this node knows
+``r``  (nothing)               `VoterSet`: the newest decided roster that this node knows
 ``f``  (nothing)               the `Proposal` to found a cluster that this node has accepted
 =====  ======================  =======================================================================
 
-An entry is a batch of writes (a msgpack array) or a `Seal` (a map), and its first byte tells which. Unlike Raft's, entries
+An entry is a batch of writes (a msgpack array) or a `ClosingEntry` (a map), and its first byte tells which. Unlike Raft's, entries
 carry no epoch: the whole log belongs to the ``log_epoch`` in its state row. The commit index is not stored. Every applied
 entry is known to be committed, and a commit index that is too low is always safe.
 """
@@ -26,14 +26,14 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from durable.cluster.replication.messages import ZERO, Epoch, Members, Proposal, Roster
+from durable.cluster.replication.messages import ZERO, Epoch, Members, Proposal, VoterSet
 from durable.errors import StoreCorrupted
 from durable.journal.keys import NODE
-from durable.journal.keys import ROSTER_KEY as ROSTER_KEY
+from durable.journal.keys import VOTER_SET_KEY as VOTER_SET_KEY
 from durable.ports import Batch, Write
 
 PREFIX: Final = NODE + b"R"
-ROSTER: Final = 0xFFFE
+VOTER_SET_PARTITION: Final = 0xFFFE
 """The number of the roster's own partition."""
 
 FOUND_KEY: Final = PREFIX + b"f"
@@ -56,22 +56,23 @@ class ReplicaState(Struct, frozen=True, array_like=True):
     """The members of that generation."""
 
 
-class Seal(Struct, frozen=True):
+class ClosingEntry(Struct, frozen=True):
     """The last entry of a generation, which names the next (Raft's configuration entry). The roster's log holds only seals."""
 
     version: int
     members: Members
-    roster: Roster | None = None
+    voter_set: VoterSet | None = msgspec.field(default=None, name="roster")
+    """Set only in the log of the voter set. The stored key is part of the disk format."""
 
 
 _encoder = msgspec.msgpack.Encoder()
-_seal = msgspec.msgpack.Decoder(Seal)
+_closing = msgspec.msgpack.Decoder(ClosingEntry)
 _state = msgspec.msgpack.Decoder(ReplicaState)
-_roster = msgspec.msgpack.Decoder(Roster)
+_voter_set = msgspec.msgpack.Decoder(VoterSet)
 _found = msgspec.msgpack.Decoder(Proposal)
 
 encode_row = _encoder.encode
-"""Encode a `ReplicaState`, `Roster`, `Proposal` or `Seal` for storage."""
+"""Encode a `ReplicaState`, `VoterSet`, `Proposal` or `ClosingEntry` for storage."""
 
 
 def encode_entry(writes: Batch) -> bytes:
@@ -86,13 +87,13 @@ def encode_entry(writes: Batch) -> bytes:
 decode_entry: Callable[[bytes], list[Write]] = msgspec.msgpack.Decoder(list[tuple[bytes, bytes | None]]).decode
 
 
-def is_seal(entry: bytes) -> bool:
-    """Whether an entry is a `Seal`, the only kind that is encoded as a map."""
+def is_closing_entry(entry: bytes) -> bool:
+    """Whether an entry is a `ClosingEntry`, the only kind that is encoded as a map."""
     return entry[0] & 0xF0 == 0x80
 
 
-def decode_seal(entry: bytes) -> Seal:
-    return _seal.decode(entry)
+def decode_closing_entry(entry: bytes) -> ClosingEntry:
+    return _closing.decode(entry)
 
 
 def is_entry(entry: bytes) -> bool:
@@ -102,8 +103,8 @@ def is_entry(entry: bytes) -> bool:
     (True, False, False)
     """
     try:
-        if is_seal(entry):
-            decode_seal(entry)
+        if is_closing_entry(entry):
+            decode_closing_entry(entry)
         else:
             decode_entry(entry)
     except (msgspec.DecodeError, UnicodeDecodeError, IndexError):
@@ -152,15 +153,15 @@ def snapshot_index(get: Callable[[bytes], bytes | None], partition: int, generat
     if state.next_generation or state.generation != generation:
         return None
     entry = get(log_key(partition, applied))
-    behind_seal = entry is not None and is_seal(entry) and decode_seal(entry).version > generation
-    return applied - 1 if behind_seal else applied
+    after_closing_entry = entry is not None and is_closing_entry(entry) and decode_closing_entry(entry).version > generation
+    return applied - 1 if after_closing_entry else applied
 
 
 class Loaded:
     """The replication state that a node reads from its store at startup. The dictionaries are keyed by partition."""
 
     def __init__(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        self.roster: Roster | None = None
+        self.voter_set: VoterSet | None = None
         self.found: Proposal | None = None
         self.states: dict[int, ReplicaState] = {}
         self.applied: dict[int, int] = {}
@@ -181,6 +182,6 @@ class Loaded:
         elif table == b"a":
             self.applied[partition] = int.from_bytes(value, "big")
         elif table == b"r":
-            self.roster = _roster.decode(value)
+            self.voter_set = _voter_set.decode(value)
         elif table == b"f":
             self.found = _found.decode(value)

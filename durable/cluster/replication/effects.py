@@ -34,7 +34,7 @@ from msgspec import Struct
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication.disk_rows import snapshot_index
-from durable.cluster.replication.messages import Epoch, Message, Roster, SnapshotPiece
+from durable.cluster.replication.messages import Epoch, Message, SnapshotPiece, VoterSet
 from durable.ports import Batch, Write
 
 
@@ -124,10 +124,10 @@ class ReadConfirmed(Struct):
     round: int
 
 
-class RosterChanged(Struct):
+class VoterSetChanged(Struct):
     """A roster was decided."""
 
-    roster: Roster
+    voter_set: VoterSet
 
 
 class Kept(Struct):
@@ -152,7 +152,7 @@ Effect: TypeAlias = (
     | Owned
     | Lost
     | ReadConfirmed
-    | RosterChanged
+    | VoterSetChanged
     | Kept
 )
 

@@ -82,37 +82,37 @@ class Election:
 
     def owner_seems_gone(self) -> bool:
         """Whether there is nobody to follow: no node was promised, or it is dead or silent, or it is this node and has given up."""
-        replica, home = self.replica, self.replica.home
-        if replica.promised[1] == home.me:
+        replica, shared = self.replica, self.replica.shared
+        if replica.promised[1] == shared.me:
             return self.stage < Stage.PREPARING
-        silent_s = home.now - home.quiet.last_heard(replica)
-        return not home.is_live(replica.promised[1]) or silent_s > doubled(self.vain - 1) * home.tuning.owner_timeout_s
+        silent_s = shared.now - shared.quiet.last_heard(replica)
+        return not shared.is_live(replica.promised[1]) or silent_s > doubled(self.vain - 1) * shared.tuning.owner_timeout_s
 
     def has_owner(self, node: NodeId) -> None:
         """Adjust the back-off, now that this replica has adopted the log of ``node``."""
         if node == self.replica.preferred():
             self.backoff = 0
-        elif node == self.replica.home.me:
+        elif node == self.replica.shared.me:
             self.backoff = max(self.backoff, self.vain - 1)
         self.vain = 0
 
     def may_campaign(self) -> bool:
-        replica, home = self.replica, self.replica.home
-        if not home.electable or home.me in home.witnesses or replica.owner is not None:
+        replica, shared = self.replica, self.replica.shared
+        if not shared.electable or shared.me in shared.witnesses or replica.owner is not None:
             return False
         return replica.may_vote()
 
     def consider(self) -> None:
         """Called on every short beat. Start a pre-vote if one is due, or give up a candidacy that has timed out."""
-        home = self.replica.home
+        shared = self.replica.shared
         if self.stage:
-            if home.now >= self.give_up_at:
+            if shared.now >= self.give_up_at:
                 self._fail()
         elif not self.may_campaign() or not self.owner_seems_gone():
             self.due_at = None
         elif self.due_at is None:
-            self.due_at = home.now + self._place() * home.tuning.stagger_s * doubled(self.backoff)
-        if self.due_at is not None and home.now >= self.due_at and not self.stage:
+            self.due_at = shared.now + self._place() * shared.tuning.stagger_s * doubled(self.backoff)
+        if self.due_at is not None and shared.now >= self.due_at and not self.stage:
             self.ask()
 
     def inquire(self) -> None:
@@ -121,19 +121,19 @@ class Election:
         A replica that may not campaign still sends a PreVote when its owner is silent, because the reply may show that its
         copy is no longer needed. That includes a member whose disk was replaced, which nobody would tell otherwise.
         """
-        replica, home = self.replica, self.replica.home
-        if home.me in replica.members and not self.may_campaign() and self.owner_seems_gone():
+        replica, shared = self.replica, self.replica.shared
+        if shared.me in replica.members and not self.may_campaign() and self.owner_seems_gone():
             self._send(PreVote(replica.partition, replica.generation, 0))
-        for node in replica.order if self.stage is Stage.PREPARING and home.me in self.promises else ():
+        for node in replica.order if self.stage is Stage.PREPARING and shared.me in self.promises else ():
             if node not in self.promises:
-                home.send(node, Prepare(replica.partition, replica.generation, self.epoch))
+                shared.send(node, Prepare(replica.partition, replica.generation, self.epoch))
 
     def _place(self) -> int:
-        home, place = self.replica.home, 0
+        shared, place = self.replica.shared, 0
         for node in self.replica.order:
-            if node == home.me:
+            if node == shared.me:
                 break
-            if home.may_own(node):
+            if shared.may_own(node):
                 place += 1
         return place
 
@@ -145,47 +145,47 @@ class Election:
 
     def _fail(self) -> None:
         """Give up, and retry after a random delay so that the same candidates do not collide again."""
-        replica, home = self.replica, self.replica.home
-        home.quiet.stir(replica)
+        replica, shared = self.replica, self.replica.shared
+        shared.quiet.stir(replica)
         self.stop()
         if replica.transfer is not None and replica.transfer.kind is Kind.CANDIDATE:
             replica.transfer = None
-        self.due_at = home.now + (1 + doubled(self.vain - 1) * home.random.random()) * home.tuning.gossip_interval_s
+        self.due_at = shared.now + (1 + doubled(self.vain - 1) * shared.random.random()) * shared.tuning.gossip_interval_s
 
     def _start(self, stage: Stage) -> None:
-        home = self.replica.home
-        home.quiet.stir(self.replica)
+        shared = self.replica.shared
+        shared.quiet.stir(self.replica)
         self.stage = stage
         self.due_at = None
         self.wait_on()
 
     def wait_on(self) -> None:
         """Extend the deadline. Called on any progress, so that a long log or snapshot can take as long as it needs."""
-        home, failures = self.replica.home, self.vain - 1 if self.stage is Stage.PREPARING else 0
-        self.give_up_at = home.now + PATIENCE_INTERVALS * doubled(failures) * home.tuning.gossip_interval_s
+        shared, failures = self.replica.shared, self.vain - 1 if self.stage is Stage.PREPARING else 0
+        self.give_up_at = shared.now + PATIENCE_INTERVALS * doubled(failures) * shared.tuning.gossip_interval_s
 
     # The pre-vote
 
     def ask(self) -> None:
         """Start a pre-vote: ask whether a majority would promise."""
-        replica, home = self.replica, self.replica.home
+        replica, shared = self.replica, self.replica.shared
         self._start(Stage.ASKING)
-        self.round = home.random.getrandbits(32)
-        self.granted = {home.me}
+        self.round = shared.random.getrandbits(32)
+        self.granted = {shared.me}
         self._send(PreVote(replica.partition, replica.generation, self.round))
         self._count_granted()
 
     def on_pre_vote(self, sender: NodeId, vote: PreVote) -> None:
         replica = self.replica
         if vote.generation > replica.known_generation:
-            replica.home.send(sender, Behind(replica.partition, vote.generation, ZERO))  # we never got that generation's base
+            replica.shared.send(sender, Behind(replica.partition, vote.generation, ZERO))  # we never got that generation's base
             return
         if replica.is_past(sender, vote.generation) or not replica.may_vote() or not replica.is_member(sender):
             return
         gone = self.owner_seems_gone() or sender == replica.promised[1]
         granted = vote.generation == replica.generation and replica.owner is None and gone
         answer = PreVoted(replica.partition, replica.generation, vote.round, granted, max(replica.promised, self.seen))
-        replica.home.send(sender, answer)
+        replica.shared.send(sender, answer)
 
     def on_pre_voted(self, sender: NodeId, vote: PreVoted) -> None:
         if self.stage is not Stage.ASKING or vote.round != self.round or vote.generation != self.replica.generation:
@@ -205,17 +205,17 @@ class Election:
 
     def campaign(self) -> None:
         """Choose an epoch above any seen so far, make it durable, and ask for promises."""
-        replica, home = self.replica, self.replica.home
+        replica, shared = self.replica, self.replica.shared
         if not self.may_campaign():
             return
-        epoch = (max(replica.promised[0], self.seen[0]) + 1, home.me)
+        epoch = (max(replica.promised[0], self.seen[0]) + 1, shared.me)
         replica.promise(epoch, "campaigns itself")
         self._start(Stage.PREPARING)
         self.epoch = epoch
-        home.when_synced(replica, epoch, PROMISED)
+        shared.when_synced(replica, epoch, PROMISED)
         for node in replica.order:
-            if node != home.me:
-                home.send_synced(node, Prepare(replica.partition, replica.generation, epoch))
+            if node != shared.me:
+                shared.send_synced(node, Prepare(replica.partition, replica.generation, epoch))
 
     def own_promise(self, epoch: Epoch) -> None:
         """Count this node's own promise, which has reached stable storage."""
@@ -223,7 +223,7 @@ class Election:
         if self.stage is Stage.PREPARING and epoch == self.epoch == replica.promised:
             log = replica.log
             promise = Promise(replica.partition, replica.generation, epoch, replica.log_epoch, log.last, replica.commit)
-            self.on_promise(replica.home.me, promise)
+            self.on_promise(replica.shared.me, promise)
 
     def on_promise(self, sender: NodeId, promise: Promise) -> None:
         replica = self.replica
@@ -232,12 +232,12 @@ class Election:
         if not replica.is_member(sender):
             return
         self.promises[sender] = promise
-        if replica.home.me in self.promises and len(self.promises) >= replica.quorum():
+        if replica.shared.me in self.promises and len(self.promises) >= replica.quorum():
             self._choose()
 
     def best(self) -> NodeId:
         """Return the voter with the best log. This node wins ties."""
-        replica, me = self.replica, self.replica.home.me
+        replica, me = self.replica, self.replica.shared.me
         best = me
         for node in replica.order:
             if node in self.promises and replica.rank(self.promises[node]) > replica.rank(self.promises[best]):
@@ -246,7 +246,7 @@ class Election:
 
     def _choose(self) -> None:
         replica, best = self.replica, self.best()
-        if best == replica.home.me:
+        if best == replica.shared.me:
             replica.adopt(self.epoch)
             replica.save()
             self.win()
@@ -258,7 +258,7 @@ class Election:
     def win(self) -> None:
         """Become the owner, and tell the others to adopt this log. It is the best one, and already belongs to the new epoch."""
         replica, epoch = self.replica, self.epoch
-        replica.home.quiet.stir(replica)
+        replica.shared.quiet.stir(replica)
         self.stop()
         replica.owner = replica.owner_class(replica, epoch)
         replica.owner.begin()
@@ -282,7 +282,7 @@ class Election:
             self.campaign()
 
     def _send(self, message: PreVote) -> None:
-        home = self.replica.home
+        shared = self.replica.shared
         for node in self.replica.order:
-            if node != home.me:
-                home.send(node, message)
+            if node != shared.me:
+                shared.send(node, message)

@@ -17,7 +17,7 @@ Promise, Ack and DigestAnswer are sent only once the state that they report is o
 from __future__ import annotations
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.disk_rows import ROSTER, is_entry
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION, is_entry
 from durable.cluster.replication.log_transfer import Kind, Transfer
 from durable.cluster.replication.messages import (
     ZERO,
@@ -25,8 +25,8 @@ from durable.cluster.replication.messages import (
     Base,
     BaseHeld,
     Behind,
-    DigestLine,
     Epoch,
+    HeartbeatLine,
     LineAnswer,
     Members,
     Piece,
@@ -54,25 +54,25 @@ def on_prepare(replica: Replica, sender: NodeId, prepare: Prepare) -> None:
             replica.promise(epoch, f"{sender} campaigns for epoch {epoch[0]}")
         last, commit = replica.log.last, replica.commit
         promise = Promise(replica.partition, replica.generation, epoch, replica.log_epoch, last, commit)
-        replica.home.send_synced(sender, promise)
+        replica.shared.send_synced(sender, promise)
 
 
 def on_sync(replica: Replica, sender: NodeId, sync: Sync) -> None:
     epoch = sync.epoch
-    if epoch[1] != sender or replica.home.suspect or replica.is_past(sender, sync.generation) or not replica.believes(epoch):
+    if epoch[1] != sender or replica.shared.suspect or replica.is_past(sender, sync.generation) or not replica.believes(epoch):
         return
-    if replica.partition == ROSTER and sync.generation > replica.generation:
+    if replica.partition == VOTER_SET_PARTITION and sync.generation > replica.generation:
         return  # that generation's base is the roster itself, which arrives as RosterNews
     if not replica.accepts(epoch):
         refuse(replica, sender, sync.generation, epoch)
         return
     if epoch > replica.promised:
         replica.promise(epoch, f"{sender} owns epoch {epoch[0]}")
-    replica.heard_at = replica.home.now
+    replica.heard_at = replica.shared.now
     transfer = replica.transfer
     if sync.generation == replica.generation and replica.adopted(epoch):
         replica.ack_due = True
-        replica.home.dirty[replica.partition] = replica
+        replica.shared.dirty[replica.partition] = replica
     elif transfer is None or transfer.is_base or (transfer.generation, transfer.epoch) != (sync.generation, epoch):
         Transfer(replica, Kind.SYNC, sender, sync.generation, sync.members, epoch, sync.floor).begin()
 
@@ -81,31 +81,31 @@ def on_append(replica: Replica, sender: NodeId, append: Append) -> None:
     epoch = append.epoch
     if append.generation != replica.generation or replica.next_generation or epoch[1] != sender:
         if not replica.is_past(sender, append.generation) and epoch[1] == sender:
-            replica.home.send(sender, Behind(replica.partition, append.generation, epoch))
+            replica.shared.send(sender, Behind(replica.partition, append.generation, epoch))
         return
     if not replica.accepts(epoch):
-        replica.home.dropped["append of an older epoch"] += 1
+        replica.shared.dropped["append of an older epoch"] += 1
         refuse(replica, sender, append.generation, epoch)
     elif not replica.fits(epoch, append.prev):
         if replica.transfer is None:
-            replica.home.send(sender, Behind(replica.partition, append.generation, epoch))
+            replica.shared.send(sender, Behind(replica.partition, append.generation, epoch))
     elif not all(map(is_entry, append.entries)):
-        replica.home.dropped["no entry"] += 1
-    elif not replica.home.suspect:
+        replica.shared.dropped["no entry"] += 1
+    elif not replica.shared.suspect:
         take_entries(replica, append.prev, append.entries, append.commit)
 
 
 def take_entries(replica: Replica, prev: int, entries: list[bytes], commit: int) -> None:
     """Append those of the owner's entries that are new. If they would leave a gap, catch up instead."""
-    home, last = replica.home, replica.log.last
-    replica.heard_at = home.now
+    shared, last = replica.shared, replica.log.last
+    replica.heard_at = shared.now
     if prev > last:
         catch_up(replica, prev + len(entries))
         return
     if prev + len(entries) > last:
         replica.extend(entries[last - prev :] if prev < last else entries)
     replica.ack_due = True
-    home.dirty[replica.partition] = replica
+    shared.dirty[replica.partition] = replica
     replica.advance(commit)
 
 
@@ -116,14 +116,14 @@ def catch_up(replica: Replica, last: int) -> None:
         Transfer(replica, Kind.CATCH_UP, epoch[1], replica.generation, replica.members, epoch, last).begin()
 
 
-def on_row(replica: Replica | None, sender: NodeId, row: DigestLine) -> LineAnswer:
+def on_row(replica: Replica | None, sender: NodeId, row: HeartbeatLine) -> LineAnswer:
     """Handle one line of an owner's digest, and return the answer."""
     partition, generation, epoch, last, commit = row
     if replica is None:
         return partition, 0, ZERO, ZERO, 0
     if generation == replica.known_generation and epoch == replica.promised and epoch[1] == sender:
-        replica.heard_at = replica.home.now
-        if replica.adopted(epoch) and not replica.next_generation and not replica.home.suspect:
+        replica.heard_at = replica.shared.now
+        if replica.adopted(epoch) and not replica.next_generation and not replica.shared.suspect:
             replica.advance(commit)
             if last > replica.log.last:
                 catch_up(replica, last)
@@ -132,17 +132,17 @@ def on_row(replica: Replica | None, sender: NodeId, row: DigestLine) -> LineAnsw
     return partition, replica.known_generation, replica.promised, replica.log_epoch, replica.log.last
 
 
-def matches_line(replica: Replica, row: DigestLine) -> bool:
+def matches_line(replica: Replica, row: HeartbeatLine) -> bool:
     """Whether a digest line matches this replica's state exactly."""
     _, generation, epoch, last, commit = row
     here = (replica.known_generation, replica.promised, replica.log_epoch, replica.log.last, replica.commit)
-    return here == (generation, epoch, epoch, last, commit) and not replica.next_generation and not replica.home.suspect
+    return here == (generation, epoch, epoch, last, commit) and not replica.next_generation and not replica.shared.suspect
 
 
 def on_piece(replica: Replica, sender: NodeId, piece: Piece | SnapshotPiece) -> None:
     transfer = replica.transfer
     if transfer is None or not transfer.matches(sender, piece):
-        replica.home.dropped["piece nobody waits for"] += 1
+        replica.shared.dropped["piece nobody waits for"] += 1
     elif isinstance(piece, Piece):
         transfer.on_piece(piece)
     else:
@@ -151,17 +151,17 @@ def on_piece(replica: Replica, sender: NodeId, piece: Piece | SnapshotPiece) -> 
 
 def on_base(replica: Replica, sender: NodeId, base: Base) -> None:
     """R8. Handle the news that the generation before ``base.generation`` was sealed: confirm our copy, or fetch one."""
-    home = replica.home
-    if home.suspect:
+    shared = replica.shared
+    if shared.suspect:
         return
     if replica.is_past(sender, base.generation):
         return  # no `BaseHeld`: the sender must ask the members of the later generation, which `is_past` has named
     if replica.known_generation == base.generation:
         if replica.may_vote():  # R7: a disk that has lost data must not answer for the member
-            home.send_synced(sender, BaseHeld(replica.partition, base.generation))
+            shared.send_synced(sender, BaseHeld(replica.partition, base.generation))
         return
     transfer = replica.transfer
-    if base.members.get(home.me) != home.store_id or not base.held or replica.partition == ROSTER:
+    if base.members.get(shared.me) != shared.store_id or not base.held or replica.partition == VOTER_SET_PARTITION:
         return
     if not replica.believes(max(base.promised, base.log_epoch)):
         return
@@ -175,14 +175,14 @@ def on_superseded(replica: Replica, sender: NodeId, news: Superseded) -> None:
         return
     replica.superseded = news.generation
     replica.step_down(f"the partition has moved to the replica set of roster {news.generation}")
-    if news.members.get(replica.home.me) != replica.home.store_id:
+    if news.members.get(replica.shared.me) != replica.shared.store_id:
         watch_move(replica, news.generation, news.members)
 
 
 def watch_move(replica: Replica, generation: int, members: Members) -> None:
-    replica.home.quiet.stir(replica)
+    replica.shared.quiet.stir(replica)
     replica.move = Move(replica, generation, members, 0, hand_over=False, held=False)
 
 
 def refuse(replica: Replica, sender: NodeId, generation: int, epoch: Epoch) -> None:
-    replica.home.send(sender, Refused(replica.partition, generation, epoch, replica.promised))
+    replica.shared.send(sender, Refused(replica.partition, generation, epoch, replica.promised))

@@ -9,12 +9,12 @@ from zlib import crc32
 
 import msgspec
 
-from durable.cluster.replication.messages import DigestLine
+from durable.cluster.replication.messages import HeartbeatLine
 
 _encode = msgspec.msgpack.Encoder().encode
 
 
-def checksum(row: DigestLine) -> int:
+def checksum(row: HeartbeatLine) -> int:
     """A checksum of the line that is the same on every machine."""
     return crc32(_encode(row))
 

@@ -21,47 +21,47 @@ from collections.abc import Iterable
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication import follower
 from durable.cluster.replication.heartbeat_summaries import Lines, checksum
-from durable.cluster.replication.messages import Digest, DigestAnswer, DigestLine
+from durable.cluster.replication.messages import Heartbeat, HeartbeatAnswer, HeartbeatLine
 from durable.cluster.replication.replica import Replica
 from durable.cluster.replication.shared_state import SharedState
 
 
-class Digests:
+class Heartbeats:
     """Sends one node's digests, and answers those of its peers."""
 
-    def __init__(self, home: SharedState, replicas: dict[int, Replica]) -> None:
-        self._home = home
+    def __init__(self, shared: SharedState, replicas: dict[int, Replica]) -> None:
+        self._shared = shared
         self._replicas = replicas
 
     # Silent peers
 
     def miss_owners(self) -> None:
         """Called on every short beat. Wake the replicas whose owner has stopped sending digests."""
-        quiet, home = self._home.quiet, self._home
+        quiet, shared = self._shared.quiet, self._shared
         for node, lines in quiet.heard.items():
-            if home.now - lines.at > home.tuning.owner_timeout_s:
+            if shared.now - lines.at > shared.tuning.owner_timeout_s:
                 quiet.forget_heard(node, self._replicas)
 
     def miss_copies(self) -> None:
         """Called every gossip interval. A follower that has stopped answering must be sent every line again."""
-        quiet, home = self._home.quiet, self._home
+        quiet, shared = self._shared.quiet, self._shared
         for node, lines in quiet.said.items():
-            if home.now - lines.at > home.tuning.owner_timeout_s:
+            if shared.now - lines.at > shared.tuning.owner_timeout_s:
                 quiet.forget_said(node, self._replicas)
 
     # As owner
 
     def send(self, peers: Iterable[NodeId]) -> None:
         """Send a digest to each of ``peers``, and to any other node for which there is a line."""
-        rows: dict[NodeId, list[DigestLine]] = {node: [] for node in peers}
+        rows: dict[NodeId, list[HeartbeatLine]] = {node: [] for node in peers}
         self._list(rows)
         for node, mine in rows.items():
             self._send(node, mine)
 
-    def _list(self, rows: dict[NodeId, list[DigestLine]], only: NodeId | None = None) -> None:
+    def _list(self, rows: dict[NodeId, list[HeartbeatLine]], only: NodeId | None = None) -> None:
         """Add to ``rows`` the lines that each peer does not know yet."""
-        said = self._home.quiet.said
-        for partition, replica in self._home.quiet.restless.items():
+        said = self._shared.quiet.said
+        for partition, replica in self._shared.quiet.restless.items():
             owner = replica.owner
             if owner is None:
                 continue
@@ -72,43 +72,43 @@ class Digests:
                     peer.listed = listed
                     rows.setdefault(node, []).append(row)
 
-    def _send(self, node: NodeId, rows: list[DigestLine]) -> None:
-        lines = self._home.quiet.said.get(node)
-        self._home.send(node, Digest(rows, len(lines.rows), lines.total) if lines is not None else Digest(rows))
+    def _send(self, node: NodeId, rows: list[HeartbeatLine]) -> None:
+        lines = self._shared.quiet.said.get(node)
+        self._shared.send(node, Heartbeat(rows, len(lines.rows), lines.total) if lines is not None else Heartbeat(rows))
 
-    def on_answer(self, sender: NodeId, answer: DigestAnswer) -> None:
-        quiet = self._home.quiet
+    def on_answer(self, sender: NodeId, answer: HeartbeatAnswer) -> None:
+        quiet = self._shared.quiet
         if not answer.known:
             quiet.forget_said(sender, self._replicas)
         elif sender in quiet.said:
-            quiet.said[sender].at = self._home.now
+            quiet.said[sender].at = self._shared.now
         for row in answer.rows:
             replica = self._replicas.get(row[0])
             if replica is not None and replica.owner is not None:
                 replica.owner.on_answer(sender, row)
         if not answer.known:
-            rows: dict[NodeId, list[DigestLine]] = {sender: []}
+            rows: dict[NodeId, list[HeartbeatLine]] = {sender: []}
             self._list(rows, sender)
             self._send(sender, rows[sender])
 
     # As follower
 
-    def on_digest(self, sender: NodeId, digest: Digest) -> None:
-        quiet = self._home.quiet
+    def on_heartbeat(self, sender: NodeId, heartbeat: Heartbeat) -> None:
+        quiet = self._shared.quiet
         lines = quiet.heard.setdefault(sender, Lines())
-        for partition in [row[0] for row in digest.rows if row[0] in lines.rows]:
+        for partition in [row[0] for row in heartbeat.rows if row[0] in lines.rows]:
             quiet.stir(self._replicas[partition])
-        known = (digest.quiet, digest.total) == (len(lines.rows), lines.total)
+        known = (heartbeat.quiet, heartbeat.total) == (len(lines.rows), lines.total)
         if not known:
             quiet.forget_heard(sender, self._replicas)
-            if digest.quiet and not self._home.suspect:
-                self._home.send(sender, DigestAnswer([], False))
-        lines.at = self._home.now
+            if heartbeat.quiet and not self._shared.suspect:
+                self._shared.send(sender, HeartbeatAnswer([], False))
+        lines.at = self._shared.now
         answers = []
-        for row in digest.rows:
+        for row in heartbeat.rows:
             replica = self._replicas.get(row[0])
             answers.append(follower.on_row(replica, sender, row))
             if replica is not None and follower.matches_line(replica, row):
                 lines.put(row[0], checksum(row))
-        if (answers or (digest.quiet and known)) and not self._home.suspect:
-            self._home.send_synced(sender, DigestAnswer(answers, True))
+        if (answers or (heartbeat.quiet and known)) and not self._shared.suspect:
+            self._shared.send_synced(sender, HeartbeatAnswer(answers, True))

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.disk_rows import ROSTER
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION
 
 if TYPE_CHECKING:
     from durable.cluster.replication.node_replicas import Replication
@@ -47,24 +47,24 @@ def of_owned(core: Replication, now: float) -> list[Progress]:
 
 def adrift(core: Replication, now: float) -> list[int]:
     """Return the partitions whose copy on this node was complete once, and is not kept up to date."""
-    ready = [replica for partition, replica in core.replicas.items() if replica.ready and partition != ROSTER]
-    return sorted(replica.partition for replica in ready if replica.is_member(core.home.me) and not _follows(replica, now))
+    ready = [replica for partition, replica in core.replicas.items() if replica.ready and partition != VOTER_SET_PARTITION]
+    return sorted(replica.partition for replica in ready if replica.is_member(core.shared.me) and not _follows(replica, now))
 
 
 def being_copied(core: Replication) -> int:
     """Count the partitions that this node owns and is still copying to new members."""
-    owners = [replica.owner for replica in core.home.quiet.restless.values() if replica.owner is not None]
+    owners = [replica.owner for replica in core.shared.quiet.restless.values() if replica.owner is not None]
     return sum(bool(owner.learners) and not owner.copies_made(owner.learners) for owner in owners)
 
 
 def _progress(owner: Owner, now: float) -> Progress:
-    replica, home = owner.replica, owner.replica.home
+    replica, shared = owner.replica, owner.replica.shared
     whole, lagging = 1, {}
     for node, peer in owner.peers.items():
-        if node not in replica.members or not home.is_live(node):
+        if node not in replica.members or not shared.is_live(node):
             continue
         lag_s = now - min(owner.heard(node, peer), peer.goal_at if peer.match < peer.goal else now)
-        if replica.is_member(node) and owner.follows(peer) and lag_s <= LATE_INTERVALS * home.tuning.gossip_interval_s:
+        if replica.is_member(node) and owner.follows(peer) and lag_s <= LATE_INTERVALS * shared.tuning.gossip_interval_s:
             whole += 1
         else:
             lagging[node] = max(0.0, lag_s)
@@ -72,10 +72,10 @@ def _progress(owner: Owner, now: float) -> Progress:
 
 
 def _follows(replica: Replica, now: float) -> bool:
-    home, owner = replica.home, replica.promised[1]
+    shared, owner = replica.shared, replica.promised[1]
     if replica.next_generation:
         return True  # the partition has moved on, and this copy is about to be deleted
     if replica.owner is not None:
         return _progress(replica.owner, now).has_majority
-    is_heard = owner in home.stores and now - home.quiet.last_heard(replica) <= LATE_INTERVALS * home.tuning.gossip_interval_s
-    return is_heard and owner != home.me and replica.adopted(replica.promised) and replica.transfer is None
+    is_heard = owner in shared.stores and now - shared.quiet.last_heard(replica) <= LATE_INTERVALS * shared.tuning.gossip_interval_s
+    return is_heard and owner != shared.me and replica.adopted(replica.promised) and replica.transfer is None

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from durable.cluster.replication.disk_rows import is_seal
+from durable.cluster.replication.disk_rows import is_closing_entry
 
 
 class LogTail:
@@ -74,6 +74,6 @@ class LogTail:
         self.extend(entries)
 
     @property
-    def sealed(self) -> bool:
+    def closed(self) -> bool:
         """Whether the last entry is a seal. (Any earlier seal belongs to an older generation.)"""
-        return bool(self.entries) and is_seal(self.entries[-1])
+        return bool(self.entries) and is_closing_entry(self.entries[-1])

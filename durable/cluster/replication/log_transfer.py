@@ -30,7 +30,7 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.disk_rows import ROSTER, applied_row, is_entry, log_key, log_prefix
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION, applied_row, is_entry, log_key, log_prefix
 from durable.cluster.replication.effects import SendSnapshot
 from durable.cluster.replication.log_tail import LogTail
 from durable.cluster.replication.messages import ZERO, BaseHeld, Epoch, Fetch, Members, Piece, Refused, SnapshotPiece
@@ -102,7 +102,7 @@ class Transfer:
         """How many retries there have been since the last piece arrived."""
         self.restarts = 0
         """How many times a snapshot has had to start over."""
-        self.heard_at = replica.home.now
+        self.heard_at = replica.shared.now
         """When the last piece arrived, or the request was last repeated."""
 
     @property
@@ -111,14 +111,14 @@ class Transfer:
 
     def begin(self) -> None:
         """Ask for the first piece, or finish at once if there is nothing to fetch."""
-        self.replica.home.quiet.stir(self.replica)
+        self.replica.shared.quiet.stir(self.replica)
         self.replica.transfer = self
         self._go_on()
 
     def is_overdue(self) -> bool:
         """Whether the transfer has stalled. The timeout doubles with each restart, or a slow link would never finish."""
-        home = self.replica.home
-        return home.now - self.heard_at > doubled(self.restarts) * home.tuning.gossip_interval_s
+        shared = self.replica.shared
+        return shared.now - self.heard_at > doubled(self.restarts) * shared.tuning.gossip_interval_s
 
     def again(self) -> None:
         """Retry a stalled transfer."""
@@ -126,7 +126,7 @@ class Transfer:
             self.rows, self.number, self.bytes = None, 0, 0
             self.restarts += 1
         self.tries += 1
-        self.heard_at = self.replica.home.now
+        self.heard_at = self.replica.shared.now
         self._ask()
 
     def _let_go(self) -> None:
@@ -136,29 +136,29 @@ class Transfer:
 
     def _has_room(self) -> bool:
         """Enforce the memory limit. Returns False if this transfer had to discard its data, or is too large even on its own."""
-        home = self.replica.home
-        under_way = [replica.transfer for replica in home.quiet.restless.values() if replica.transfer is not None]
-        excess = sum([transfer.bytes for transfer in under_way]) - home.tuning.snapshot_bytes_max
+        shared = self.replica.shared
+        under_way = [replica.transfer for replica in shared.quiet.restless.values() if replica.transfer is not None]
+        excess = sum([transfer.bytes for transfer in under_way]) - shared.tuning.snapshot_bytes_max
         if excess <= 0:
             return True
-        if self.bytes > home.tuning.snapshot_bytes_max:
-            home.dropped["transfer too large"] += 1
+        if self.bytes > shared.tuning.snapshot_bytes_max:
+            shared.dropped["transfer too large"] += 1
             self.replica.transfer = None
             return False
         for transfer in sorted(under_way, key=lambda transfer: transfer.bytes):
             if excess > 0 and transfer.bytes:
                 excess -= transfer.bytes
-                home.dropped["transfer put off"] += 1
+                shared.dropped["transfer put off"] += 1
                 transfer._let_go()
         return self.bytes > 0
 
     def _hear(self) -> None:
-        self.heard_at, self.tries = self.replica.home.now, 0
+        self.heard_at, self.tries = self.replica.shared.now, 0
         if self.kind is Kind.CANDIDATE:
             self.replica.election.wait_on()
 
     def _ask(self) -> None:
-        self.replica.home.send(self.source, Fetch(self.replica.partition, self.generation, self.log_epoch, self.end + 1))
+        self.replica.shared.send(self.source, Fetch(self.replica.partition, self.generation, self.log_epoch, self.end + 1))
 
     def _go_on(self) -> None:
         if self.replica.is_whole(self):
@@ -173,7 +173,7 @@ class Transfer:
         if self.number or piece.start != self.end + 1 or not piece.entries:
             return  # a stale reply; in the middle of a snapshot, it could end the transfer with only half the rows
         if not all(map(is_entry, piece.entries)):
-            self.replica.home.dropped["no entry"] += 1
+            self.replica.shared.dropped["no entry"] += 1
             return
         self.entries += piece.entries
         self.end += len(piece.entries)
@@ -229,16 +229,16 @@ class Transfer:
             self._skip_committed()
             replica.step_down("the partition has moved on")
             replica.promised = max(replica.promised, self.epoch)
-        replica.heard_at = replica.home.now
+        replica.heard_at = replica.shared.now
         self._swap()
         replica.advance(self.commit)
         if self.kind is Kind.CANDIDATE:
             replica.election.win()
         elif self.is_base:
-            replica.home.send_synced(self.source, BaseHeld(replica.partition, replica.generation))
+            replica.shared.send_synced(self.source, BaseHeld(replica.partition, replica.generation))
         else:
             replica.ack_due = True
-            replica.home.dirty[replica.partition] = replica
+            replica.shared.dirty[replica.partition] = replica
 
     def _is_news(self) -> bool:
         """Skip the entries that Appends have delivered meanwhile, and return whether anything is left.
@@ -273,19 +273,19 @@ class Transfer:
             rows: list[Write] = [*self.rows, applied_row(partition, index)]
             rows += [(log_key(partition, index + 1 + place), entry) for place, entry in enumerate(self.entries)]
             clear = (partition.to_bytes(2, "big"), log_prefix(partition))
-            replica.home.install(partition, index, clear, [*rows, replica.state_row()])
+            replica.shared.install(partition, index, clear, [*rows, replica.state_row()])
             return
         writes: list[Write] = [(log_key(partition, index), None) for index in range(self.start, log.last + 1)]
         writes += [(log_key(partition, self.start + place), entry) for place, entry in enumerate(self.entries)]
         log.replace_after(self.start - 1, self.entries)
         replica.adopt(epoch)
-        replica.home.persist([*writes, replica.state_row()])
+        replica.shared.persist([*writes, replica.state_row()])
 
 
 def serve(replica: Replica, sender: NodeId, fetch: Fetch) -> None:
     """Answer a Fetch, if this is the log that it asks for and no newer epoch has been promised in the meantime."""
-    home, log, epoch = replica.home, replica.log, fetch.epoch
-    if home.suspect:
+    shared, log, epoch = replica.shared, replica.log, fetch.epoch
+    if shared.suspect:
         return
     if epoch == ZERO:
         if replica.move is None or not replica.move.holds(fetch.generation):
@@ -295,17 +295,17 @@ def serve(replica: Replica, sender: NodeId, fetch: Fetch) -> None:
     elif replica.may_give_whole(sender, epoch):
         pass
     elif not replica.accepts(epoch):
-        home.send(sender, Refused(replica.partition, fetch.generation, epoch, replica.promised))
+        shared.send(sender, Refused(replica.partition, fetch.generation, epoch, replica.promised))
         return
     elif not (replica.owner is not None and replica.owner.epoch == epoch) and not (
         epoch == replica.promised and epoch[1] == sender and not replica.adopted(epoch)
     ):
         return
-    replica.pinned_until = home.now + home.tuning.rpc_timeout_s
+    replica.pinned_until = shared.now + shared.tuning.rpc_timeout_s
     if fetch.start <= log.base:
-        if replica.partition == ROSTER:
+        if replica.partition == VOTER_SET_PARTITION:
             return
-        home.effects.append(SendSnapshot(sender, replica.partition, fetch.generation, epoch))
+        shared.effects.append(SendSnapshot(sender, replica.partition, fetch.generation, epoch))
     else:
-        entries = log.slice(fetch.start, home.tuning.piece_bytes)
-        home.send(sender, Piece(replica.partition, fetch.generation, epoch, fetch.start, entries, replica.commit))
+        entries = log.slice(fetch.start, shared.tuning.piece_bytes)
+        shared.send(sender, Piece(replica.partition, fetch.generation, epoch, fetch.start, entries, replica.commit))

@@ -59,7 +59,7 @@ ZERO: Epoch = (0, NodeId(""))
 """Lower than every real epoch."""
 
 
-class Roster(Struct, frozen=True, array_like=True):
+class VoterSet(Struct, frozen=True, array_like=True):
     """The cluster's configuration: which nodes may vote. A majority of the previous version's voters decides it."""
 
     version: _Number
@@ -77,9 +77,9 @@ class Hello(Struct, frozen=True, array_like=True, tag=1):
 
     store_id: _Store
     cluster_id: _Store
-    roster_version: _Number
+    voter_set_version: _Number
     stands: bool
-    pulse: bytes = b""
+    report: bytes = b""
     """What the sender's shell tells the receiver's now and then (`durable.cluster.peer_reports`). The core does not read it."""
 
 
@@ -200,25 +200,25 @@ class Behind(Struct, frozen=True, array_like=True, tag=13):
     epoch: Epoch
 
 
-DigestLine: TypeAlias = tuple[_Partition, _Number, Epoch, _Number, _Number]
+HeartbeatLine: TypeAlias = tuple[_Partition, _Number, Epoch, _Number, _Number]
 """A line of a digest: partition, generation, epoch, last index, commit."""
 
 LineAnswer: TypeAlias = tuple[_Partition, _Number, Epoch, Epoch, _Number]
 """A follower's durable state, in answer to a line: partition, generation, promised epoch, log epoch, last index."""
 
 
-class Digest(Struct, frozen=True, array_like=True, tag=14):
+class Heartbeat(Struct, frozen=True, array_like=True, tag=14):
     """An owner's heartbeat, sent every ``gossip_interval``, with a line for each partition that it owns.
 
     Lines that the receiver already knows are left out. ``quiet`` counts them, and ``total`` is the sum of their checksums.
     """
 
-    rows: list[DigestLine]
+    rows: list[HeartbeatLine]
     quiet: _Number = 0
     total: _Number = 0
 
 
-class DigestAnswer(Struct, frozen=True, array_like=True, tag=15):
+class HeartbeatAnswer(Struct, frozen=True, array_like=True, tag=15):
     """My state for each partition that you listed. ``known`` says whether I agree about the lines that you left out."""
 
     rows: list[LineAnswer]
@@ -294,10 +294,10 @@ class Accepted(Struct, frozen=True, array_like=True, tag=23):
     asked_by: _Store
 
 
-class RosterNews(Struct, frozen=True, array_like=True, tag=24):
+class VoterSetNews(Struct, frozen=True, array_like=True, tag=24):
     """A roster that was decided."""
 
-    roster: Roster
+    voter_set: VoterSet
 
 
 class AskChange(Struct, frozen=True, array_like=True, tag=25):
@@ -311,7 +311,7 @@ class AskChange(Struct, frozen=True, array_like=True, tag=25):
 class Plan(Struct, frozen=True, array_like=True, tag=26):
     """The proposed next roster: make copies for the members that it adds. ``number`` counts the plans that the sender has made."""
 
-    roster: Roster
+    voter_set: VoterSet
     number: _Number
 
 
@@ -341,8 +341,8 @@ Message: TypeAlias = (
     | Append
     | Ack
     | Behind
-    | Digest
-    | DigestAnswer
+    | Heartbeat
+    | HeartbeatAnswer
     | Confirm
     | Confirmed
     | HandOver
@@ -351,7 +351,7 @@ Message: TypeAlias = (
     | Superseded
     | Proposal
     | Accepted
-    | RosterNews
+    | VoterSetNews
     | AskChange
     | Plan
     | PlanReady

@@ -27,9 +27,9 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication import follower, messages
-from durable.cluster.replication.disk_rows import ROSTER, Loaded
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION, Loaded
 from durable.cluster.replication.effects import Effect, Kept
-from durable.cluster.replication.heartbeats import Digests
+from durable.cluster.replication.heartbeats import Heartbeats
 from durable.cluster.replication.log_transfer import serve
 from durable.cluster.replication.messages import (
     ZERO,
@@ -38,8 +38,8 @@ from durable.cluster.replication.messages import (
     Epoch,
     Hello,
     Message,
-    Roster,
     Sync,
+    VoterSet,
 )
 from durable.cluster.replication.owner import Owner
 from durable.cluster.replication.reads import Reads
@@ -87,7 +87,7 @@ class Replication:
     >>> from random import Random
     >>> from durable.cluster.replication.effects import Persist
     >>> core = Replication(NodeId("a"), b"disk-a", tuning=ReplicationTuning(partitions=2), random=Random(1))
-    >>> core.birth(0.0, (), ())                        # no seeds: a cluster of one
+    >>> core.found_cluster(0.0, (), ())                        # no seeds: a cluster of one
     >>> for now in (1.0, 2.0):
     ...     core.tick(now)
     ...     core.synced(now, max(effect.mark for effect in core.effects() if isinstance(effect, Persist)))
@@ -125,25 +125,25 @@ class Replication:
         busy: Callable[[], Container[int]] = tuple,
         now: float = 0.0,
     ) -> None:
-        self.home = SharedState(me, store_id, tuning, random)
-        self.home.busy = busy
-        self.home.now = now
+        self.shared = SharedState(me, store_id, tuning, random)
+        self.shared.busy = busy
+        self.shared.now = now
         self.tuning = tuning
         loaded = Loaded(rows)
         self.replicas: dict[int, Replica] = {}
         """This node's replicas by partition, including that of the roster's log."""
         for partition, state in sorted(loaded.states.items()):
             applied, entries = loaded.applied.get(partition, 0), loaded.logs.get(partition, [])
-            self.replicas[partition] = self.replica_class(self.home, partition, state, applied, entries)
-        self._digests = Digests(self.home, self.replicas)
-        self._reads = Reads(self.home, self.replicas)
-        self._voters = Voters(self.home, self.replicas, self.replica_class, loaded, witness)
+            self.replicas[partition] = self.replica_class(self.shared, partition, state, applied, entries)
+        self._heartbeats = Heartbeats(self.shared, self.replicas)
+        self._reads = Reads(self.shared, self.replicas)
+        self._voters = Voters(self.shared, self.replicas, self.replica_class, loaded, witness)
         self._beat_at = now
         """When the next short beat is due."""
         self._beats = 0
         """How many short beats there have been."""
         self._content = -1
-        """The value of ``home.changes`` when a scan last found nothing to hand over. -1 forces another scan."""
+        """The value of ``shared.changes`` when a scan last found nothing to hand over. -1 forces another scan."""
         self._keeps = False
         """Whether `Kept` has been reported for the copies that stay here unconfirmed."""
         self._of_replica, self._of_node = self._tables()
@@ -154,7 +154,7 @@ class Replication:
     @property
     def dropped(self) -> Counter[str]:
         """How many messages and transfers were discarded, by reason."""
-        return self.home.dropped
+        return self.shared.dropped
 
     @property
     def hello(self) -> Hello:
@@ -162,9 +162,9 @@ class Replication:
         return self._voters.hello
 
     @property
-    def roster(self) -> Roster | None:
+    def voter_set(self) -> VoterSet | None:
         """The newest decided roster that is known here."""
-        return self._voters.roster
+        return self._voters.voter_set
 
     @property
     def voter(self) -> bool:
@@ -178,12 +178,12 @@ class Replication:
 
     def role(self, node: NodeId) -> Role:
         """A node's role, judging by our roster and the store id that the node last reported."""
-        return role_of(self.home, self.roster, node)
+        return role_of(self.shared, self.voter_set, node)
 
     @property
     def copies(self) -> tuple[int, int, int]:
         """How many partitions this node owns, how many it has a complete copy of, and how many it should vote in but cannot yet."""
-        return len(self.owned), *copies_of(self.home, self.replicas, self._voters.sets)
+        return len(self.owned), *copies_of(self.shared, self.replicas, self._voters.sets)
 
     @property
     def may_leave(self) -> bool:
@@ -199,7 +199,7 @@ class Replication:
     def owned(self) -> tuple[int, ...]:
         """The partitions for which this node is the owner in office."""
         owned = [p for p, replica in self.replicas.items() if replica.owner is not None and replica.owner.in_office]
-        return tuple(sorted(p for p in owned if p != ROSTER))
+        return tuple(sorted(p for p in owned if p != VOTER_SET_PARTITION))
 
     def epoch(self, partition: int) -> Epoch:
         """The newest epoch that this node has promised for a partition."""
@@ -209,11 +209,11 @@ class Replication:
         """This node's best guess at a partition's owner and epoch. If it is wrong, the node that it names will correct it."""
         replica = self.replicas.get(partition)
         if replica is not None and replica.owner is not None:
-            return (self.home.me if replica.owner.in_office else None), replica.owner.epoch
+            return (self.shared.me if replica.owner.in_office else None), replica.owner.epoch
         if replica is not None and not replica.election.owner_seems_gone():
             return replica.promised[1], replica.promised
         for node in self.replica_set(partition):
-            if node != self.home.me and self.home.may_own(node):
+            if node != self.shared.me and self.shared.may_own(node):
                 return node, self.epoch(partition)
         return None, self.epoch(partition)
 
@@ -238,46 +238,46 @@ class Replication:
 
     def effects(self) -> list[Effect]:
         """End the turn and return its effects, in order. Each effect is returned only once."""
-        home = self.home
-        while home.dirty or home.decided:
-            dirty, home.dirty = home.dirty, {}
+        shared = self.shared
+        while shared.dirty or shared.decided:
+            dirty, shared.dirty = shared.dirty, {}
             for replica in dirty.values():
                 replica.flush()
-            while home.decided:
-                self._voters.decide(home.decided.pop(0))
+            while shared.decided:
+                self._voters.decide(shared.decided.pop(0))
         self._reads.flush()
-        taken, home.effects = home.effects, []
+        taken, shared.effects = shared.effects, []
         return taken
 
     # Inputs
 
-    def birth(self, now: float, seeds: tuple[str, ...], founders: tuple[NodeId, ...]) -> None:
+    def found_cluster(self, now: float, seeds: tuple[str, ...], founders: tuple[NodeId, ...]) -> None:
         """Found a cluster with ``founders``, the live nodes at all the seeds, or alone if there are no seeds.
 
         Does nothing once a roster is known.
         """
-        self.home.now = now
-        if self.roster is None and not seeds:
+        self.shared.now = now
+        if self.voter_set is None and not seeds:
             self.bootstrap(now)
-        elif self.roster is None and self.home.me in founders:
-            self._voters.birth.want(seeds, founders)
-            self._voters.settle_birth()
+        elif self.voter_set is None and self.shared.me in founders:
+            self._voters.founding.want(seeds, founders)
+            self._voters.settle_founding()
 
     def bootstrap(self, now: float) -> None:
         """Found a cluster of one, on an operator's instruction."""
-        self.home.now = now
-        if self.roster is None:
+        self.shared.now = now
+        if self.voter_set is None:
             self._voters.bootstrap()
 
     def ask_in(self, now: float) -> None:
         """Ask to become a voter with this disk. The request is repeated until it is granted."""
-        self.home.now = now
+        self.shared.now = now
         self._voters.want_in()
 
     def ask_out(self, now: float, node: NodeId | None = None) -> None:
         """Ask to remove this node, or ``node``, from the roster. The request is repeated until it is granted."""
-        self.home.now = now
-        self._voters.wish(AskChange(node or self.home.me, None, False))
+        self.shared.now = now
+        self._voters.wish(AskChange(node or self.shared.me, None, False))
 
     def withdraw(self, node: NodeId) -> None:
         """Stop asking for another node to be taken out of the roster."""
@@ -285,45 +285,45 @@ class Replication:
 
     def withdraw_leave(self, now: float) -> None:
         """Undo this node's `ask_out`. That is too late if the roster without it is already being written."""
-        self.home.now = now
+        self.shared.now = now
         self._voters.withdraw_leave()
 
     def hand_over_all(self, now: float) -> None:
         """Stop standing for election, and hand each partition to another member as soon as one has caught up."""
-        self.home.now = now
-        self.home.electable = False
+        self.shared.now = now
+        self.shared.electable = False
         self._hand_over(len(self.replicas))
 
     def stay(self, now: float) -> None:
         """Undo this node's `ask_out` and `hand_over_all`."""
         self.withdraw_leave(now)
-        self.home.electable = not self._voters.witness
-        self.home.changes += 1
+        self.shared.electable = not self._voters.witness
+        self.shared.changes += 1
 
     def distrust(self, now: float, why: str) -> None:
         """R7. Stop voting, acknowledging and campaigning, because the disk may have lost data."""
-        self.home.now = now
-        self.home.suspect = why
+        self.shared.now = now
+        self.shared.suspect = why
         for replica in self.replicas.values():
             replica.step_down(why)
             replica.transfer = None
 
     def seen(self, now: float, node: NodeId, live: bool) -> None:
         """Record whether membership considers a node alive."""
-        home = self.home
-        home.now = now
-        if home.is_live(node) == live or node == home.me:
+        shared = self.shared
+        shared.now = now
+        if shared.is_live(node) == live or node == shared.me:
             return
         if live:
-            home.live[node] = None
+            shared.live[node] = None
         else:
-            del home.live[node]
-        home.changes += 1
+            del shared.live[node]
+        shared.changes += 1
         if not live:
-            home.quiet.forget_heard(node, self.replicas)
+            shared.quiet.forget_heard(node, self.replicas)
         for replica in self.replicas.values():
             if replica.owner is not None and node in replica.owner.peers:
-                home.quiet.stir(replica)
+                shared.quiet.stir(replica)
 
     def append(self, now: float, partition: int, writes: Batch) -> int:
         """Append a batch to a partition's log and return its index. A `Committed` effect reports when it is safe.
@@ -334,7 +334,7 @@ class Replication:
         Raises:
             NotOwner, NoQuorum, Overloaded, ValueTooLarge: nothing was appended.
         """
-        self.home.now = now
+        self.shared.now = now
         return self._owner_of(partition).append(writes)
 
     def check(self, partition: int) -> None:
@@ -351,7 +351,7 @@ class Replication:
         Raises:
             NotOwner, NoQuorum: this node is not the owner, or too few members are alive to elect one.
         """
-        self.home.now = now
+        self.shared.now = now
         owner = self._owner_of(partition)
         if not owner.in_office:
             raise NotOwner(partition, None, owner.epoch[0])
@@ -361,8 +361,8 @@ class Replication:
         """The error for a partition that this node does not own. It names the likely owner, or says that there is no majority."""
         replica = self.replicas.get(partition)
         members = replica.order if replica is not None and replica.may_vote() else self.replica_set(partition)
-        have, need = sum([self.home.is_live(node) for node in members]), len(members) // 2 + 1
-        if have < need and self.home.me in members:
+        have, need = sum([self.shared.is_live(node) for node in members]), len(members) // 2 + 1
+        if have < need and self.shared.me in members:
             return NoQuorum(partition, have, need, self.tuning.gossip_interval_s)
         owner, epoch = self.owner(partition)
         return NotOwner(partition, owner, epoch[0])
@@ -375,42 +375,46 @@ class Replication:
 
     def synced(self, now: float, mark: int) -> None:
         """Record that all writes up to ``mark`` are on stable storage."""
-        self.home.now = now
-        self.home.synced(mark)
-        self._voters.settle_birth()
+        self.shared.now = now
+        self.shared.synced(mark)
+        self._voters.settle_founding()
 
     def receive(self, now: float, sender: NodeId, message: Message) -> None:
         """Handle a message. Never raises: invalid messages are counted in ``dropped``."""
-        home = self.home
-        home.now = now
+        shared = self.shared
+        shared.now = now
         kind = type(message)
         if kind is Hello and sender:  # the empty name is reserved for ZERO
             self._voters.on_hello(sender, message)  # type: ignore[arg-type]
-        elif sender in self._voters.foreign or sender not in home.stores or sender == home.me:
-            home.dropped["stranger"] += 1
+        elif sender in self._voters.foreign or sender not in shared.stores or sender == shared.me:
+            shared.dropped["stranger"] += 1
         elif kind in self._of_node:
             self._of_node[kind](sender, message)
         else:
             partition = message.partition  # type: ignore[union-attr]
             replica = self.replicas.get(partition)
-            if replica is None and kind in (Sync, Base) and (partition < self.tuning.partitions or partition == ROSTER):
-                replica = self.replicas[partition] = self.replica_class(home, partition)
+            if (
+                replica is None
+                and kind in (Sync, Base)
+                and (partition < self.tuning.partitions or partition == VOTER_SET_PARTITION)
+            ):
+                replica = self.replicas[partition] = self.replica_class(shared, partition)
             if replica is not None:
                 self._of_replica[kind](replica, sender, message)
             elif kind is messages.PreVote:
-                home.send(sender, messages.Behind(partition, message.generation, ZERO))  # type: ignore[union-attr]
+                shared.send(sender, messages.Behind(partition, message.generation, ZERO))  # type: ignore[union-attr]
 
     def tick(self, now: float) -> None:
         """Do what is due. Calling it early, or twice, does nothing."""
-        self.home.now = now
+        self.shared.now = now
         if now < self._beat_at:
             return
         self._beat_at = now + self.tuning.gossip_interval_s / BEATS
         if self._beats % BEATS == 0:
             self._long_beat()
         self._beats += 1
-        quiet = self.home.quiet
-        self._digests.miss_owners()
+        quiet = self.shared.quiet
+        self._heartbeats.miss_owners()
         for replica in list(quiet.restless.values()):
             if replica.transfer is not None and replica.transfer.is_overdue():
                 self._urge(replica)
@@ -422,7 +426,7 @@ class Replication:
     def _urge(self, replica: Replica) -> None:
         transfer = replica.transfer
         wanted = transfer is not None and transfer.still_wanted() and not transfer.is_hopeless()
-        if transfer is not None and wanted and self.home.is_live(transfer.source):
+        if transfer is not None and wanted and self.shared.is_live(transfer.source):
             transfer.again()
         else:
             replica.transfer = None
@@ -430,8 +434,8 @@ class Replication:
     # The long beat
 
     def _long_beat(self) -> None:
-        self._digests.miss_copies()
-        for replica in list(self.home.quiet.restless.values()):
+        self._heartbeats.miss_copies()
+        for replica in list(self.shared.quiet.restless.values()):
             if replica.move is not None:
                 replica.move.offer()
             if replica.owner is not None:
@@ -444,46 +448,51 @@ class Replication:
         self._voters.beat()
         self._hand_over(self.tuning.handovers_max)
         self._reads.repeat()
-        self._digests.send(self._voters.peers())
+        self._heartbeats.send(self._voters.peers())
 
     def _is_litter(self, replica: Replica) -> bool:
         """Whether a copy seems to be left over from a plan that was dropped. Only its members know whether it is still needed: see
         `moving`. If the members include this node's name, the copy stays and nobody is asked, even if the node's disk has another
         id by now (R7).
         """
-        idle_s = self.home.now - self.home.quiet.last_heard(replica)
-        if replica.partition == ROSTER or replica.move is not None or not replica.ready or self.home.me in replica.members:
+        idle_s = self.shared.now - self.shared.quiet.last_heard(replica)
+        if (
+            replica.partition == VOTER_SET_PARTITION
+            or replica.move is not None
+            or not replica.ready
+            or self.shared.me in replica.members
+        ):
             return False
         return idle_s > UNASKED_INTERVALS * self.tuning.gossip_interval_s
 
     def _report_kept(self) -> None:
         """Report copies that stay here because no majority confirms that they can go. They are reported once, until none is
         left."""
-        before = self.home.now - UNASKED_INTERVALS * self.tuning.gossip_interval_s
-        moves = [replica.move for replica in self.home.quiet.restless.values() if replica.move is not None]
+        before = self.shared.now - UNASKED_INTERVALS * self.tuning.gossip_interval_s
+        moves = [replica.move for replica in self.shared.quiet.restless.values() if replica.move is not None]
         kept = [move for move in moves if not move.mine and move.since < before]
         if kept and not self._keeps:
             members = dict.fromkeys(node for move in kept for node in move.members if node not in move.holders)
-            self.home.effects.append(Kept(len(kept), tuple(members)))
+            self.shared.effects.append(Kept(len(kept), tuple(members)))
         self._keeps = bool(kept)
 
     def _hand_over(self, count_max: int) -> None:
-        home, count = self.home, 0
-        if home.electable and self._content == home.changes:
+        shared, count = self.shared, 0
+        if shared.electable and self._content == shared.changes:
             return
-        self._content = home.changes
+        self._content = shared.changes
         for replica in list(self.replicas.values()):
             owner = replica.owner
             if owner is None:
                 continue
             # Hand over to the preferred owner or, if this node is leaving, to any member that has caught up.
-            heirs = [node for node in replica.order if home.may_own(node)]
-            if heirs[:1] != [home.me]:
+            heirs = [node for node in replica.order if shared.may_own(node)]
+            if heirs[:1] != [shared.me]:
                 self._content = -1
-            if count >= count_max or not (owner.is_settled() or not home.electable):
+            if count >= count_max or not (owner.is_settled() or not shared.electable):
                 continue
-            for node in heirs[:1] if home.electable else heirs:
-                if node != home.me and owner.may_hand_over_to(node) and not owner.puts_off():
+            for node in heirs[:1] if shared.electable else heirs:
+                if node != shared.me and owner.may_hand_over_to(node) and not owner.puts_off():
                     owner.hand_over(node)
                     count += 1
                     break
@@ -508,13 +517,13 @@ class Replication:
             messages.BaseHeld: lambda replica, sender, m: replica.move.on_held(sender, m) if replica.move is not None else None,
             messages.Superseded: follower.on_superseded,
         }, {
-            messages.Digest: self._digests.on_digest,
-            messages.DigestAnswer: self._digests.on_answer,
+            messages.Heartbeat: self._heartbeats.on_heartbeat,
+            messages.HeartbeatAnswer: self._heartbeats.on_answer,
             messages.Confirm: self._reads.answer,
             messages.Confirmed: self._reads.on_confirmed,
             messages.Proposal: self._voters.on_proposal,
             messages.Accepted: self._voters.on_accepted,
-            messages.RosterNews: self._voters.on_roster,
+            messages.VoterSetNews: self._voters.on_voter_set,
             messages.AskChange: self._voters.on_ask,
             messages.Plan: self._voters.on_plan,
             messages.PlanReady: self._voters.planner.report,
@@ -535,6 +544,6 @@ def _on_behind(replica: Replica, sender: NodeId, behind: messages.Behind) -> Non
     elif behind.generation == replica.generation and replica.may_give_whole(sender, replica.log_epoch):
         last, log_epoch = replica.log.last, replica.log_epoch
         base = messages.Base(replica.partition, replica.generation, replica.members, last, replica.promised, True, log_epoch)
-        replica.home.send_synced(sender, base)
+        replica.shared.send_synced(sender, base)
     elif behind.generation == replica.generation:
         replica.offer_beginning()

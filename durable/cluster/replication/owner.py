@@ -27,10 +27,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.disk_rows import Seal, encode_entry, encode_row
+from durable.cluster.replication.disk_rows import ClosingEntry, encode_entry, encode_row
 from durable.cluster.replication.effects import Committed, Owned
 from durable.cluster.replication.heartbeat_summaries import Lines, checksum
-from durable.cluster.replication.messages import ZERO, Ack, Append, DigestLine, Epoch, HandOver, LineAnswer, Members, Sync
+from durable.cluster.replication.messages import ZERO, Ack, Append, Epoch, HandOver, HeartbeatLine, LineAnswer, Members, Sync
 from durable.cluster.replication.shared_state import doubled
 from durable.cluster.replication.size_limits import ENTRY_BYTES_MAX, FRAME_BYTES
 from durable.errors import NoQuorum, NotOwner, Overloaded, ValueTooLarge
@@ -74,7 +74,7 @@ class Owner:
     )  # fmt: skip
 
     def __init__(self, replica: Replica, epoch: Epoch) -> None:
-        now = replica.home.now
+        now = replica.shared.now
         self.replica = replica
         self.epoch = epoch
         self.floor = self.sent = replica.log.last
@@ -83,7 +83,7 @@ class Owner:
         """The commit index at the last `flush`, kept to notice when it advances."""
         self.own_last = NOT_ADOPTED
         """The last index on this node's stable storage: the owner's equivalent of `Peer.match`."""
-        self.peers = {node: Peer(now) for node in replica.order if node != replica.home.me}
+        self.peers = {node: Peer(now) for node in replica.order if node != replica.shared.me}
         """The progress of the other members and of the learners."""
         self.learners: Members = {}
         """The nodes that get a copy ahead of a move, but do not count towards a majority."""
@@ -104,7 +104,7 @@ class Owner:
 
     def begin(self) -> None:
         """Ask the peers to adopt the log. The preceding write must have made it the log of this epoch."""
-        self.replica.home.when_synced(self.replica, self.epoch, self.floor)
+        self.replica.shared.when_synced(self.replica, self.epoch, self.floor)
         for node in self.peers:
             self.sync(node)
 
@@ -112,7 +112,7 @@ class Owner:
 
     def speaks(self, node: NodeId) -> bool:
         """Whether to talk to a node. A member whose disk was wiped is ignored until it becomes a learner."""
-        store = self.replica.home.stores.get(node)
+        store = self.replica.shared.stores.get(node)
         return store is None or store in (self.replica.members.get(node), self.learners.get(node))
 
     def follows(self, peer: Peer) -> bool:
@@ -123,9 +123,9 @@ class Owner:
         replica = self.replica
         if self.speaks(node):
             sync = Sync(replica.partition, replica.generation, self.epoch, replica.members, self.floor, replica.commit)
-            replica.home.send(node, sync)
+            replica.shared.send(node, sync)
 
-    def row(self) -> DigestLine:
+    def row(self) -> HeartbeatLine:
         replica = self.replica
         return replica.partition, replica.generation, self.epoch, replica.log.last, replica.commit
 
@@ -133,11 +133,11 @@ class Owner:
         peer = self.peers.get(sender)
         if peer is None or ack.epoch != self.epoch or ack.generation != self.replica.generation or not self.speaks(sender):
             return
-        peer.heard_at = self.replica.home.now
+        peer.heard_at = self.replica.shared.now
         if ack.last > peer.match:
             starts = peer.match == NOT_ADOPTED
             peer.match = ack.last
-            self.replica.home.dirty[self.replica.partition] = self.replica
+            self.replica.shared.dirty[self.replica.partition] = self.replica
             if starts:
                 self._send_missed(sender, ack.last)
 
@@ -145,9 +145,9 @@ class Owner:
         """Send a peer the entries that were appended while it was adopting the log."""
         replica = self.replica
         if replica.log.base <= last < self.sent:
-            entries = replica.log.slice(last + 1, replica.home.tuning.piece_bytes)[: self.sent - last]
+            entries = replica.log.slice(last + 1, replica.shared.tuning.piece_bytes)[: self.sent - last]
             append = Append(replica.partition, replica.generation, self.epoch, last, entries, replica.commit)
-            replica.home.send(node, append)
+            replica.shared.send(node, append)
 
     def on_answer(self, sender: NodeId, answer: LineAnswer) -> None:
         """Update a peer's progress from its answer to a digest."""
@@ -158,7 +158,7 @@ class Owner:
         if promised > self.epoch:
             self.on_higher(sender, promised)
             return
-        peer.heard_at = self.replica.home.now
+        peer.heard_at = self.replica.shared.now
         if generation == self.replica.generation and log_epoch == self.epoch:
             self.on_ack(sender, Ack(partition, generation, log_epoch, last))
             self._settle(sender, peer, promised, last)
@@ -169,49 +169,49 @@ class Owner:
         """Leave this partition out of the peer's digests if the peer matches the last line and nothing has changed since."""
         replica, row = self.replica, self.row()
         if promised == self.epoch and last == replica.log.last and peer.listed == checksum(row) and self.sent == last:
-            replica.home.quiet.said.setdefault(node, Lines()).put(replica.partition, peer.listed)
+            replica.shared.quiet.said.setdefault(node, Lines()).put(replica.partition, peer.listed)
 
     def stir(self, *, was_calm: bool) -> None:
         """Put this partition back into every peer's digest, because its state is about to change."""
         replica = self.replica
         for node, peer in self.peers.items():
-            lines = replica.home.quiet.said.get(node)
+            lines = replica.shared.quiet.said.get(node)
             if lines is not None and replica.partition in lines.rows:
                 peer.heard_at = max(peer.heard_at, lines.at)
                 lines.drop(replica.partition)
         if was_calm:
-            self.quorum_at = replica.home.now
+            self.quorum_at = replica.shared.now
 
     def heard(self, node: NodeId, peer: Peer) -> float:
         """When the peer was last heard from."""
-        return self.replica.home.quiet.last_answered(self.replica.partition, node, peer.heard_at)
+        return self.replica.shared.quiet.last_answered(self.replica.partition, node, peer.heard_at)
 
     def is_calm(self) -> bool:
         """Whether a majority is known to be up to date, and every peer that is not up to date is down."""
-        replica, home, have = self.replica, self.replica.home, 1
+        replica, shared, have = self.replica, self.replica.shared, 1
         for node, peer in self.peers.items():
-            lines = home.quiet.said.get(node)
+            lines = shared.quiet.said.get(node)
             if lines is not None and replica.partition in lines.rows:
                 have += replica.is_member(node)
-            elif home.is_live(node):
+            elif shared.is_live(node):
                 return False
             if peer.promised > self.epoch:
                 return False
-        return min(have, self.have) >= replica.quorum() and self.in_office and self.successor is None and not replica.closed()
+        return min(have, self.have) >= replica.quorum() and self.in_office and self.successor is None and not replica.is_closed()
 
     def on_higher(self, sender: NodeId, promised: Epoch) -> None:
         """Note that a peer has promised a higher epoch and no longer follows us."""
         peer = self.peers.get(sender)
         if peer is not None and self.replica.believes(promised):
-            self.replica.home.quiet.stir(self.replica)
+            self.replica.shared.quiet.stir(self.replica)
             peer.promised = max(peer.promised, promised)
             self.replica.election.seen = max(self.replica.election.seen, promised)
 
     def disk_changed(self, node: NodeId) -> None:
         """Forget a peer's progress, because it has come back with a different disk."""
         if node in self.peers:
-            self.replica.home.quiet.stir(self.replica)
-            self.peers[node] = Peer(self.replica.home.now)
+            self.replica.shared.quiet.stir(self.replica)
+            self.peers[node] = Peer(self.replica.shared.now)
 
     # Entries
 
@@ -224,9 +224,9 @@ class Owner:
             ValueTooLarge: the entry would not fit in a frame.
         """
         replica = self.replica
-        if not self.in_office or self.successor is not None or replica.closed():
+        if not self.in_office or self.successor is not None or replica.is_closed():
             raise NotOwner(replica.partition, self.successor, self.epoch[0])
-        if replica.log.last - replica.commit >= replica.home.tuning.in_flight_entries_max:
+        if replica.log.last - replica.commit >= replica.shared.tuning.in_flight_entries_max:
             raise Overloaded(
                 f"partition {replica.partition} has {replica.log.last - replica.commit} entries under way. Nothing was appended: "
                 "try again when some are committed"
@@ -235,39 +235,39 @@ class Owner:
         if len(entry) > ENTRY_BYTES_MAX:
             raise ValueTooLarge(f"{len(entry):,} bytes at once exceed the limit of {ENTRY_BYTES_MAX:,}. Nothing was appended")
         replica.extend((entry,))
-        replica.home.dirty[replica.partition] = replica
+        replica.shared.dirty[replica.partition] = replica
         return replica.log.last
 
     def check(self) -> None:
         """Raise `NoQuorum` if too few members have answered recently: a new entry would be committed late, or never."""
         replica = self.replica
         if self.have < replica.quorum():
-            raise NoQuorum(replica.partition, self.have, replica.quorum(), replica.home.tuning.gossip_interval_s)
+            raise NoQuorum(replica.partition, self.have, replica.quorum(), replica.shared.tuning.gossip_interval_s)
 
-    def seal(self, seal: Seal) -> None:
+    def close_generation(self, closing: ClosingEntry) -> None:
         """R8. Append the last entry of the generation."""
-        if not self.replica.closed():
-            self.replica.extend((encode_row(seal),))
-            self.replica.home.dirty[self.replica.partition] = self.replica
+        if not self.replica.is_closed():
+            self.replica.extend((encode_row(closing),))
+            self.replica.shared.dirty[self.replica.partition] = self.replica
 
     def own_durable(self, last: int) -> None:
         """R4. Count the owner's copy up to ``last``, now that its fsync has finished."""
         if last > self.own_last:
             self.own_last = last
-            self.replica.home.dirty[self.replica.partition] = self.replica
+            self.replica.shared.dirty[self.replica.partition] = self.replica
 
     def flush(self) -> None:
         """At the end of a turn, send the new entries and advance the commit index."""
-        replica, home, last = self.replica, self.replica.home, self.replica.log.last
+        replica, shared, last = self.replica, self.replica.shared, self.replica.log.last
         if self.sent < last:
-            home.quiet.stir(replica)
+            shared.quiet.stir(replica)
             while self.sent < last:
                 self._send_next()
-            home.when_synced(replica, self.epoch, last)
+            shared.when_synced(replica, self.epoch, last)
         self._count()
         if replica.commit != self.commit:
             self.commit = replica.commit
-            home.quiet.stir(replica)
+            shared.quiet.stir(replica)
 
     def _send_next(self) -> None:
         """Send as many unsent entries as fit in one message."""
@@ -276,7 +276,7 @@ class Owner:
         append = Append(replica.partition, replica.generation, self.epoch, self.sent, entries, replica.commit)
         for node, peer in self.peers.items():
             if self.follows(peer) and self.speaks(node):
-                replica.home.send(node, append)
+                replica.shared.send(node, append)
         self.sent += len(entries)
 
     def _held_by_enough(self) -> int:
@@ -296,19 +296,19 @@ class Owner:
 
     def report(self) -> None:
         """Take office, report commits, or complete a hand-over. Called after the committed entries have been applied."""
-        replica, home = self.replica, self.replica.home
+        replica, shared = self.replica, self.replica.shared
         if not self.in_office:
-            if not self.adopted or replica.applied < self.floor or replica.closed():
+            if not self.adopted or replica.applied < self.floor or replica.is_closed():
                 return
             self.in_office = True
-            home.changes += 1
+            shared.changes += 1
             self.reported = replica.applied
-            home.tell(Owned(replica.partition, self.epoch))
+            shared.tell(Owned(replica.partition, self.epoch))
         elif replica.applied > self.reported:
             self.reported = replica.applied
-            home.tell(Committed(replica.partition, replica.applied))
+            shared.tell(Committed(replica.partition, replica.applied))
         if self.successor is not None and replica.commit == replica.log.last:
-            home.send(self.successor, HandOver(replica.partition, replica.generation, self.epoch))
+            shared.send(self.successor, HandOver(replica.partition, replica.generation, self.epoch))
             replica.step_down(f"handed over to {self.successor}")
             replica.election.backoff += 1
 
@@ -316,7 +316,7 @@ class Owner:
 
     def watch(self) -> None:
         """Count the reachable members, and step down if there has been no majority for too long."""
-        replica, tuning, now = self.replica, self.replica.home.tuning, self.replica.home.now
+        replica, tuning, now = self.replica, self.replica.shared.tuning, self.replica.shared.now
         self.have = 1
         for node, peer in self.peers.items():
             if peer.match >= peer.goal:
@@ -336,48 +336,48 @@ class Owner:
 
     def may_hand_over_to(self, node: NodeId) -> bool:
         """Whether the node is a reachable member that holds every committed entry."""
-        peer, tuning = self.peers.get(node), self.replica.home.tuning
-        if peer is None or not self.in_office or self.successor is not None or self.replica.closed():
+        peer, tuning = self.peers.get(node), self.replica.shared.tuning
+        if peer is None or not self.in_office or self.successor is not None or self.replica.is_closed():
             return False
-        heard = self.replica.home.now - self.heard(node, peer) <= tuning.owner_timeout_s
+        heard = self.replica.shared.now - self.heard(node, peer) <= tuning.owner_timeout_s
         return heard and self.replica.is_member(node) and peer.match >= self.replica.commit
 
     def is_settled(self) -> bool:
-        settled_s = SETTLED_INTERVALS * self.replica.home.tuning.gossip_interval_s * doubled(self.replica.election.backoff)
-        return self.replica.home.now - self.since >= settled_s
+        settled_s = SETTLED_INTERVALS * self.replica.shared.tuning.gossip_interval_s * doubled(self.replica.election.backoff)
+        return self.replica.shared.now - self.since >= settled_s
 
     def puts_off(self) -> bool:
         """Whether to keep the partition a little longer, because a new owner would have to repeat its work in progress."""
-        home = self.replica.home
-        if not home.is_busy(self.replica.partition):
+        shared = self.replica.shared
+        if not shared.is_busy(self.replica.partition):
             self.put_off_at = None
             return False
         if self.put_off_at is None:
-            self.put_off_at = home.now
-        return home.now - self.put_off_at < home.tuning.handover_patience_s
+            self.put_off_at = shared.now
+        return shared.now - self.put_off_at < shared.tuning.handover_patience_s
 
     def hand_over(self, node: NodeId) -> None:
         """Stop appending. Once everything is committed, `report` tells ``node`` to campaign."""
-        self.replica.home.quiet.stir(self.replica)
+        self.replica.shared.quiet.stir(self.replica)
         self.successor = node
-        self.replica.home.dirty[self.replica.partition] = self.replica
+        self.replica.shared.dirty[self.replica.partition] = self.replica
 
     # Learners
 
     def learn(self, goal: Members) -> None:
         """Replicate to the nodes in ``goal`` that are not members yet."""
-        replica, home = self.replica, self.replica.home
+        replica, shared = self.replica, self.replica.shared
         learners = {node: store for node, store in goal.items() if replica.members.get(node) != store}
         if learners == self.learners:
             return
-        home.quiet.stir(replica)
-        home.changes += 1
+        shared.quiet.stir(replica)
+        shared.changes += 1
         self.learners = learners
         for node in [node for node in self.peers if node not in learners and node not in replica.members]:
             del self.peers[node]
         for node in learners:
-            if node != home.me and node not in self.peers:
-                self.peers[node] = Peer(home.now)
+            if node != shared.me and node not in self.peers:
+                self.peers[node] = Peer(shared.now)
                 self.sync(node)
 
     def copies_made(self, goal: Members) -> bool:
@@ -386,13 +386,13 @@ class Owner:
         The owner does not wait for a disk whose node has come back with a different one. It may be impossible to replace
         that disk in the roster until this partition has moved.
         """
-        replica, home, made = self.replica, self.replica.home, 0
+        replica, shared, made = self.replica, self.replica.shared, 0
         for node, store in goal.items():
             peer = self.peers.get(node)
-            there = home.stores.get(node) == store
+            there = shared.stores.get(node) == store
             heard = there and peer is not None and peer.match != NOT_ADOPTED
-            if node == home.me or (heard and peer is not None and peer.match >= replica.commit - LAG_ENTRIES):
+            if node == shared.me or (heard and peer is not None and peer.match >= replica.commit - LAG_ENTRIES):
                 made += 1
-            elif home.is_live(node) and (there or node not in home.stores):
+            elif shared.is_live(node) and (there or node not in shared.stores):
                 return False
         return made > len(goal) // 2

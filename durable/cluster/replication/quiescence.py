@@ -91,7 +91,7 @@ class Quiet:
             return False
         if replica.owner is not None:
             return replica.owner.is_calm()
-        if not replica.ready and not replica.is_member(replica.home.me):
+        if not replica.ready and not replica.is_member(replica.shared.me):
             return True
         lines = self.heard.get(replica.promised[1])
-        return lines is not None and replica.partition in lines.rows and replica.home.is_live(replica.promised[1])
+        return lines is not None and replica.partition in lines.rows and replica.shared.is_live(replica.promised[1])

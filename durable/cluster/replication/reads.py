@@ -33,10 +33,10 @@ class Round:
 class Reads:
     """Runs one node's rounds, and answers those of its peers."""
 
-    def __init__(self, home: SharedState, replicas: dict[int, Replica]) -> None:
-        self._home = home
+    def __init__(self, shared: SharedState, replicas: dict[int, Replica]) -> None:
+        self._shared = shared
         self._replicas = replicas
-        self._number = int(home.now * 1_000_000)
+        self._number = int(shared.now * 1_000_000)
         """The next round's number. It starts from the clock, so that late answers from before a restart cannot match."""
         self._open: dict[int, Epoch] = {}
         """The partitions for this turn's round, with their epochs."""
@@ -53,23 +53,23 @@ class Reads:
         if not self._open:
             return
         number, self._number = self._number, self._number + 1
-        round = self._rounds[number] = Round(self._home.now)
+        round = self._rounds[number] = Round(self._shared.now)
         for partition, epoch in self._open.items():
             round.partitions[partition] = (epoch, set())
         self._open = {}
         self._ask(number, round)
         for partition in list(round.partitions):
-            self._add(number, partition, self._home.me)
+            self._add(number, partition, self._shared.me)
 
     def _ask(self, number: int, round: Round) -> None:
         rows: dict[NodeId, list[tuple[int, int, Epoch]]] = {}
         for partition, (epoch, have) in round.partitions.items():
             replica = self._replicas[partition]
             for node in replica.order:
-                if node != self._home.me and node not in have:
+                if node != self._shared.me and node not in have:
                     rows.setdefault(node, []).append((partition, replica.generation, epoch))
         for node, asked in rows.items():
-            self._home.send(node, Confirm(number, asked))
+            self._shared.send(node, Confirm(number, asked))
 
     def answer(self, sender: NodeId, confirm: Confirm) -> None:
         """Confirm the partitions for which this node has not promised a newer epoch."""
@@ -85,7 +85,7 @@ class Reads:
             ):
                 known.append(partition)
         if known:
-            self._home.send(sender, Confirmed(confirm.round, known))
+            self._shared.send(sender, Confirmed(confirm.round, known))
 
     def on_confirmed(self, sender: NodeId, confirmed: Confirmed) -> None:
         for partition in confirmed.partitions:
@@ -103,7 +103,7 @@ class Reads:
             have.add(node)
             if len(have) >= replica.quorum():
                 del round.partitions[partition]
-                self._home.effects.append(ReadConfirmed(partition, number))
+                self._shared.effects.append(ReadConfirmed(partition, number))
         if not round.partitions:
             del self._rounds[number]
 
@@ -113,7 +113,7 @@ class Reads:
 
     def repeat(self) -> None:
         """Called every gossip interval. Repeat unanswered rounds, and drop those that have expired."""
-        tuning, now = self._home.tuning, self._home.now
+        tuning, now = self._shared.tuning, self._shared.now
         for number, round in list(self._rounds.items()):
             lost = [p for p, (epoch, _) in round.partitions.items() if not self._still_owned(p, epoch)]
             for partition in lost:

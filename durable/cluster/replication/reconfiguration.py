@@ -58,14 +58,14 @@ class Move:
         """Whether this node has the base."""
         self.holders: set[NodeId] = set()
         """The members that have confirmed that they have the base."""
-        self.since = replica.home.now
+        self.since = replica.shared.now
         """When this node began asking them."""
 
     @property
     def mine(self) -> bool:
         """Whether this disk is a member of that generation, and so keeps its copy."""
-        home = self.replica.home
-        return self.members.get(home.me) == home.store_id
+        shared = self.replica.shared
+        return self.members.get(shared.me) == shared.store_id
 
     def holds(self, generation: int) -> bool:
         """Whether this node can serve that generation's base, which requires that its log has not grown beyond it."""
@@ -76,28 +76,28 @@ class Move:
 
     def offer(self) -> None:
         """Offer the base to every member that has not confirmed it. Called at the start, and then every gossip interval."""
-        replica, home = self.replica, self.replica.home
+        replica, shared = self.replica, self.replica.shared
         if self.mine and replica.log_epoch != ZERO:
             replica.move = None  # the new generation has an owner, which takes care of the rest
             return
         offer = Base(replica.partition, self.generation, self.members, self.index, replica.promised, self.held)
         for node in self.members:
-            if node not in self.holders and node != home.me:
-                home.send_synced(node, offer)
+            if node not in self.holders and node != shared.me:
+                shared.send_synced(node, offer)
         self._judge()
 
     def on_held(self, sender: NodeId, held: BaseHeld) -> None:
         disk = self.members.get(sender)
-        if held.generation == self.generation and disk is not None and self.replica.home.stores.get(sender, disk) == disk:
+        if held.generation == self.generation and disk is not None and self.replica.shared.stores.get(sender, disk) == disk:
             self.holders.add(sender)
             self._judge()
 
     def _judge(self) -> None:
-        replica, home, mine = self.replica, self.replica.home, self.mine
+        replica, shared, mine = self.replica, self.replica.shared, self.mine
         if self._is_wanted_again():
             replica.move = None
             return
-        holders = [node for node in self.holders if home.stores.get(node, self.members[node]) == self.members[node]]
+        holders = [node for node in self.holders if shared.stores.get(node, self.members[node]) == self.members[node]]
         """The holders whose disks have not been wiped in the meantime."""
         majority = len(self.members) // 2 + 1
         if len(holders) + mine < majority:
@@ -105,7 +105,7 @@ class Move:
         if self.hand_over:
             self.hand_over = False
             self._call_successor(mine)
-        if not mine and sum(map(home.is_live, holders)) >= majority:
+        if not mine and sum(map(shared.is_live, holders)) >= majority:
             replica.forget()
         elif mine and len(holders) + 1 >= len(self.members):
             replica.move = None
@@ -114,16 +114,16 @@ class Move:
         """Whether an owner has mentioned this learner's copy after the members were asked. The owner may then rely on the copy."""
         replica = self.replica
         learns = self.generation == replica.generation and not self.mine
-        return learns and replica.home.quiet.last_heard(replica) > self.since
+        return learns and replica.shared.quiet.last_heard(replica) > self.since
 
     def _call_successor(self, mine: bool) -> None:
-        replica, home = self.replica, self.replica.home
+        replica, shared = self.replica, self.replica.shared
         for node in self.members:
-            if not home.may_own(node):
+            if not shared.may_own(node):
                 continue
-            if node == home.me and mine:
+            if node == shared.me and mine:
                 replica.election.campaign()
                 return
             if node in self.holders:
-                home.send(node, HandOver(replica.partition, self.generation, ZERO))
+                shared.send(node, HandOver(replica.partition, self.generation, ZERO))
                 return

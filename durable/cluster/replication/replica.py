@@ -14,7 +14,7 @@ R3    an epoch's entries are appended only to that epoch's log                  
 R4    an entry is committed once a majority holds it in the owner's epoch        `copies_needed`; `owner`
 R6    an owner never resumes its epoch after a restart                           a replica is loaded as a follower
 R7    a disk that has lost data does not vote                                    `may_vote`, `is_member`
-R8    nothing follows a seal; a replica moves on only once it is committed       `closed`, `apply`; `reconfiguration`
+R8    nothing follows a seal; a replica moves on only once it is committed       `is_closed`, `apply`; `reconfiguration`
 ====  =========================================================================  =================================
 
 The shell enforces R5 (nothing is done before it is committed), and `voter_changes` enforces R9 (the voters are chosen by vote).
@@ -36,14 +36,14 @@ from typing import TYPE_CHECKING
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication.disk_rows import (
-    ROSTER,
+    VOTER_SET_PARTITION,
+    ClosingEntry,
     ReplicaState,
-    Seal,
     applied_row,
+    decode_closing_entry,
     decode_entry,
-    decode_seal,
     encode_row,
-    is_seal,
+    is_closing_entry,
     log_key,
     log_prefix,
     state_key,
@@ -71,23 +71,23 @@ PIN_TAILS = 8
 
 
 class Replica:
-    """A copy of ``partition``. `Replication` drives it, and it queues its effects in ``home``."""
+    """A copy of ``partition``. `Replication` drives it, and it queues its effects in ``shared``."""
 
     __slots__ = (
-        "ack_due", "applied", "commit", "election", "generation", "heard_at", "home", "log", "log_epoch", "members", "move",
-        "next_generation", "next_members", "order", "owner", "partition", "pinned_until", "promised", "ready", "sealed",
+        "ack_due", "applied", "closed", "commit", "election", "generation", "heard_at", "log", "log_epoch", "members", "move",
+        "next_generation", "next_members", "order", "owner", "partition", "pinned_until", "promised", "ready", "shared",
         "superseded", "transfer",
     )  # fmt: skip
 
     def __init__(
         self,
-        home: SharedState,
+        shared: SharedState,
         partition: int,
         state: ReplicaState = NOTHING,
         applied: int = 0,
         entries: Sequence[tuple[int, bytes]] = (),
     ) -> None:
-        self.home = home
+        self.shared = shared
         self.partition = partition
         self.generation = state.generation
         """The version of the roster that defined this replica set, or 0 if the replica has not entered one yet."""
@@ -113,7 +113,7 @@ class Replica:
             raise StoreCorrupted(f"partition {partition} was applied up to {applied}, its log is {state.base}..{self.log.last}")
         self.applied = self.commit = applied
         """Raft's lastApplied and commitIndex. ``log.base <= applied <= commit <= log.last``."""
-        self.sealed = False
+        self.closed = False
         """Whether the log ends with this generation's seal, committed or not."""
         self.owner: Owner | None = None
         """The leader's state, from winning an election until stepping down."""
@@ -125,17 +125,17 @@ class Replica:
         """The move to another replica set that this replica is tracking, if any."""
         self.superseded = 0
         """The newest generation reported by a `Superseded` message, kept so that repeats are ignored."""
-        self.heard_at = home.now
+        self.heard_at = shared.now
         """When the owner or candidate was last heard from. `Quiet.last_heard` also covers the time when the partition is idle."""
-        self.pinned_until = home.now
+        self.pinned_until = shared.now
         """Truncation is postponed until this time, because a peer is fetching entries."""
         self.ack_due = False
         """Whether to send the owner an Ack at the end of the turn."""
-        self._see_seal()
-        if self.sealed and not self.next_generation and self.ready and applied == self.log.last:
+        self._see_closing_entry()
+        if self.closed and not self.next_generation and self.ready and applied == self.log.last:
             self.applied = self.commit = applied - 1  # the move that follows the seal was not recorded, so apply it again
         self._resume_move()
-        home.quiet.stir(self)
+        shared.quiet.stir(self)
 
     owner_class: type[Owner] = Owner
     """Tests substitute a subclass that breaks a rule."""
@@ -150,7 +150,7 @@ class Replica:
         """Whether real elections could have reached this epoch. An implausible one is counted in ``dropped``."""
         if epoch[0] - self.promised[0] <= EPOCH_LEAP_MAX:
             return True
-        self.home.dropped["absurd epoch"] += 1
+        self.shared.dropped["absurd epoch"] += 1
         return False
 
     def adopted(self, epoch: Epoch) -> bool:
@@ -179,19 +179,19 @@ class Replica:
 
     def may_vote(self) -> bool:
         """R7, R8. Whether this node is a member, by disk as well as by name, and holds its generation's base."""
-        home = self.home
-        return self.ready and not home.suspect and not self.next_generation and self.is_member(home.me)
+        shared = self.shared
+        return self.ready and not shared.suspect and not self.next_generation and self.is_member(shared.me)
 
-    def closed(self) -> bool:
-        """R8. Nothing is appended after a seal."""
-        return self.sealed
+    def is_closed(self) -> bool:
+        """R8. Nothing is appended after a closing entry."""
+        return self.closed
 
     # Who is who
 
     def is_member(self, node: NodeId) -> bool:
         """Whether the node is a member and still has the disk with which it was admitted."""
         store = self.members.get(node)
-        return store is not None and self.home.stores.get(node) == store
+        return store is not None and self.shared.stores.get(node) == store
 
     @property
     def known_generation(self) -> int:
@@ -204,13 +204,13 @@ class Replica:
             return False
         members = self.next_members or self.members
         if members:  # a learner whose copy was deleted knows no members
-            self.home.send(sender, Superseded(self.partition, self.known_generation, members))
+            self.shared.send(sender, Superseded(self.partition, self.known_generation, members))
         return True
 
     def preferred(self) -> NodeId | None:
         """The preferred owner: the first member in ring order that is alive and may own."""
         for node in self.order:
-            if self.home.may_own(node):
+            if self.shared.may_own(node):
                 return node
         return None
 
@@ -224,44 +224,44 @@ class Replica:
         return state_key(self.partition), encode_row(state)
 
     def save(self) -> None:
-        self.home.persist([self.state_row()])
+        self.shared.persist([self.state_row()])
 
     def promise(self, epoch: Epoch, why: str) -> None:
         """R1. Reject older epochs from now on. The promise must be on stable storage before any peer hears of it."""
         assert epoch > self.promised, "a promise never falls"
-        self.home.quiet.stir(self)
+        self.shared.quiet.stir(self)
         self.step_down(why)
         self.promised = epoch
         self.election.vain += 1
-        self.heard_at = self.home.now
+        self.heard_at = self.shared.now
         self.save()
 
     def step_down(self, why: str) -> None:
         """Stop being an owner or a candidate."""
-        self.home.quiet.stir(self)
+        self.shared.quiet.stir(self)
         owner, self.owner = self.owner, None
         self.election.stop()
         if self.transfer is not None and not self.transfer.is_base:
             self.transfer = None
         if owner is not None and owner.in_office:
-            self.home.tell(Lost(self.partition, owner.epoch, why))
+            self.shared.tell(Lost(self.partition, owner.epoch, why))
 
     def extend(self, entries: Sequence[bytes]) -> None:
         """Append to the log."""
         writes = [(log_key(self.partition, index), entry) for index, entry in enumerate(entries, self.log.last + 1)]
         self.log.extend(entries)
-        self._see_seal()
-        self.home.persist(writes)
+        self._see_closing_entry()
+        self.shared.persist(writes)
 
     def adopt(self, epoch: Epoch) -> None:
         """Make this the log of ``epoch``. The caller saves that in the same batch as any entries it swaps in (`transfer`)."""
         self.log_epoch = epoch
         self.election.has_owner(epoch[1])
-        self._see_seal()
+        self._see_closing_entry()
 
     def enter(self, generation: int, members: dict[NodeId, bytes]) -> None:
         """Enter a generation whose base this replica holds."""
-        self.home.quiet.stir(self)
+        self.shared.quiet.stir(self)
         if generation != self.generation:
             self.move = None
         self.generation, self.members, self.order = generation, members, tuple(members)
@@ -274,12 +274,18 @@ class Replica:
 
         That member has promised nothing in this generation, so it is as if that epoch's Sync had reached it late.
         """
-        held = self.ready and self.owner is None and not self.next_generation and self.is_member(self.home.me)
-        return held and self.partition != ROSTER and self.adopted(log_epoch) and log_epoch != ZERO and self.is_member(node)
+        held = self.ready and self.owner is None and not self.next_generation and self.is_member(self.shared.me)
+        return (
+            held
+            and self.partition != VOTER_SET_PARTITION
+            and self.adopted(log_epoch)
+            and log_epoch != ZERO
+            and self.is_member(node)
+        )
 
-    def _see_seal(self) -> None:
+    def _see_closing_entry(self) -> None:
         log = self.log
-        self.sealed = log.sealed and decode_seal(log.entries[-1]).version > self.generation
+        self.closed = log.closed and decode_closing_entry(log.entries[-1]).version > self.generation
 
     # Commit
 
@@ -288,7 +294,7 @@ class Replica:
         commit = min(commit, self.log.last)
         if commit > self.commit:
             self.commit = commit
-            self.home.dirty[self.partition] = self
+            self.shared.dirty[self.partition] = self
 
     def durable(self, epoch: Epoch, last: int) -> None:
         """Called when this node's entries up to ``last`` (R4), or its own promise (R2), have reached stable storage."""
@@ -310,7 +316,7 @@ class Replica:
         if self.ack_due:
             self.ack_due = False
             if self.accepts(self.log_epoch):
-                self.home.send_synced(self.log_epoch[1], Ack(self.partition, self.generation, self.log_epoch, self.log.last))
+                self.shared.send_synced(self.log_epoch[1], Ack(self.partition, self.generation, self.log_epoch, self.log.last))
         if grows:
             self._trim()
 
@@ -318,47 +324,47 @@ class Replica:
         """Apply the committed entries in order, and record the applied index in the same batch."""
         writes: list[Write] = []
         index, log = self.applied, self.log
-        seal: Seal | None = None
-        while index < self.commit and seal is None:
+        closing: ClosingEntry | None = None
+        while index < self.commit and closing is None:
             index += 1
             entry = log.entry(index)
-            if not is_seal(entry):
+            if not is_closing_entry(entry):
                 writes += decode_entry(entry)
-            elif decode_seal(entry).version > self.generation:
-                seal = decode_seal(entry)
+            elif decode_closing_entry(entry).version > self.generation:
+                closing = decode_closing_entry(entry)
         self.applied = index
-        if self.partition == ROSTER:
-            if seal is not None and seal.roster is not None:
-                self.home.decided.append(seal.roster)
+        if self.partition == VOTER_SET_PARTITION:
+            if closing is not None and closing.voter_set is not None:
+                self.shared.decided.append(closing.voter_set)
             return
         writes.append(applied_row(self.partition, index))
-        self.home.effects.append(Apply(self.partition, index, writes))
-        if seal is not None:
-            self.leave_generation(seal, index)
+        self.shared.effects.append(Apply(self.partition, index, writes))
+        if closing is not None:
+            self.leave_generation(closing, index)
 
-    def leave_generation(self, seal: Seal, index: int) -> None:
+    def leave_generation(self, closing: ClosingEntry, index: int) -> None:
         """R8. Act on a committed seal: enter the next generation if this node is a member, and offer the base to the others."""
         owned, before = self.owner is not None, self.order
-        self.step_down(f"the partition moves to the replica set of roster {seal.version}")
+        self.step_down(f"the partition moves to the replica set of roster {closing.version}")
         self.transfer = None
-        if seal.members.get(self.home.me) == self.home.store_id:
-            self.enter(seal.version, seal.members)
+        if closing.members.get(self.shared.me) == self.shared.store_id:
+            self.enter(closing.version, closing.members)
             self.log_epoch = ZERO
         else:
-            self.next_generation, self.next_members = seal.version, seal.members
-        self.sealed = False
-        self.heard_at = self.home.now
+            self.next_generation, self.next_members = closing.version, closing.members
+        self.closed = False
+        self.heard_at = self.shared.now
         self.save()
-        self.move = Move(self, seal.version, seal.members, index, hand_over=owned)
+        self.move = Move(self, closing.version, closing.members, index, hand_over=owned)
         self.move.offer()
         if owned:
             for node in before:
-                if node not in seal.members:
-                    self.home.send(node, Superseded(self.partition, seal.version, seal.members))
+                if node not in closing.members:
+                    self.shared.send(node, Superseded(self.partition, closing.version, closing.members))
 
     def _resume_move(self) -> None:
         """After a restart, resume offering the base until the new members are known to have it."""
-        if self.partition == ROSTER or not self.is_member(self.home.me):
+        if self.partition == VOTER_SET_PARTITION or not self.is_member(self.shared.me):
             return
         if self.next_generation:
             self.move = Move(self, self.next_generation, self.next_members, self.log.last, hand_over=False)
@@ -367,23 +373,23 @@ class Replica:
 
     def offer_beginning(self) -> None:
         """R8. Offer this log as the generation's base, if the replica has not adopted an owner's log yet."""
-        held = self.ready and not self.next_generation and self.is_member(self.home.me)
-        if held and self.log_epoch == ZERO and self.generation and self.move is None and self.partition != ROSTER:
-            self.home.quiet.stir(self)
+        held = self.ready and not self.next_generation and self.is_member(self.shared.me)
+        if held and self.log_epoch == ZERO and self.generation and self.move is None and self.partition != VOTER_SET_PARTITION:
+            self.shared.quiet.stir(self)
             self.move = Move(self, self.generation, self.members, self.log.last, hand_over=False)
 
     def _trim(self) -> None:
         """Truncate entries that were applied long ago. Their rows were written first, so a crash cannot lose both."""
-        tuning, log = self.home.tuning, self.log
+        tuning, log = self.shared.tuning, self.log
         held = self.applied - log.base
         if held <= 2 * tuning.tail_entries and (log.bytes <= 2 * tuning.tail_bytes or held < 2):
             return
-        if self.home.now < self.pinned_until and log.bytes <= PIN_TAILS * tuning.tail_bytes:
+        if self.shared.now < self.pinned_until and log.bytes <= PIN_TAILS * tuning.tail_bytes:
             return
         base = self.applied - min(tuning.tail_entries, held // 2)
         deletes: list[Write] = [(log_key(self.partition, index), None) for index in range(log.base + 1, base + 1)]
         log.truncate(base)
-        self.home.persist([*deletes, self.state_row()])
+        self.shared.persist([*deletes, self.state_row()])
 
     def forget(self) -> None:
         """Delete this copy. Only a `Move` may call this, when a majority of the members hold the partition. This node
@@ -395,10 +401,10 @@ class Replica:
         self.transfer = self.move = None
         self.log = LogTail()
         self.applied = self.commit = 0
-        self.ready = self.sealed = False
+        self.ready = self.closed = False
         self.generation, self.log_epoch = move.generation, ZERO
         self.members = move.members
         self.order, self.next_members, self.next_generation = tuple(self.members), {}, 0
         key = applied_row(self.partition, 0)[0]
         clear = (self.partition.to_bytes(2, "big"), log_prefix(self.partition))
-        self.home.drop(self.partition, clear, [(key, None), self.state_row()])
+        self.shared.drop(self.partition, clear, [(key, None), self.state_row()])

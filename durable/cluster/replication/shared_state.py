@@ -11,9 +11,9 @@ from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.disk_rows import ROSTER
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION
 from durable.cluster.replication.effects import Committed, Drop, Effect, InstallSnapshot, Lost, Owned, Persist, Send, SendSynced
-from durable.cluster.replication.messages import Epoch, Message, Roster
+from durable.cluster.replication.messages import Epoch, Message, VoterSet
 from durable.cluster.replication.quiescence import Quiet
 from durable.ports import Write
 
@@ -72,7 +72,7 @@ class SharedState:
         """Replicas with something to send, count or apply at the end of the turn."""
         self.waiting: deque[tuple[int, Replica, Epoch, int]] = deque()
         """Pending calls of `Replica.durable`, each with the mark that it waits for, oldest first."""
-        self.decided: list[Roster] = []
+        self.decided: list[VoterSet] = []
         """Rosters committed in this turn, which take effect at its end."""
         self.quiet = Quiet()
         """Tracks which replicas are idle and which need attention."""
@@ -110,7 +110,7 @@ class SharedState:
 
     def tell(self, news: Owned | Lost | Committed) -> None:
         """Notify the engine, except about the roster's partition, which it does not know."""
-        if news.partition != ROSTER:
+        if news.partition != VOTER_SET_PARTITION:
             self.effects.append(news)
 
     def send(self, to: NodeId, message: Message) -> None:

@@ -36,7 +36,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.messages import AskChange, Members, Plan, PlanReady, Roster
+from durable.cluster.replication.messages import AskChange, Members, Plan, PlanReady, VoterSet
 from durable.cluster.replication.shared_state import SharedState
 from durable.cluster.replication.tuning import ReplicationTuning
 from durable.cluster.routing.placement import place
@@ -65,30 +65,30 @@ class Wish(NamedTuple):
     change: AskChange
 
 
-def is_sound(roster: Roster, known: Roster | None, tuning: ReplicationTuning) -> bool:
+def is_sound(voter_set: VoterSet, known: VoterSet | None, tuning: ReplicationTuning) -> bool:
     """Whether the roster yields valid replica sets and keeps the settings that the cluster was founded with."""
     if known is not None:
-        return bool(roster.voters) and roster.settings == known.settings
+        return bool(voter_set.voters) and voter_set.settings == known.settings
     try:
-        numbers = {name: int(roster.settings[name]) for name in tuning.settings}
+        numbers = {name: int(voter_set.settings[name]) for name in tuning.settings}
     except (KeyError, ValueError):
         return False
     ring = 0 < numbers["virtual_nodes_per_node"] <= VIRTUAL_NODES_MAX and numbers["replicas"] > 0
-    return ring and bool(roster.voters) and roster.version > 0 and numbers["partitions"] == tuning.partitions
+    return ring and bool(voter_set.voters) and voter_set.version > 0 and numbers["partitions"] == tuning.partitions
 
 
-def replica_sets(roster: Roster) -> list[Members]:
+def replica_sets(voter_set: VoterSet) -> list[Members]:
     """Each partition's replica set: R voters in ring order, with their store ids. `placement` limits the witnesses."""
-    voters, settings = roster.voters, roster.settings
+    voters, settings = voter_set.voters, voter_set.settings
     numbers = [int(settings[name]) for name in ("virtual_nodes_per_node", "partitions", "replicas")]
-    return [{node: voters[node] for node in nodes} for nodes in place(tuple(voters), roster.witnesses, *numbers)]
+    return [{node: voters[node] for node in nodes} for nodes in place(tuple(voters), voter_set.witnesses, *numbers)]
 
 
 class Planner:
     """Chooses the next roster change and tracks its progress. Only the roster's owner makes plans."""
 
-    def __init__(self, home: SharedState) -> None:
-        self._home = home
+    def __init__(self, shared: SharedState) -> None:
+        self._shared = shared
         self._asks: dict[NodeId, tuple[AskChange, float]] = {}
         """The latest request about each node, and when it arrived."""
         self._down_since: dict[NodeId, float] = {}
@@ -115,11 +115,11 @@ class Planner:
         """The plan in progress, if any."""
 
     def ask(self, change: AskChange) -> None:
-        self._asks[change.node] = (change, self._home.now)
+        self._asks[change.node] = (change, self._shared.now)
 
     def report(self, sender: NodeId, ready: PlanReady) -> None:
-        plan, now = self.plan, self._home.now
-        if plan is not None and (ready.version, ready.number) == (plan.roster.version, plan.number):
+        plan, now = self.plan, self._shared.now
+        if plan is not None and (ready.version, ready.number) == (plan.voter_set.version, plan.number):
             self._ready[sender] = (frozenset(ready.partitions), now)
             self._owned_at.update(dict.fromkeys(ready.owned, now))
 
@@ -133,33 +133,33 @@ class Planner:
         self.plan = self._change = None
         self._ready.clear()
 
-    def watch(self, roster: Roster) -> None:
+    def watch(self, voter_set: VoterSet) -> None:
         """Called every gossip interval on every node. Track which voters are down, and expire old requests."""
-        home, since = self._home, self._down_since
-        self._down_since = {node: since.get(node, home.now) for node in roster.voters if not home.is_live(node)}
-        fresh_s = FRESH_INTERVALS * home.tuning.gossip_interval_s
-        self._asks = {node: ask for node, ask in self._asks.items() if home.now - ask[1] <= fresh_s}
+        shared, since = self._shared, self._down_since
+        self._down_since = {node: since.get(node, shared.now) for node in voter_set.voters if not shared.is_live(node)}
+        fresh_s = FRESH_INTERVALS * shared.tuning.gossip_interval_s
+        self._asks = {node: ask for node, ask in self._asks.items() if shared.now - ask[1] <= fresh_s}
 
-    def beat(self, roster: Roster) -> Roster | None:
+    def beat(self, voter_set: VoterSet) -> VoterSet | None:
         """Called every gossip interval on the roster's owner. Returns the next roster once it may be written."""
-        wishes, home = self._wishes(roster), self._home
+        wishes, shared = self._wishes(voter_set), self._shared
         if self.plan is not None:
             if self._is_void(wishes):
                 self._give_up()
-            elif self._is_ready(roster):
-                return self.plan.roster
+            elif self._is_ready(voter_set):
+                return self.plan.voter_set
             else:
                 self._count_waiting()
         if self.plan is None and wishes:
             for kept in (self._put_off, self._spent):
-                for node in kept.keys() - wishes.keys() - roster.voters.keys():
+                for node in kept.keys() - wishes.keys() - voter_set.voters.keys():
                     del kept[node]
             node = min(wishes, key=lambda node: (*self._turn(node, wishes), node))
-            self._plan(roster, wishes[node].change)
+            self._plan(voter_set, wishes[node].change)
         if self.plan is not None:
-            for node in sorted({*roster.voters, *self.plan.roster.voters}):
-                if node != home.me:
-                    home.send(node, self.plan)
+            for node in sorted({*voter_set.voters, *self.plan.voter_set.voters}):
+                if node != shared.me:
+                    shared.send(node, self.plan)
         return None
 
     def _is_void(self, wishes: Mapping[NodeId, Wish]) -> bool:
@@ -175,76 +175,76 @@ class Planner:
 
     def _give_up(self) -> None:
         """Abandon the plan and charge the wasted time to its node. Otherwise a flapping node could starve the others."""
-        change, home = self._change, self._home
+        change, shared = self._change, self._shared
         if change is not None:
-            spent_s = self._spent.pop(change.node, 0.0) + home.now - self._grew_at
-            if spent_s > home.tuning.planning_patience_s:
+            spent_s = self._spent.pop(change.node, 0.0) + shared.now - self._grew_at
+            if spent_s > shared.tuning.planning_patience_s:
                 self._put_off[change.node] = self._put_off.get(change.node, 0) + 1
             else:
                 self._spent[change.node] = spent_s
         self.forget()
 
-    def _is_ready(self, roster: Roster) -> bool:
-        home, partitions = self._home, int(roster.settings["partitions"])
-        fresh_s = FRESH_INTERVALS * home.tuning.gossip_interval_s
+    def _is_ready(self, voter_set: VoterSet) -> bool:
+        shared, partitions = self._shared, int(voter_set.settings["partitions"])
+        fresh_s = FRESH_INTERVALS * shared.tuning.gossip_interval_s
         ready: set[int] = set()
         for some, said_at in self._ready.values():
-            if home.now - said_at <= fresh_s:
+            if shared.now - said_at <= fresh_s:
                 ready |= some
         if len(ready) > self._most:
-            self._most, self._grew_at = len(ready), home.now
-        ready.update(self._without_owner(roster, partitions))
+            self._most, self._grew_at = len(ready), shared.now
+        ready.update(self._without_owner(voter_set, partitions))
         return len(ready) >= partitions
 
-    def _without_owner(self, roster: Roster, partitions: int) -> list[int]:
+    def _without_owner(self, voter_set: VoterSet, partitions: int) -> list[int]:
         """The partitions not to wait for: they have long had no owner, and some node holds their base."""
-        now, waits_s = self._home.now, self._home.tuning.planning_patience_s
+        now, waits_s = self._shared.now, self._shared.tuning.planning_patience_s
         long = [n for n in range(partitions) if now - max(self._owned_at.get(n, 0.0), self._planned_at) > waits_s]
-        if roster.version > 1 or not long:
+        if voter_set.version > 1 or not long:
             return long
-        sets, begun = replica_sets(roster), {*self.begun, self._home.me}
+        sets, begun = replica_sets(voter_set), {*self.begun, self._shared.me}
         return [n for n in long if not begun.isdisjoint(sets[n])]
 
     def _count_waiting(self) -> None:
         """Postpone a stalled plan. Changes that were postponed less often go first, and then this one gets twice as long."""
-        change, home = self._change, self._home
+        change, shared = self._change, self._shared
         if change is not None:
             times = self._put_off.get(change.node, 0)
-            if home.now - self._grew_at > home.tuning.planning_patience_s * (1 << min(times, DOUBLINGS_MAX)):
+            if shared.now - self._grew_at > shared.tuning.planning_patience_s * (1 << min(times, DOUBLINGS_MAX)):
                 self._put_off[change.node] = times + 1
-                self._grew_at = home.now
+                self._grew_at = shared.now
 
-    def _wishes(self, roster: Roster) -> dict[NodeId, Wish]:
-        home, tuning, copies = self._home, self._home.tuning, int(roster.settings["replicas"])
+    def _wishes(self, voter_set: VoterSet) -> dict[NodeId, Wish]:
+        shared, tuning, copies = self._shared, self._shared.tuning, int(voter_set.settings["replicas"])
         wishes: dict[NodeId, Wish] = {}
         for node, since in self._down_since.items():
-            if node in roster.voters and home.now - since >= tuning.replace_after_s and len(roster.voters) > copies:
+            if node in voter_set.voters and shared.now - since >= tuning.replace_after_s and len(voter_set.voters) > copies:
                 wishes[node] = Wish(Why.DEAD, AskChange(node, None, False))
         for node, (change, _) in self._asks.items():
-            store, known = change.store_id, roster.voters.get(node)
+            store, known = change.store_id, voter_set.voters.get(node)
             if known == store:
                 self._put_off.pop(node, None)
                 self._spent.pop(node, None)
             elif store is None:
-                others = [other for other in roster.voters if other != node]
-                alive = [other for other in others if home.is_live(other)]
-                if 2 * len(alive) > len(others) and any(other not in roster.witnesses for other in alive):
+                others = [other for other in voter_set.voters if other != node]
+                alive = [other for other in others if shared.is_live(other)]
+                if 2 * len(alive) > len(others) and any(other not in voter_set.witnesses for other in alive):
                     wishes[node] = Wish(Why.OUT if len(alive) >= copies else Why.LOSS, change)
-            elif home.is_live(node) and home.stores.get(node, store) == store:
+            elif shared.is_live(node) and shared.stores.get(node, store) == store:
                 wishes[node] = Wish(Why.IN if known is None else Why.RETURN, change)
         return wishes
 
-    def _plan(self, roster: Roster, change: AskChange) -> None:
+    def _plan(self, voter_set: VoterSet, change: AskChange) -> None:
         node = change.node
-        voters = {name: store for name, store in roster.voters.items() if name != node}
-        witnesses = tuple(name for name in roster.witnesses if name != node)
+        voters = {name: store for name, store in voter_set.voters.items() if name != node}
+        witnesses = tuple(name for name in voter_set.witnesses if name != node)
         if change.store_id is not None:
             voters[node] = change.store_id
             witnesses = tuple(sorted((*witnesses, node))) if change.witness else witnesses
         self._change = change
         self._ready.clear()
-        self._planned_at = self._grew_at = self._home.now
+        self._planned_at = self._grew_at = self._shared.now
         self._most = 0
         self._number += 1
-        after = Roster(roster.version + 1, roster.cluster_id, dict(sorted(voters.items())), witnesses, roster.settings)
+        after = VoterSet(voter_set.version + 1, voter_set.cluster_id, dict(sorted(voters.items())), witnesses, voter_set.settings)
         self.plan = Plan(after, self._number)

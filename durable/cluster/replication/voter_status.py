@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.disk_rows import ROSTER
-from durable.cluster.replication.messages import Members, Roster
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION
+from durable.cluster.replication.messages import Members, VoterSet
 from durable.cluster.replication.replica import Replica
 from durable.cluster.replication.shared_state import SharedState
 
@@ -32,28 +32,28 @@ class Role(StrEnum):
     """Has not reported a store."""
 
 
-def role_of(home: SharedState, roster: Roster | None, node: NodeId) -> Role:
+def role_of(shared: SharedState, voter_set: VoterSet | None, node: NodeId) -> Role:
     """A node's role, judging by the roster and the store id that the node last reported."""
-    store = home.stores.get(node)
-    known = roster.voters.get(node) if roster is not None else None
-    if roster is None or known is None:
+    store = shared.stores.get(node)
+    known = voter_set.voters.get(node) if voter_set is not None else None
+    if voter_set is None or known is None:
         return Role.LEARNER if store is not None else Role.MEMBER
     if store not in (None, known):
         return Role.NEW_DISK
-    return Role.WITNESS if node in roster.witnesses else Role.VOTER
+    return Role.WITNESS if node in voter_set.witnesses else Role.VOTER
 
 
-def copies_of(home: SharedState, replicas: Mapping[int, Replica], sets: Sequence[Members]) -> tuple[int, int]:
+def copies_of(shared: SharedState, replicas: Mapping[int, Replica], sets: Sequence[Members]) -> tuple[int, int]:
     """Count this node's complete copies, and the partitions assigned to it in which it cannot vote yet."""
-    whole = {number for number, replica in replicas.items() if replica.ready and number != ROSTER}
-    voting = {number for number in whole if replicas[number].is_member(home.me)}
-    wanted = {number for number, members in enumerate(sets) if home.me in members}
+    whole = {number for number, replica in replicas.items() if replica.ready and number != VOTER_SET_PARTITION}
+    voting = {number for number in whole if replicas[number].is_member(shared.me)}
+    wanted = {number for number, members in enumerate(sets) if shared.me in members}
     return len(whole), len(wanted - voting)
 
 
-def needed_copies(home: SharedState, replicas: Mapping[int, Replica]) -> int:
+def needed_copies(shared: SharedState, replicas: Mapping[int, Replica]) -> int:
     """Count the copies here that other nodes must still take over. These are the copies that this disk is a member for, and those
     whose members were asked and have not confirmed yet. A learner's copy, which was made for a plan, does not count before that.
     """
-    copies = (replica for number, replica in replicas.items() if replica.ready and number != ROSTER)
-    return sum([replica.is_member(home.me) or replica.move is not None for replica in copies])
+    copies = (replica for number, replica in replicas.items() if replica.ready and number != VOTER_SET_PARTITION)
+    return sum([replica.is_member(shared.me) or replica.move is not None for replica in copies])

@@ -18,7 +18,7 @@ run T                                  run for T seconds, showing everything but
 run T changes                          only what the cores told their shells
 run T about A B                        only what A or B say, are sent, or tell their shells
 run until owned                        until somebody owns the partition; also with ``changes`` or ``about``
-copies                                 every copy, as it stands
+logs                                   every replica's role and log
 =====================================  =======================================================================
 
 Epochs are written as ``3@node-1``. The roster's own partition, digests and greetings are left out.
@@ -30,9 +30,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication import ROSTER, ZERO, Epoch, Message, ReplicationTuning
-from durable.cluster.replication.disk_rows import decode_entry, decode_seal, is_seal
-from durable.cluster.replication.effects import Committed, Effect, Lost, Owned, ReadConfirmed, RosterChanged
+from durable.cluster.replication import VOTER_SET_PARTITION, ZERO, Epoch, Message, ReplicationTuning
+from durable.cluster.replication.disk_rows import decode_closing_entry, decode_entry, is_closing_entry
+from durable.cluster.replication.effects import Committed, Effect, Lost, Owned, ReadConfirmed, VoterSetChanged
 from durable.cluster.replication.messages import (
     Ack,
     Append,
@@ -42,10 +42,10 @@ from durable.cluster.replication.messages import (
     Behind,
     Confirm,
     Confirmed,
-    Digest,
-    DigestAnswer,
     Fetch,
     HandOver,
+    Heartbeat,
+    HeartbeatAnswer,
     Piece,
     Plan,
     PlanReady,
@@ -53,15 +53,15 @@ from durable.cluster.replication.messages import (
     PreVoted,
     Promise,
     Refused,
-    RosterNews,
     SnapshotPiece,
     Superseded,
     Sync,
+    VoterSetNews,
 )
 from durable.errors import DurableError
 from durable.sim.experiments.replicas import RANGE, P, Replicas, Said, Told
 
-QUIET = (Digest, DigestAnswer, AskChange, Plan, PlanReady, Confirm, Confirmed)
+QUIET = (Heartbeat, HeartbeatAnswer, AskChange, Plan, PlanReady, Confirm, Confirmed)
 """Routine messages, which transcripts leave out."""
 ENTRIES_SHOWN = 3
 """How many of a log's last entries ``copies`` shows."""
@@ -73,9 +73,9 @@ def epoch_words(epoch: Epoch) -> str:
 
 
 def entry_words(entry: bytes) -> str:
-    """Describe an entry: its appended values, or its seal."""
-    if is_seal(entry):
-        return f"SEAL to roster {decode_seal(entry).version}"
+    """Describe an entry: its appended values, or the voter set that it closes the log for."""
+    if is_closing_entry(entry):
+        return f"CLOSE for voter set {decode_closing_entry(entry).version}"
     return " ".join(key.removeprefix(RANGE).decode() for key, _ in decode_entry(entry))
 
 
@@ -108,8 +108,8 @@ def message_words(message: Message) -> str:
             return f"Base of generation {generation}, to {index}"
         case BaseHeld(generation=generation) | Superseded(generation=generation):
             return f"{type(message).__name__} {generation}"
-        case RosterNews(roster=roster):
-            return f"RosterNews {roster.version}: {' '.join(roster.voters)}"
+        case VoterSetNews(voter_set=voter_set):
+            return f"VoterSetNews {voter_set.version}: {' '.join(voter_set.voters)}"
     return type(message).__name__
 
 
@@ -130,15 +130,15 @@ def effect_words(effect: Effect) -> str:
             return f"committed up to {index}"
         case ReadConfirmed():
             return "confirmed: a majority knows of no other owner"
-        case RosterChanged(roster=roster):
-            return f"roster {roster.version} is decided"
+        case VoterSetChanged(voter_set=voter_set):
+            return f"voter set {voter_set.version} is decided"
     return type(effect).__name__
 
 
 def is_shown(seen: Said | Told) -> bool:
     """Whether a transcript shows this event. Routine messages and the roster's own partition are left out."""
     what = seen.message if isinstance(seen, Said) else seen.effect
-    return not isinstance(what, QUIET) and getattr(what, "partition", P) != ROSTER
+    return not isinstance(what, QUIET) and getattr(what, "partition", P) != VOTER_SET_PARTITION
 
 
 class ReplicaStage:
@@ -179,7 +179,7 @@ class ReplicaStage:
                 return self._watch(lambda: replicas.run_until(lambda: replicas.owner() is not None), *_chosen(rest))
             case "run", [seconds, *rest]:
                 return self._watch(lambda: replicas.run(float(seconds)), *_chosen(rest)) or ["(nothing)"]
-            case "copies", []:
+            case "logs" | "copies", []:
                 return list(self._copies())
             case _:
                 return None
@@ -201,17 +201,17 @@ class ReplicaStage:
         return f"{at}  {seen.source} -> {seen.target}  {message_words(seen.message)}{lost}"
 
     def _copies(self) -> Iterator[str]:
-        for name, station in self.replicas.stations.items():
-            if station.core is None:
+        for name, shell in self.replicas.shells.items():
+            if shell.core is None:
                 yield f"{name}: no process"
                 continue
-            replica, status = station.core.replicas.get(P), station.core.status(P)
+            replica, status = shell.core.replicas.get(P), shell.core.status(P)
             if replica is None or status is None:
-                yield f"{name}: no copy"
+                yield f"{name}: no replica"
                 continue
             log = replica.log
             indices = range(log.base + 1, log.last + 1)
-            words = [entry_words(log.entry(index)).replace(" to roster", "") for index in indices[-ENTRIES_SHOWN:]]
+            words = [entry_words(log.entry(index)).replace(" for voter set", "") for index in indices[-ENTRIES_SHOWN:]]
             entries = [f"[{each}]" for each in words]
             shown = " ".join(["", "..", *entries] if len(indices) > ENTRIES_SHOWN else ["", *entries])
             yield (

@@ -24,7 +24,7 @@ from random import Random
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication import Message, Replication, ReplicationTuning
-from durable.cluster.replication.effects import Committed, Effect, Lost, Owned, ReadConfirmed, RosterChanged, Send
+from durable.cluster.replication.effects import Committed, Effect, Lost, Owned, ReadConfirmed, Send, VoterSetChanged
 from durable.sim.event_queue import EventQueue
 from durable.sim.experiments.replica_shell import Disk, ReplicaShell
 
@@ -55,7 +55,7 @@ class Told:
     effect: Effect
 
 
-class PausableStation(ReplicaShell):
+class PausableShell(ReplicaShell):
     """A station that can be paused, as if by SIGSTOP."""
 
     def __init__(self, name: NodeId) -> None:
@@ -75,8 +75,8 @@ class Replicas:
     >>> replicas = Replicas(seed=1, count=3)
     >>> replicas.run_until(lambda: replicas.owner() is not None)
     >>> owner = replicas.owner()
-    >>> replicas.append(owner, "a"); replicas.run(1.5)   # the next digest tells the others
-    >>> [station.core.status(0).commit for station in replicas.stations.values()]
+    >>> replicas.append(owner, "a"); replicas.run(1.5)   # the next heartbeat tells the others
+    >>> [shell.core.status(0).commit for shell in replicas.shells.values()]
     [1, 1, 1]
     """
 
@@ -85,7 +85,7 @@ class Replicas:
         self.queue = EventQueue()
         self.tuning = tuning or ReplicationTuning(partitions=1)
         self.seen: list[Said | Told] = []
-        self.stations: dict[NodeId, PausableStation] = {}
+        self.shells: dict[NodeId, PausableShell] = {}
         self.live: dict[NodeId, bool] = {}
         self.carry: Callable[[Said, Callable[[], None]], bool] | None = None
         """A hook that can intercept each deliverable message. If it returns True, the message arrives only when the hook calls
@@ -98,8 +98,8 @@ class Replicas:
         for name in founders:
             self.start(name)
         for name in founders:
-            self.tell(name, lambda core: core.birth(self.queue.now, founders, founders))
-        self.run_until(lambda: all(station.core is not None and station.core.roster for station in self.stations.values()))
+            self.tell(name, lambda core: core.found_cluster(self.queue.now, founders, founders))
+        self.run_until(lambda: all(shell.core is not None and shell.core.voter_set for shell in self.shells.values()))
         self.began_s = self.queue.now
         self.seen.clear()
 
@@ -107,38 +107,38 @@ class Replicas:
 
     def start(self, name: NodeId) -> None:
         """Start a process on the node's existing disk, or on an empty one if the node is new."""
-        station = self.stations.get(name)
-        if station is None:
-            station = self.stations[name] = PausableStation(name)
-        core = station.boot(tuning=self.tuning, random=Random(self.random.getrandbits(64)), now=self.queue.now)
-        station.synced, station.paused = 0, False
-        station.meant, station.missed = [], []
+        shell = self.shells.get(name)
+        if shell is None:
+            shell = self.shells[name] = PausableShell(name)
+        core = shell.boot(tuning=self.tuning, random=Random(self.random.getrandbits(64)), now=self.queue.now)
+        shell.synced, shell.paused = 0, False
+        shell.meant, shell.missed = [], []
         self.live[name] = True
-        for other in self.stations.values():
+        for other in self.shells.values():
             if other.core is not None:
                 other.core.seen(self.queue.now, name, True)
                 core.seen(self.queue.now, other.name, self.live[other.name])
-        self._turn(station)
+        self._turn(shell)
 
     def crash(self, name: NodeId) -> None:
         """Kill the node's process, and lose its unsynced writes."""
-        self.stations[name].stop()
+        self.shells[name].stop()
 
     def wipe(self, name: NodeId) -> None:
         """Kill the node's process, and give it an empty disk with a new store id."""
         self.crash(name)
-        station = self.stations[name]
-        station.disk = Disk(station.disk.store_id + b"'")
+        shell = self.shells[name]
+        shell.disk = Disk(shell.disk.store_id + b"'")
 
     def pause(self, name: NodeId) -> None:
         """Pause the node. Anything that arrives waits until it resumes."""
-        self.stations[name].paused = True
+        self.shells[name].paused = True
 
     def resume(self, name: NodeId) -> None:
-        station = self.stations[name]
-        station.paused = False
-        late = [*station.meant, *station.missed]
-        station.meant, station.missed = [], []
+        shell = self.shells[name]
+        shell.paused = False
+        late = [*shell.meant, *shell.missed]
+        shell.meant, shell.missed = [], []
         for happen in late:
             happen()
 
@@ -151,9 +151,9 @@ class Replicas:
     def believe(self, name: NodeId, live: bool) -> None:
         """Tell every other node whether membership considers this one alive."""
         self.live[name] = live
-        for station in self.stations.values():
-            if station.name != name:
-                self.tell(station.name, lambda core: core.seen(self.queue.now, name, live))
+        for shell in self.shells.values():
+            if shell.name != name:
+                self.tell(shell.name, lambda core: core.seen(self.queue.now, name, live))
 
     def append(self, name: NodeId, *values: str) -> None:
         """Ask a node to append entries, all in one turn. Errors from its core propagate."""
@@ -165,17 +165,17 @@ class Replicas:
 
     def tell(self, name: NodeId, what: Callable[[Replication], object]) -> None:
         """Call ``what`` on a node's core as soon as the node is not paused, then carry out the effects."""
-        station = self.stations[name]
+        shell = self.shells[name]
 
         def happen() -> None:
-            if station.core is not None:
+            if shell.core is not None:
                 try:
-                    what(station.core)
+                    what(shell.core)
                 finally:
-                    self._turn(station)
+                    self._turn(shell)
 
-        if station.paused:
-            station.meant.append(happen)
+        if shell.paused:
+            shell.meant.append(happen)
         else:
             happen()
 
@@ -196,78 +196,76 @@ class Replicas:
     def owner(self) -> NodeId | None:
         """The owner in office. If two nodes claim to be, the one with the higher epoch."""
         owners = [
-            (station.core.epoch(P), station.name)
-            for station in self.stations.values()
-            if station.core is not None and P in station.core.owned
+            (shell.core.epoch(P), shell.name) for shell in self.shells.values() if shell.core is not None and P in shell.core.owned
         ]
         return max(owners)[1] if owners else None
 
     # The shell
 
-    def _when_running(self, station: PausableStation, happen: Callable[[], None]) -> None:
-        if station.paused:
-            station.missed.append(happen)
+    def _when_running(self, shell: PausableShell, happen: Callable[[], None]) -> None:
+        if shell.paused:
+            shell.missed.append(happen)
         else:
             happen()
 
-    def _plan(self, station: PausableStation, delay_s: float, happen: Callable[[Replication], None]) -> None:
+    def _plan(self, shell: PausableShell, delay_s: float, happen: Callable[[Replication], None]) -> None:
         """Schedule a call on the core. It is dropped if the node crashes first, and delayed if the node is paused."""
-        life = station.life
+        life = shell.life
 
         def due() -> None:
-            if station.core is not None and station.life == life:
-                happen(station.core)
+            if shell.core is not None and shell.life == life:
+                happen(shell.core)
 
-        self.queue.at(self.queue.now + delay_s, lambda: self._when_running(station, due))
+        self.queue.at(self.queue.now + delay_s, lambda: self._when_running(shell, due))
 
-    def _turn(self, station: PausableStation) -> None:
-        core = station.core
+    def _turn(self, shell: PausableShell) -> None:
+        core = shell.core
         if core is None:
             return
         deadline = core.next_deadline()
-        effects = list(station.carry_out(self.tuning.piece_bytes))
+        effects = list(shell.carry_out(self.tuning.piece_bytes))
         for effect in effects:
             match effect:
                 case Send():
-                    self._send(station, effect.to, effect.message)
-                case Committed() | Owned() | Lost() | ReadConfirmed() | RosterChanged():
-                    self.seen.append(Told(self.queue.now, station.name, effect))
+                    self._send(shell, effect.to, effect.message)
+                case Committed() | Owned() | Lost() | ReadConfirmed() | VoterSetChanged():
+                    self.seen.append(Told(self.queue.now, shell.name, effect))
         if effects:
-            self._sync(station)
-        self._plan(station, max(0.0, deadline - self.queue.now), lambda core: self._tick(station, core, deadline))
+            self._sync(shell)
+        self._plan(shell, max(0.0, deadline - self.queue.now), lambda core: self._tick(shell, core, deadline))
 
-    def _tick(self, station: PausableStation, core: Replication, deadline: float) -> None:
+    def _tick(self, shell: PausableShell, core: Replication, deadline: float) -> None:
         if core.next_deadline() == deadline:  # otherwise a later turn has rescheduled it
             core.tick(self.queue.now)
-            self._turn(station)
+            self._turn(shell)
 
-    def _sync(self, station: PausableStation) -> None:
-        if station.syncing:
+    def _sync(self, shell: PausableShell) -> None:
+        if shell.syncing:
             return
-        if station.mark == station.synced:
-            self._release(station)
+        if shell.mark == shell.synced:
+            self._release(shell)
             return
-        fsync = station.begin_sync()
+        fsync = shell.begin_sync()
 
         def done(core: Replication) -> None:
-            station.end_sync(fsync)
-            station.synced = fsync.mark
+            shell.end_sync(fsync)
+            shell.synced = fsync.mark
             core.synced(self.queue.now, fsync.mark)
             for send in fsync.held:
-                self._send(station, send.to, send.message)
-            self._turn(station)
-            self._sync(station)
+                self._send(shell, send.to, send.message)
+            self._turn(shell)
+            self._sync(shell)
 
-        self._plan(station, self.random.uniform(*SYNC_S), done)
+        self._plan(shell, self.random.uniform(*SYNC_S), done)
 
-    def _release(self, station: PausableStation) -> None:
-        held, station.held = station.held, []
+    def _release(self, shell: PausableShell) -> None:
+        held, shell.held = shell.held, []
         for send in held:
-            self._send(station, send.to, send.message)
+            self._send(shell, send.to, send.message)
 
-    def _send(self, station: PausableStation, to: NodeId, message: Message) -> None:
-        source, core = station.name, station.core
-        target = self.stations.get(to)
+    def _send(self, shell: PausableShell, to: NodeId, message: Message) -> None:
+        source, core = shell.name, shell.core
+        target = self.shells.get(to)
         if core is None or target is None:
             return
         arrives = (source, to) not in self._cuts

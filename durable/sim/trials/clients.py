@@ -132,13 +132,13 @@ class Clients(Law):
         row = self._journals.row_of_call(process.machine, workflow_id, sequence_number)
         self._holds("executed after committed", workflow_id, (row,) if row is not None else ())
 
-    def _holds(self, law: str, workflow_id: str, prefixes: tuple[bytes, ...], needle: bytes = b"") -> None:
+    def _holds(self, invariant: str, workflow_id: str, prefixes: tuple[bytes, ...], needle: bytes = b"") -> None:
         """Check that a majority durably holds a row that contains ``needle``, under one of these key prefixes."""
         partition = partition_of(workflow_id)
         enough = self._journals.majority(partition)
         copies = self._journals.durable_on(partition, prefixes, enough, needle)
         if copies < enough and self._broken is None:
-            self._broken = LawBroken(law, self.world, workflow_id, *prefixes, needle, f"on {copies} disks")
+            self._broken = LawBroken(invariant, self.world, workflow_id, *prefixes, needle, f"on {copies} disks")
 
     # A client's actions
 

@@ -76,7 +76,7 @@ class Journals(Law):
             return
         before, now = self._owned[process.name], dict(host.owned_now)
         self._owned[process.name] = now
-        if now and process.name in host.core.roster.witnesses:
+        if now and process.name in host.core.voter_set.witnesses:
             raise LawBroken("a witness owns nothing", self.world, process, *now)
         for partition, counter in now.items():
             if before.get(partition) != counter:
@@ -193,7 +193,7 @@ class Journals(Law):
         hosts = [(process, process.node._host) for process in self.world.running() if process.node._host is not None]
         owners: dict[int, str] = {}
         for process, host in hosts:
-            if host.core.roster is None:
+            if host.core.voter_set is None:
                 return f"{process.name} knows no roster"
             for partition in host.owned_now:
                 if owners.setdefault(partition, process.name) != process.name:
@@ -205,7 +205,7 @@ class Journals(Law):
 
     def _unequal(self) -> str | None:
         world = self.world
-        core = max((process.node._host.core for process in world.running()), key=lambda core: core.roster.version)
+        core = max((process.node._host.core for process in world.running()), key=lambda core: core.voter_set.version)
         sets = [[str(name) for name in core.replica_set(partition)] for partition in range(self._partitions)]
         for partition, held in enumerate(sets):
             for name in held:

@@ -32,11 +32,11 @@ import msgspec
 from durable.cluster.membership.member import COUNTER_MAX
 from durable.cluster.replication.disk_rows import (
     PREFIX,
-    ROSTER,
+    VOTER_SET_PARTITION,
     ReplicaState,
     applied_key,
-    decode_seal,
-    is_seal,
+    decode_closing_entry,
+    is_closing_entry,
     log_key,
     log_prefix,
     state_key,
@@ -88,9 +88,9 @@ class Logs:
             if after.promised < before.promised:
                 facts = (f"partition {number}", before.promised, after.promised)
                 raise LawBroken("a promise never falls", self._world, machine.name, *facts)
-            if before.ready and not after.ready and number != ROSTER:
+            if before.ready and not after.ready and number != VOTER_SET_PARTITION:
                 self._goes(machine, number, before)
-            if after.ready and after.generation > before.generation and number != ROSTER:
+            if after.ready and after.generation > before.generation and number != VOTER_SET_PARTITION:
                 begun, at = self._begun.setdefault(number, {}), self._applied_to(machine, number, fresh)
                 begun[after.generation] = min(at, begun.get(after.generation, at))
             if after.members:
@@ -153,7 +153,7 @@ class Logs:
             return
         last = max([state.base, self._applied_to(machine, number, fresh), *(index for index, _ in entries)])
         # A node that wins after a majority has moved on may lack entries from later epochs, but it cannot commit anything.
-        until = state.generation if entries and is_seal(entries[-1][1]) else COUNTER_MAX
+        until = state.generation if entries and is_closing_entry(entries[-1][1]) else COUNTER_MAX
         applied_at = self._applied[number].items()
         needed = [index for (of, epoch), index in applied_at if of <= until and epoch < state.log_epoch]
         if needed and last < max(needed):
@@ -170,8 +170,18 @@ class Logs:
                 continue
             at = log_key(number, index - 1)
             before = fresh[at] if at in fresh else machine.disk.get(at)
-            if before is not None and is_seal(before) and number != ROSTER and state.generation < decode_seal(before).version:
-                facts = (f"partition {number}", f"entry {index}", f"generation {state.generation}", decode_seal(before).version)
+            if (
+                before is not None
+                and is_closing_entry(before)
+                and number != VOTER_SET_PARTITION
+                and state.generation < decode_closing_entry(before).version
+            ):
+                facts = (
+                    f"partition {number}",
+                    f"entry {index}",
+                    f"generation {state.generation}",
+                    decode_closing_entry(before).version,
+                )
                 raise LawBroken("nothing behind a seal", self._world, machine.name, *facts)
             if epoch == ZERO or index <= self._bases.get((number, epoch), 0):
                 continue

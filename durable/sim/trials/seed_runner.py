@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from durable.cluster.config import PRESETS
 from durable.os_compat import die_with_parent
 from durable.sim.faults import Fault, Storm
-from durable.sim.invariants import LawBroken, Laws, Membership, NothingUnhandled, hold_in_the_end
+from durable.sim.invariants import Invariants, LawBroken, Membership, NothingUnhandled, hold_in_the_end
 from durable.sim.membership_monitor import Beliefs
 from durable.sim.trials.clients import Clients
 from durable.sim.trials.journal_invariants import Journals
@@ -24,7 +24,7 @@ from durable.sim.trials.workloads import make_runner, partitions_in
 from durable.sim.world import SimWorld
 from durable.world import cpu_s
 
-BIRTH_LIMIT_S = 30.0
+FOUNDING_LIMIT_S = 30.0
 PEACE_LIMIT_S = 300.0
 LAN_EVERY = 32
 
@@ -33,12 +33,12 @@ LAN_EVERY = 32
 class Scene:
     """The setting in which a seed is played.
 
-    ``make_world`` creates an empty world, and ``laws`` creates its laws before the first process starts. Clients are a law
+    ``make_world`` creates an empty world, and ``invariants`` creates its laws before the first process starts. Clients are a law
     too, which requires that their requests are answered. For ``company`` and ``kinds``, see `Storm`.
     """
 
     make_world: Callable[[int], SimWorld]
-    laws: Callable[[SimWorld], Laws]
+    invariants: Callable[[SimWorld], Invariants]
     company: Callable[[SimWorld, str], Sequence[str]] | None = None
     kinds: Mapping[str, Fault] | None = None
 
@@ -62,13 +62,13 @@ def begin_worker(parent: int) -> None:
     logging.getLogger("durable").addHandler(logging.NullHandler())
 
 
-def members_only(world: SimWorld) -> Laws:
+def members_only(world: SimWorld) -> Invariants:
     """The laws of membership."""
     Beliefs(world)
     return [Membership(world), NothingUnhandled(world)]
 
 
-def workflows_too(world: SimWorld) -> Laws:
+def workflows_too(world: SimWorld) -> Invariants:
     """The laws of membership and of replicated journals, with clients that keep submitting work."""
     journals = Journals(world, partitions_in(world))
     return [*members_only(world), Clients(world, journals), journals]  # the most expensive check comes last
@@ -119,18 +119,18 @@ def _play(chosen: Scene, seed: int, nodes: int, seconds: float, faults: int) -> 
         storm = Storm(world, seconds=seconds, count=faults, kinds=chosen.kinds, company=chosen.company)
         broken = None
         try:
-            laws = chosen.laws(world)
+            invariants = chosen.invariants(world)
             for number in range(1, nodes + 1):
                 world.start(f"node-{number}")
-            hold_in_the_end(world, laws, BIRTH_LIMIT_S)
+            hold_in_the_end(world, invariants, FOUNDING_LIMIT_S)
             storm.begin()
-            for law in laws:
-                law.begins()
+            for invariant in invariants:
+                invariant.begins()
             world.run(seconds)
             storm.heal()
-            for law in laws:
-                law.healed()
-            hold_in_the_end(world, laws, PEACE_LIMIT_S)
+            for invariant in invariants:
+                invariant.healed()
+            hold_in_the_end(world, invariants, PEACE_LIMIT_S)
         except LawBroken as error:
             broken = str(error)
         return Played(seed, world.now, storm.happened, world.digest(), broken, tuple(world.trace), cpu_s() - began)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.memory_nodes import reached
-from support.socket_nodes import Town, in_town
+from support.socket_nodes import SocketCluster, in_socket_cluster
 
 from durable import Context, Unreachable, connect, workflow
 from durable.cli import main
@@ -28,9 +28,9 @@ async def waits(ctx: Context) -> str:
     return await ctx.receive("go", str)
 
 
-async def run(town: Town, capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str, str]:
+async def run(servers: SocketCluster, capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str, str]:
     """A command that asks the town, in a thread with a loop of its own."""
-    seeds = ",".join(str(town[name].station.address) for name in THREE)
+    seeds = ",".join(str(servers[name].rpc.address) for name in THREE)
     capsys.readouterr()
     code = await asyncio.to_thread(main, [*arguments, "--seeds", seeds])
     shown = capsys.readouterr()
@@ -38,29 +38,29 @@ async def run(town: Town, capsys: pytest.CaptureFixture[str], *arguments: str) -
 
 
 def test_a_workflow_is_submitted_looked_at_and_stopped(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    @in_town(*THREE)
-    async def body(town: Town) -> None:
-        assert await run(town, capsys, "submit", "squares", "--input", "7", "--id", "order-7", "--wait") == (0, "49\n", "")
-        assert await run(town, capsys, "submit", "squares", "--input", "7", "--id", "order-7") == (0, "order-7\n", "")
-        code, out, err = await run(town, capsys, "submit", "squares", "--input", "8", "--id", "order-7")
+    @in_socket_cluster(*THREE)
+    async def body(servers: SocketCluster) -> None:
+        assert await run(servers, capsys, "submit", "squares", "--input", "7", "--id", "order-7", "--wait") == (0, "49\n", "")
+        assert await run(servers, capsys, "submit", "squares", "--input", "7", "--id", "order-7") == (0, "order-7\n", "")
+        code, out, err = await run(servers, capsys, "submit", "squares", "--input", "8", "--id", "order-7")
         assert (code, out) == (1, "") and "another input" in err
-        code, out, _ = await run(town, capsys, "submit", "waits", "--json")
+        code, out, _ = await run(servers, capsys, "submit", "waits", "--json")
         waiting = json.loads(out)["workflow_id"]
         assert code == 0 and waiting.startswith("waits-")
-        await reached(town["node-1"].client.handle(waiting), Status.WAITING)
+        await reached(servers["node-1"].client.handle(waiting), Status.WAITING)
 
-        code, out, _ = await run(town, capsys, "list", "--json")
+        code, out, _ = await run(servers, capsys, "list", "--json")
         assert {one["workflow_id"]: one["status"] for one in json.loads(out)} == {"order-7": "COMPLETED", waiting: "WAITING"}
-        code, out, _ = await run(town, capsys, "list", "--status", "waiting")
+        code, out, _ = await run(servers, capsys, "list", "--status", "waiting")
         assert waiting in out and "order-7" not in out
-        code, out, _ = await run(town, capsys, "show", "order-7", "--json")
-        assert (json.loads(out)["output_json"], json.loads(out)["owner"]) == ("49", town.owner_of("order-7").name)
-        code, out, _ = await run(town, capsys, "journal", waiting)
+        code, out, _ = await run(servers, capsys, "show", "order-7", "--json")
+        assert (json.loads(out)["output_json"], json.loads(out)["owner"]) == ("49", servers.owner_of("order-7").name)
+        code, out, _ = await run(servers, capsys, "journal", waiting)
         assert code == 0 and "RECEIVE" in out and f"{waiting}: waits, WAITING" in out
 
-        assert await run(town, capsys, "cancel", waiting) == (0, "", "")
-        await reached(town["node-1"].client.handle(waiting), Status.CANCELLED)
-        code, out, err = await run(town, capsys, "show", "nobody")
+        assert await run(servers, capsys, "cancel", waiting) == (0, "", "")
+        await reached(servers["node-1"].client.handle(waiting), Status.CANCELLED)
+        code, out, err = await run(servers, capsys, "show", "nobody")
         assert (code, out) == (1, "") and "no execution" in err
 
     body()
@@ -71,9 +71,9 @@ def test_connect_takes_the_addresses_of_a_cluster() -> None:
         with connect(seeds) as cluster:
             return cluster.submit(squares, 7, "order-7").result()
 
-    @in_town(*THREE)
-    async def body(town: Town) -> None:
-        seeds = ", ".join(str(town[name].station.address) for name in THREE)
+    @in_socket_cluster(*THREE)
+    async def body(servers: SocketCluster) -> None:
+        seeds = ", ".join(str(servers[name].rpc.address) for name in THREE)
         assert await asyncio.to_thread(script, seeds) == 49
         async with connect(seeds) as cluster:
             assert (await cluster.handle("order-7"), cluster.host, cluster.guests()) == (49, None, [])
@@ -84,15 +84,15 @@ def test_connect_takes_the_addresses_of_a_cluster() -> None:
 
 
 def test_who_waits_for_what_has_no_id_of_his_own_is_told_it_before(capsys: pytest.CaptureFixture[str]) -> None:
-    @in_town(*THREE)
-    async def body(town: Town) -> None:
-        waiting = asyncio.create_task(run(town, capsys, "submit", "waits", "--wait"))
+    @in_socket_cluster(*THREE)
+    async def body(servers: SocketCluster) -> None:
+        waiting = asyncio.create_task(run(servers, capsys, "submit", "waits", "--wait"))
         while not (said := capsys.readouterr()).err:
             assert not waiting.done()
             await asyncio.sleep(0.01)
-        [one] = await town["node-1"].client.list()
+        [one] = await servers["node-1"].client.list()
         assert said.out == "" and said.err.count(one.workflow_id) == 2 and f"--id {one.workflow_id}" in said.err
-        await town["node-1"].client.handle(one.workflow_id).send("go", "x")
+        await servers["node-1"].client.handle(one.workflow_id).send("go", "x")
         assert await waiting == (0, '"x"\n', "")
 
     body()
@@ -108,14 +108,14 @@ def test_journals_are_exported_and_replayed_by_id(
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(str(tmp_path))
 
-    @in_town(*THREE)
-    async def body(town: Town) -> None:
-        await run(town, capsys, "submit", "squares", "--input", "7", "--id", "order-7", "--wait")
-        code, out, _ = await run(town, capsys, "export", "order-7")
+    @in_socket_cluster(*THREE)
+    async def body(servers: SocketCluster) -> None:
+        await run(servers, capsys, "submit", "squares", "--input", "7", "--id", "order-7", "--wait")
+        code, out, _ = await run(servers, capsys, "export", "order-7")
         assert code == 0 and json.loads(out.splitlines()[0])["workflow_id"] == "order-7"
-        code, out, _ = await run(town, capsys, "replay", "squares_app:squares", "order-7", "--json")
+        code, out, _ = await run(servers, capsys, "replay", "squares_app:squares", "order-7", "--json")
         assert (code, json.loads(out)[0]["result"]) == (0, "ok")
-        code, out, _ = await run(town, capsys, "replay", "squares_app:squares", "order-8", "--json")
+        code, out, _ = await run(servers, capsys, "replay", "squares_app:squares", "order-8", "--json")
         assert (code, json.loads(out)[0]["result"]) == (1, "ERROR")
 
     body()
@@ -131,9 +131,9 @@ def test_the_environment_names_the_cluster_for_every_command_unless_a_store_is_n
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(str(tmp_path))
 
-    @in_town(*THREE)
-    async def body(town: Town) -> None:
-        monkeypatch.setenv("CLUSTER_SEED_NODES", ",".join(str(town[name].station.address) for name in THREE))
+    @in_socket_cluster(*THREE)
+    async def body(servers: SocketCluster) -> None:
+        monkeypatch.setenv("CLUSTER_SEED_NODES", ",".join(str(servers[name].rpc.address) for name in THREE))
 
         async def told(*arguments: str) -> tuple[int, str]:
             capsys.readouterr()
@@ -199,9 +199,9 @@ def test_an_argument_that_makes_no_sense_is_said_so(arguments: list[str], why: s
 
 
 def test_the_environment_may_name_the_cluster(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    @in_town(*THREE)
-    async def body(town: Town) -> None:
-        monkeypatch.setenv("CLUSTER_SEED_NODES", str(town["node-2"].station.address))
+    @in_socket_cluster(*THREE)
+    async def body(servers: SocketCluster) -> None:
+        monkeypatch.setenv("CLUSTER_SEED_NODES", str(servers["node-2"].rpc.address))
         assert await asyncio.to_thread(main, ["submit", "squares", "--input", "3", "--wait"]) == 0
         assert capsys.readouterr().out == "9\n"
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from support.memory_nodes import asynchronous, open_node
-from support.socket_nodes import Town, in_town
+from support.socket_nodes import SocketCluster, in_socket_cluster
 
 from durable import Context, WorkflowHandle, workflow
 from durable.client.base import Client
@@ -78,13 +78,13 @@ async def test_on_one_node() -> None:
     await runtime.close()
 
 
-@in_town("node-1", "node-2", "node-3")
-async def test_from_a_client_and_no_link_is_cut(town: Town) -> None:
-    async with ClusterClient([town["node-1"].station.address], rpc_timeout=5.0) as cluster:
+@in_socket_cluster("node-1", "node-2", "node-3")
+async def test_from_a_client_and_no_link_is_cut(servers: SocketCluster) -> None:
+    async with ClusterClient([servers["node-1"].rpc.address], rpc_timeout=5.0) as cluster:
         await each_is_refused(cluster)
         with pytest.raises(EncodingError, match="workflow is"):
             await cluster.submit(LONE, 1)
-        assert [dict(node.station.transport.dropped) for node in town.nodes.values()] == [{}, {}, {}]
+        assert [dict(node.rpc.transport.dropped) for node in servers.nodes.values()] == [{}, {}, {}]
 
 
 def test_what_is_no_id_is_no_key() -> None:

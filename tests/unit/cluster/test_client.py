@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from support.memory_nodes import asynchronous, until
 from support.rpc_endpoints import LOOPBACK
-from support.socket_nodes import Town, in_town
+from support.socket_nodes import SocketCluster, in_socket_cluster
 
 from durable import Context, workflow
 from durable.address import NodeAddress
@@ -36,16 +36,16 @@ async def collects(ctx: Context, most: int = 3) -> list[str]:
     return found
 
 
-def client(town: Town, *names: str, **how: Any) -> ClusterClient:
-    return ClusterClient([town[name].station.address for name in names or THREE], **{"rpc_timeout": 5.0, **how})
+def client(servers: SocketCluster, *names: str, **how: Any) -> ClusterClient:
+    return ClusterClient([servers[name].rpc.address for name in names or THREE], **{"rpc_timeout": 5.0, **how})
 
 
-@in_town(*THREE)
-async def test_one_address_is_enough_to_reach_all(town: Town) -> None:
-    async with client(town, "node-3") as cluster:
+@in_socket_cluster(*THREE)
+async def test_one_address_is_enough_to_reach_all(servers: SocketCluster) -> None:
+    async with client(servers, "node-3") as cluster:
         assert [one.node_id for one in await cluster.members()] == list(THREE)
         for owner in THREE:
-            workflow_id = town.id_at(owner)[0]
+            workflow_id = servers.id_at(owner)[0]
             assert await cluster.owner(workflow_id) == owner
             handle = await cluster.submit(collects, 2, workflow_id=workflow_id)
             await handle.send("words", "a")
@@ -54,7 +54,7 @@ async def test_one_address_is_enough_to_reach_all(town: Town) -> None:
             assert (await handle.metadata()).owner == owner
             assert len(await handle.journal()) == 2
         assert len(await cluster.list()) == 3
-        assert "node" not in repr(cluster) and str(town["node-3"].station.address) in repr(cluster)
+        assert "node" not in repr(cluster) and str(servers["node-3"].rpc.address) in repr(cluster)
 
 
 @pytest.mark.parametrize("name", ["members", "owner"])
@@ -66,24 +66,24 @@ def test_a_node_says_at_once_what_it_knows_and_a_client_is_awaited_and_both_say_
     assert "await client.owner(" in (ClusterNode.owner.__doc__ or "") and "`members`" in (ClusterNode.owner.__doc__ or "")
 
 
-@in_town(*THREE)
-async def test_a_workflow_may_be_named_whose_code_is_elsewhere(town: Town) -> None:
-    async with client(town) as cluster:
+@in_socket_cluster(*THREE)
+async def test_a_workflow_may_be_named_whose_code_is_elsewhere(servers: SocketCluster) -> None:
+    async with client(servers) as cluster:
         handle = await cluster.submit("collects", 0)
         assert await handle.result() == []
         with pytest.raises(NotRegistered):
             await cluster.submit("nobody_has_this", 1)
 
 
-@in_town(*THREE)
-async def test_it_outlives_the_node_that_it_talks_to(town: Town) -> None:
-    async with client(town, "node-2") as cluster:
-        handles = [await cluster.submit(collects, 2, workflow_id=one) for name in THREE for one in town.id_at(name, 3)]
+@in_socket_cluster(*THREE)
+async def test_it_outlives_the_node_that_it_talks_to(servers: SocketCluster) -> None:
+    async with client(servers, "node-2") as cluster:
+        handles = [await cluster.submit(collects, 2, workflow_id=one) for name in THREE for one in servers.id_at(name, 3)]
         waiting = [asyncio.create_task(handle.result()) for handle in handles]
-        await until(lambda: sum(len(town[name].station.server) for name in THREE) == 9)
+        await until(lambda: sum(len(servers[name].rpc.server) for name in THREE) == 9)
         for handle in handles:
             await handle.send("words", "before", key="before")
-        await town.kill("node-2")
+        await servers.kill("node-2")
         for handle in handles:
             await handle.send("words", "before", key="before")
             await handle.send("words", "after")
@@ -93,26 +93,26 @@ async def test_it_outlives_the_node_that_it_talks_to(town: Town) -> None:
         assert alive == ["node-1", "node-3"]
         assert cluster._router.ring.nodes == ("node-1", "node-3")
         assert {one.owner for one in await cluster.list()} == {"node-1", "node-3"}
-        await town.kill("node-1")
+        await servers.kill("node-1")
         assert await (await cluster.submit(collects, 0, workflow_id="late")).result() == []
         assert await cluster.owner("late") == "node-3"
 
 
-@in_town(*THREE)
-async def test_a_node_that_came_later_is_found_when_it_is_needed(town: Town) -> None:
-    town.views(without="node-3")
-    async with client(town, "node-1") as cluster:
+@in_socket_cluster(*THREE)
+async def test_a_node_that_came_later_is_found_when_it_is_needed(servers: SocketCluster) -> None:
+    servers.views(without="node-3")
+    async with client(servers, "node-1") as cluster:
         assert [one.node_id for one in await cluster.members()] == ["node-1", "node-2"]
-        town.views()
-        handle = await cluster.submit(collects, 0, workflow_id=town.id_at("node-3")[0])
+        servers.views()
+        handle = await cluster.submit(collects, 0, workflow_id=servers.id_at("node-3")[0])
         assert await handle.result() == [] and (await handle.metadata()).owner == "node-3"
 
 
-@in_town(*THREE)
-async def test_when_all_are_gone_it_says_so_in_time(town: Town) -> None:
-    async with client(town, rpc_timeout=0.5) as cluster:
+@in_socket_cluster(*THREE)
+async def test_when_all_are_gone_it_says_so_in_time(servers: SocketCluster) -> None:
+    async with client(servers, rpc_timeout=0.5) as cluster:
         for name in THREE:
-            await town[name].stop()
+            await servers[name].stop()
         with pytest.raises(NoQuorum):
             await cluster.submit(collects, 0)
         with pytest.raises(Unreachable, match="none of"):
@@ -121,11 +121,11 @@ async def test_when_all_are_gone_it_says_so_in_time(town: Town) -> None:
             await cluster.owner("x")
 
 
-@in_town(*THREE)
-async def test_nodes_that_hang_are_gone_around(town: Town) -> None:
+@in_socket_cluster(*THREE)
+async def test_nodes_that_hang_are_gone_around(servers: SocketCluster) -> None:
     silent = await asyncio.start_server({}.setdefault, "127.0.0.1", 0)  # holds its streams: Python 3.13 closes forgotten ones
     deaf = NodeAddress("127.0.0.1", silent.sockets[0].getsockname()[1])
-    async with ClusterClient([deaf, NOBODY, town["node-1"].station.address], rpc_timeout=5.0) as cluster:
+    async with ClusterClient([deaf, NOBODY, servers["node-1"].rpc.address], rpc_timeout=5.0) as cluster:
         assert await (await cluster.submit(collects, 0)).result() == []
     silent.close()
 
@@ -143,13 +143,13 @@ async def test_what_a_client_needs() -> None:
             raise AssertionError("nobody is there")
 
 
-@in_town(*THREE)
-async def test_closed_means_closed(town: Town) -> None:
-    cluster = client(town, "node-1", rpc_timeout=20.0)
+@in_socket_cluster(*THREE)
+async def test_closed_means_closed(servers: SocketCluster) -> None:
+    cluster = client(servers, "node-1", rpc_timeout=20.0)
     await cluster.open()
-    handles = [await cluster.submit(collects, 2, workflow_id=town.id_at(name)[0]) for name in THREE]
+    handles = [await cluster.submit(collects, 2, workflow_id=servers.id_at(name)[0]) for name in THREE]
     waiting = [asyncio.create_task(handle.result()) for handle in handles]
-    await until(lambda: sum(len(town[name].station.server) for name in THREE) == 3)
+    await until(lambda: sum(len(servers[name].rpc.server) for name in THREE) == 3)
     looking = asyncio.create_task(cluster.members())
     await asyncio.sleep(0)
     await asyncio.gather(cluster.close(), cluster.close())
@@ -169,14 +169,14 @@ async def test_closed_means_closed(town: Town) -> None:
         with pytest.raises(ClusterError, match="this client is closed") as caught:
             await asyncio.wait_for(ask(), 2.0)
         assert type(caught.value) is ClusterError
-    await until(lambda: not any(len(town[name].station.server) for name in THREE))
+    await until(lambda: not any(len(servers[name].rpc.server) for name in THREE))
     assert not cluster._transport._streams.links and not cluster._peers._dialling  # type: ignore[attr-defined]
-    assert await town["node-1"].client.handle(handles[0].workflow_id).status() is not Status.CANCELLED, "it goes on"
+    assert await servers["node-1"].client.handle(handles[0].workflow_id).status() is not Status.CANCELLED, "it goes on"
 
 
-@in_town(*THREE)
-async def test_a_client_that_is_not_open_says_what_to_write_and_may_be_opened_again_after_it_failed(town: Town) -> None:
-    cluster = client(town, "node-1", rpc_timeout=20.0)
+@in_socket_cluster(*THREE)
+async def test_a_client_that_is_not_open_says_what_to_write_and_may_be_opened_again_after_it_failed(servers: SocketCluster) -> None:
+    cluster = client(servers, "node-1", rpc_timeout=20.0)
     for ask in (
         lambda: cluster.submit(collects, 0),
         lambda: cluster.handle("x").status(),
@@ -195,7 +195,7 @@ async def test_a_client_that_is_not_open_says_what_to_write_and_may_be_opened_ag
     await cluster.open()
     assert await cluster.list() == []
     await cluster.close()
-    never = client(town)
+    never = client(servers)
     await never.close()
     with pytest.raises(ClusterError, match="closed"):
         await never.open()
@@ -239,13 +239,13 @@ async def test_a_cluster_of_another_name_is_not_asked_also_without_a_key(monkeyp
             await node.close()
 
 
-@in_town(*THREE)
-async def test_errors_of_the_code_come_back_as_they_were(town: Town) -> None:
+@in_socket_cluster(*THREE)
+async def test_errors_of_the_code_come_back_as_they_were(servers: SocketCluster) -> None:
     @workflow("breaks")
     async def breaks(ctx: Context) -> None:
         raise LookupError("no such thing")
 
-    async with client(town) as cluster:
+    async with client(servers) as cluster:
         handle = await cluster.submit("breaks")
         with pytest.raises(WorkflowFailed) as caught:
             await handle.result()

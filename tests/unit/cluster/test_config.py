@@ -131,7 +131,7 @@ def test_a_secret_does_not_show() -> None:
     assert SECRET not in repr(ClusterConfig(node_id="a", secret_key=SECRET))
 
 
-def test_what_is_fixed_at_birth_goes_with_every_join() -> None:
+def test_what_is_fixed_at_founding_goes_with_every_join() -> None:
     assert ClusterConfig(node_id="a", partitions=64).tuning().settings == {
         "partitions": "64",
         "replicas": "3",

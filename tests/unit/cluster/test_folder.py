@@ -13,8 +13,8 @@ from durable.cluster import ClusterClient, ClusterConfig, ClusterNode
 from durable.cluster.identity import NAME_KEY, claim
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication import PREFIX, Replication, ReplicationTuning
-from durable.cluster.replication.disk_rows import ROSTER_KEY, ReplicaState, encode_row, state_key
-from durable.cluster.replication.messages import Members, Roster
+from durable.cluster.replication.disk_rows import VOTER_SET_KEY, ReplicaState, encode_row, state_key
+from durable.cluster.replication.messages import Members, VoterSet
 from durable.errors import JoinRejected, Unreachable
 from durable.journal.keys import STORE_ID
 from durable.ports import Store
@@ -182,8 +182,8 @@ def core_on(store: Store, name: NodeId, disk: bytes) -> Replication:
 def older_store(disk: bytes, voters: Members, *copies: ReplicaState) -> InMemoryStore:
     """What a version that kept no name has left."""
     store = InMemoryStore.open()
-    roster = Roster(3, b"cluster", voters, (), TUNING.settings)
-    store.write([(STORE_ID, disk), (ROSTER_KEY, encode_row(roster))])
+    voter_set = VoterSet(3, b"cluster", voters, (), TUNING.settings)
+    store.write([(STORE_ID, disk), (VOTER_SET_KEY, encode_row(voter_set))])
     store.write([(state_key(number), encode_row(copy)) for number, copy in enumerate(copies)])
     return store
 
@@ -201,7 +201,7 @@ def whose(store: Store, disk: bytes) -> str | None:
     return None if len(taken) == 3 else "".join(taken)
 
 
-def test_an_older_store_is_whose_disk_the_roster_or_a_copy_knows() -> None:
+def test_an_older_store_is_whose_disk_the_voter_set_or_a_copy_knows() -> None:
     copy = ReplicaState(2, {A: b"1", B: b"2"}, ready=True)
     assert whose(older_store(b"1", {A: b"1", B: b"2"}), b"1") == "a"
     assert whose(older_store(b"1", {B: b"2", C: b"3"}, copy), b"1") == "a", "it was replaced while it was dead"

@@ -37,8 +37,8 @@ class Told:
     def __init__(self, me: str, *, ran_alone: bool = False) -> None:
         self.asked: list[Any] = []
         self.core = SimpleNamespace(
-            roster=None,
-            birth=lambda now, seeds, founders: self.asked.append((seeds, founders)),
+            voter_set=None,
+            found_cluster=lambda now, seeds, founders: self.asked.append((seeds, founders)),
             ask_in=lambda now: self.asked.append("let me in"),
         )
         log: Any = self

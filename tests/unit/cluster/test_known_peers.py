@@ -54,7 +54,7 @@ def test_a_voter_is_remembered_when_it_is_no_member_any_more_and_nobody_else_is(
     assert known(disk.remembered()) == []
 
 
-def test_before_any_roster_is_known_nothing_is_forgotten() -> None:
+def test_before_any_voter_set_is_known_nothing_is_forgotten() -> None:
     disk = Disk()
     disk.remembered().update([member("a")], ())
     started_anew = disk.remembered()

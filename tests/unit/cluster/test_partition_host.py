@@ -340,7 +340,7 @@ def test_a_partition_that_no_link_could_hold_at_once_arrives_piece_by_piece(monk
     with_nodes(2, body)
 
 
-def test_who_looks_sees_who_votes_who_only_witnesses_and_who_waits_for_the_roster(capsys: pytest.CaptureFixture[str]) -> None:
+def test_who_looks_sees_who_votes_who_only_witnesses_and_who_waits_for_the_voter_set(capsys: pytest.CaptureFixture[str]) -> None:
     async def body(nodes: list[ClusterNode]) -> None:
         first = nodes[0]
         seeds = [node.members()[0].address for node in nodes]
@@ -398,7 +398,7 @@ def test_a_folder_whose_fsync_failed_comes_back_as_another_disk_and_votes_when_i
         assert await host.log.until(lambda: host.core.voter, 60)
         handle = await nodes[0].submit(doubling, 4, workflow_id="before")
         await handle.result(timeout=10)
-        old = host.core.home.store_id
+        old = host.core.shared.store_id
         failing(store, OSError(5, "Input/output error"))
         with pytest.raises(StoreError, match="Input/output error"):
             await node.closed()
@@ -408,7 +408,7 @@ def test_a_folder_whose_fsync_failed_comes_back_as_another_disk_and_votes_when_i
         again = node_of("host-disk", NodeStorage.make(RocksDBStore.open(folder)))
         await again.start()
         host = again._host
-        assert host.core.home.store_id == distrusted(folder) != old
+        assert host.core.shared.store_id == distrusted(folder) != old
         assert not host.core.voter and not any(replica.may_vote() for replica in host.core.replicas.values())
         await again.join(seeds=seeds)
         assert await host.log.until(lambda: host.core.voter, 60), "a roster change lets it back"
@@ -431,7 +431,7 @@ def test_a_full_disk_and_the_only_voter_are_trusted_again(error: OSError, voters
         if voters == 2:
             assert await host.log.until(lambda: host.core.voter, 60)
         else:
-            assert await host.log.until(lambda: list(host.core.roster.voters) == ["host-disk"], 60)
+            assert await host.log.until(lambda: list(host.core.voter_set.voters) == ["host-disk"], 60)
         failing(store, error)
         with pytest.raises(StoreError):
             store.sync()

@@ -26,14 +26,14 @@ from durable.cluster.recovery import Copy, copies_in, furthest, is_sure, recover
 from durable.cluster.replication.disk_rows import (
     FOUND_KEY,
     PREFIX,
+    ClosingEntry,
     Loaded,
     ReplicaState,
-    Seal,
     applied_row,
     decode_entry,
     encode_entry,
     encode_row,
-    is_seal,
+    is_closing_entry,
     log_key,
     state_key,
 )
@@ -345,14 +345,14 @@ def test_when_nothing_can_be_missing_everything_that_was_committed_is_there(kind
             sure += 1
             best = furthest(found)
             entries = dict(best.entries)
-            assert best.last >= world.laws.last, f"seed {seed}, disks {names}"
+            assert best.last >= world.invariants.last, f"seed {seed}, disks {names}"
             committed: dict[bytes, bytes] = {}
-            for index in range(1, world.laws.last + 1):
-                entry = world.laws.committed[index][0]
+            for index in range(1, world.invariants.last + 1):
+                entry = world.invariants.committed[index][0]
                 assert entries.get(index, entry) == entry, f"seed {seed}, disks {names}: another entry {index}"
-                if not is_seal(entry):
+                if not is_closing_entry(entry):
                     put(committed, (), decode_entry(entry))
-            if best.last == world.laws.last:
+            if best.last == world.invariants.last:
                 assert made_of(best) == committed, f"seed {seed}, disks {names}"
     assert sure > 20, "and it says so often enough"
 
@@ -367,11 +367,11 @@ def copy_in(rows: Mapping[bytes, bytes], store_id: bytes) -> Copy | None:
 
 
 def copy(
-    name: str, generation: int = 1, log_epoch: Epoch = ZERO, last: int = 5, seal: int = 0, members: str = "abc", leads: int = 0
+    name: str, generation: int = 1, log_epoch: Epoch = ZERO, last: int = 5, closing: int = 0, members: str = "abc", leads: int = 0
 ) -> Copy:
     entries = [(index, encode_entry([])) for index in range(1, last + 1)]
-    if seal:
-        entries.append((last + 1, encode_row(Seal(seal, {}))))
+    if closing:
+        entries.append((last + 1, encode_row(ClosingEntry(closing, {}))))
     state = ReplicaState(
         generation=generation, members={NodeId(one): one.encode() for one in members}, log_epoch=log_epoch, ready=True,
         next_generation=leads,
@@ -388,7 +388,7 @@ def copy(
         ([copy("a"), copy("x")], False),  # no member: a learner, or a disk that is marked
         ([copy("a"), copy("b"), copy("c", generation=2)], False),  # one of the next generation's three
         ([copy("a"), copy("b"), copy("c", generation=2), copy("b", generation=2)], True),
-        ([copy("a"), copy("b", seal=2)], False),  # it may have moved on
+        ([copy("a"), copy("b", closing=2)], False),  # it may have moved on
         ([copy("a"), copy("b", leads=2)], False),
         ([copy("a", members="a")], True),
     ],

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 from support.memory_nodes import asynchronous, until
-from support.rpc_endpoints import ScriptedDesk, Station, stations
-from support.socket_nodes import Town, in_town
+from support.rpc_endpoints import RpcNode, ScriptedDesk, rpc_nodes
+from support.socket_nodes import SocketCluster, in_socket_cluster
 
 from durable import Context, workflow
 from durable.address import NodeAddress
@@ -69,11 +69,11 @@ async def asks_others(ctx: Context, others: list[str]) -> int:
 # --- a town: whole workflows over sockets -------------------------------------------------------------------------------
 
 
-@in_town(*THREE)
-async def test_every_question_reaches_the_owner_from_every_node(town: Town) -> None:
+@in_socket_cluster(*THREE)
+async def test_every_question_reaches_the_owner_from_every_node(cluster: SocketCluster) -> None:
     for owner in THREE:
-        for asker, workflow_id in zip(THREE, town.id_at(owner, 3), strict=True):
-            client = town[asker].client
+        for asker, workflow_id in zip(THREE, cluster.id_at(owner, 3), strict=True):
+            client = cluster[asker].client
             handle = await client.submit(adds, workflow_id=workflow_id)
             assert await handle.status() in (Status.PENDING, Status.RUNNING, Status.WAITING)
             await handle.send("numbers", 2)
@@ -95,10 +95,10 @@ async def test_every_question_reaches_the_owner_from_every_node(town: Town) -> N
             assert workflow_id in await client.purge()
 
 
-@in_town(*THREE)
-async def test_stopping_pausing_failing_and_not_being_there(town: Town) -> None:
-    client = town["node-1"].client
-    for workflow_id in [town.id_at(owner)[0] for owner in THREE]:
+@in_socket_cluster(*THREE)
+async def test_stopping_pausing_failing_and_not_being_there(cluster: SocketCluster) -> None:
+    client = cluster["node-1"].client
+    for workflow_id in [cluster.id_at(owner)[0] for owner in THREE]:
         handle = await client.submit(adds, workflow_id=workflow_id)
         await handle.pause()
         assert await handle.status() is Status.PAUSED
@@ -119,22 +119,22 @@ async def test_stopping_pausing_failing_and_not_being_there(town: Town) -> None:
             await client.handle(workflow_id + "-none").status()
 
 
-@in_town(*THREE)
-async def test_messages_and_children_cross_from_owner_to_owner(town: Town) -> None:
-    receivers = [await town["node-1"].client.submit(adds, workflow_id=town.id_at(owner)[0]) for owner in THREE]
+@in_socket_cluster(*THREE)
+async def test_messages_and_children_cross_from_owner_to_owner(cluster: SocketCluster) -> None:
+    receivers = [await cluster["node-1"].client.submit(adds, workflow_id=cluster.id_at(owner)[0]) for owner in THREE]
     names = [handle.workflow_id for handle in receivers]
-    sender = await town["node-2"].client.submit(asks_others, names, workflow_id=town.id_at("node-2", 2)[1])
+    sender = await cluster["node-2"].client.submit(asks_others, names, workflow_id=cluster.id_at("node-2", 2)[1])
     assert await sender.result() == 2 * sum(range(8))
     for receiver in receivers:
         assert await receiver.result() == 21
 
 
-@in_town(*THREE)
-async def test_a_list_is_of_the_whole_town_and_pages_join(town: Town) -> None:
+@in_socket_cluster(*THREE)
+async def test_a_list_is_of_the_whole_cluster_and_pages_join(cluster: SocketCluster) -> None:
     ids = [f"order-{n}" for n in range(40)]
-    await asyncio.gather(*[town["node-1"].client.submit(doubles, 1, workflow_id=one) for one in ids])
-    await asyncio.gather(*[town["node-3"].client.handle(one).result() for one in ids])
-    client = town["node-2"].client
+    await asyncio.gather(*[cluster["node-1"].client.submit(doubles, 1, workflow_id=one) for one in ids])
+    await asyncio.gather(*[cluster["node-3"].client.handle(one).result() for one in ids])
+    client = cluster["node-2"].client
     whole = await client.list()
     assert isinstance(whole, Executions)
     names = [one.workflow_id for one in whole]
@@ -151,15 +151,15 @@ async def test_a_list_is_of_the_whole_town_and_pages_join(town: Town) -> None:
 
 @pytest.mark.parametrize("tells", [True, False])
 def test_a_partition_that_moved_is_found_and_nothing_is_done_twice(tells: bool) -> None:
-    @in_town(*THREE)
-    async def body(town: Town) -> None:
-        town.tells = tells
-        client = town["node-1"].client
-        workflow_id = town.id_at("node-1")[0]
+    @in_socket_cluster(*THREE)
+    async def body(cluster: SocketCluster) -> None:
+        cluster.tells = tells
+        client = cluster["node-1"].client
+        workflow_id = cluster.id_at("node-1")[0]
         handle = await client.submit(adds, workflow_id=workflow_id)
         await handle.send("numbers", 4, key="four")
         for name in ("node-2", "node-3", "node-2"):
-            town.give(town["node-1"].router.partition_of(workflow_id), name)
+            cluster.give(cluster["node-1"].router.partition_of(workflow_id), name)
             await handle.send("numbers", 4, key="four")
             await client.submit(adds, workflow_id=workflow_id)
             assert (await handle.metadata()).owner == name
@@ -170,13 +170,13 @@ def test_a_partition_that_moved_is_found_and_nothing_is_done_twice(tells: bool) 
     body()
 
 
-@in_town(*THREE)
-async def test_who_waits_for_a_result_outlives_its_owner(town: Town) -> None:
-    client = town["node-1"].client
-    handles = [await client.submit(adds, workflow_id=one) for one in town.id_at("node-2", 5)]
+@in_socket_cluster(*THREE)
+async def test_who_waits_for_a_result_outlives_its_owner(cluster: SocketCluster) -> None:
+    client = cluster["node-1"].client
+    handles = [await client.submit(adds, workflow_id=one) for one in cluster.id_at("node-2", 5)]
     waiting = [asyncio.create_task(handle.result()) for handle in handles]
-    await until(lambda: len(town["node-2"].station.server) == 5)
-    await town.kill("node-2")
+    await until(lambda: len(cluster["node-2"].rpc.server) == 5)
+    await cluster.kill("node-2")
     assert not any(wait.done() for wait in waiting)
     for handle in handles:
         await handle.send("numbers", 9)
@@ -184,27 +184,27 @@ async def test_who_waits_for_a_result_outlives_its_owner(town: Town) -> None:
     assert await asyncio.gather(*waiting) == [9] * 5
 
 
-@in_town(*THREE)
-async def test_a_node_that_is_cut_off_is_gone_around(town: Town) -> None:
-    one, two = town["node-1"], town["node-2"]
-    workflow_id = town.id_at("node-2")[0]
+@in_socket_cluster(*THREE)
+async def test_a_node_that_is_cut_off_is_gone_around(cluster: SocketCluster) -> None:
+    one, two = cluster["node-1"], cluster["node-2"]
+    workflow_id = cluster.id_at("node-2")[0]
     handle = await one.client.submit(adds, workflow_id=workflow_id)
-    one.station.transport.cut([two.station.address])
-    two.station.transport.cut([one.station.address])
-    town.give(one.router.partition_of(workflow_id), "node-3")
+    one.rpc.transport.cut([two.rpc.address])
+    two.rpc.transport.cut([one.rpc.address])
+    cluster.give(one.router.partition_of(workflow_id), "node-3")
     await handle.send("numbers", 1)
     await handle.send("numbers", 0)
     assert await handle.result() == 1
 
 
-@in_town(*THREE)
-async def test_an_executor_submits_where_it_is_told(town: Town) -> None:
-    executor = RemoteExecutor(town["node-1"].station.client, town.address_of, within_s=5.0)
-    workflow_id = town.id_at("node-2")[0]
+@in_socket_cluster(*THREE)
+async def test_an_executor_submits_where_it_is_told(cluster: SocketCluster) -> None:
+    executor = RemoteExecutor(cluster["node-1"].rpc.client, cluster.address_of, within_s=5.0)
+    workflow_id = cluster.id_at("node-2")[0]
     await executor.submit_workflow(NodeId("node-2"), doubles, workflow_id, 4)
-    assert await town["node-3"].client.handle(workflow_id).result() == 8
+    assert await cluster["node-3"].client.handle(workflow_id).result() == 8
     with pytest.raises(NotOwner) as caught:
-        await executor.submit_workflow(NodeId("node-3"), doubles, town.id_at("node-1")[0], 4)
+        await executor.submit_workflow(NodeId("node-3"), doubles, cluster.id_at("node-1")[0], 4)
     assert caught.value.owner == "node-1"
     with pytest.raises(Exception, match="not known here"):
         await executor.submit_workflow(NodeId("node-9"), doubles, workflow_id, 4)
@@ -213,7 +213,7 @@ async def test_an_executor_submits_where_it_is_told(town: Town) -> None:
 # --- one script a case: what is followed, and what is said at the end ---------------------------------------------------
 
 
-def remote(caller: Station, others: dict[str, NodeAddress], **how: Any) -> RemoteDesk:
+def remote(caller: RpcNode, others: dict[str, NodeAddress], **how: Any) -> RemoteDesk:
     ring = PartitionRing()
     for name in others:
         ring.add_node(NodeId(name))
@@ -235,7 +235,7 @@ def raising(*errors: Any) -> ScriptedDesk:
 
 
 async def end_of(desk: ScriptedDesk, ask: Any) -> Any:
-    async with stations(ScriptedDesk(lambda *_: None), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(lambda *_: None), desk) as (a, b):
         try:
             return await ask(remote(a, {"node-1": b.address}))
         except Exception as error:
@@ -331,7 +331,7 @@ async def test_who_only_asked_is_not_told_that_nothing_was_accepted() -> None:
 async def test_a_fork_of_unknown_outcome_names_the_id_to_fork_to_again() -> None:
     rows = [Start("w", 1, b"1", 5, "3.11", b"12345678")]
     lost = ScriptedDesk(lambda name, *_: rows if name == "rows_before" else asyncio.sleep(60))
-    async with stations(ScriptedDesk(lambda *_: None), lost) as (a, b):
+    async with rpc_nodes(ScriptedDesk(lambda *_: None), lost) as (a, b):
         handle = Client(remote(a, {"node-1": b.address}), SystemEntropy(), 2**20).handle("o-7")
         with pytest.raises(OutcomeUnknown, match=r"workflow_id='o-7\.fork-[0-9a-f]{8}'") as caught:
             await handle.fork(0)
@@ -345,7 +345,7 @@ async def test_a_fork_of_unknown_outcome_names_the_id_to_fork_to_again() -> None
 
 @asynchronous
 async def test_nobody_there_was_never_recorded() -> None:
-    async with stations(ScriptedDesk(lambda *_: None)) as (a,):
+    async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (a,):
         with pytest.raises(NoQuorum):
             await remote(a, {"node-1": NodeAddress("127.0.0.1", 1), "node-2": NodeAddress("127.0.0.1", 2)}).cancel("x")
         with pytest.raises(NoQuorum):
@@ -361,7 +361,7 @@ async def test_an_owner_that_was_silent_is_not_waited_for_by_every_call_and_is_a
         return "from the first"
 
     first, second = ScriptedDesk(silent), raising("from the second")
-    async with stations(ScriptedDesk(lambda *_: None), first, second) as (a, b, c):
+    async with rpc_nodes(ScriptedDesk(lambda *_: None), first, second) as (a, b, c):
         desk = remote(a, {"node-1": b.address, "node-2": c.address}, rpc_timeout_s=1.5)
         partition = desk.router.partition_of("id-1")
         desk.router.learn(partition, NodeId("node-1"), 7)
@@ -391,7 +391,7 @@ async def test_a_posted_envelope_is_never_of_unknown_outcome() -> None:
 @asynchronous
 async def test_a_result_is_taken_from_the_own_copy() -> None:
     done = StatusRow("w", Status.COMPLETED, b"12345678", 0, 1, 2, "node-9", b"7")
-    async with stations(ScriptedDesk(lambda *_: None)) as (a,):
+    async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (a,):
         desk = remote(a, {}, copy=lambda workflow_id: done)
         assert await desk.outcome("x", None) == done
 
@@ -399,7 +399,7 @@ async def test_a_result_is_taken_from_the_own_copy() -> None:
 @asynchronous
 async def test_an_own_desk_that_hangs_is_left() -> None:
     local, other = ScriptedDesk(lambda *_: asyncio.sleep(60)), raising(None)
-    async with stations(ScriptedDesk(lambda *_: None), other) as (a, b):
+    async with rpc_nodes(ScriptedDesk(lambda *_: None), other) as (a, b):
         desk = remote(a, {"node-1": b.address, "me": a.address}, local=local)
         desk.router.me = NodeId("me")
         desk.router.learn(desk.router.partition_of("id-1"), NodeId("me"), 1)
@@ -411,7 +411,7 @@ async def test_an_own_desk_that_hangs_is_left() -> None:
 @pytest.mark.slow
 async def test_who_asks_all_waits_a_little_where_there_is_too_much_to_do() -> None:
     full, once = raising(Overloaded("full")), raising(Overloaded("full"), ["id-1"])
-    async with stations(ScriptedDesk(lambda *_: None), full, once) as (a, b, c):
+    async with rpc_nodes(ScriptedDesk(lambda *_: None), full, once) as (a, b, c):
         desk = remote(a, {"node-1": b.address}, rpc_timeout_s=2.0)
         with pytest.raises(Overloaded, match="full"):
             await desk.listing(None, None, None, 10, None)

@@ -13,7 +13,7 @@ from support.store_engines import FailingStore
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replicated_log import WARN_EVERY_S, ReplicatedLog
-from durable.cluster.replication.messages import Ack, Append, Epoch, Hello, Message, Roster, decode
+from durable.cluster.replication.messages import Ack, Append, Epoch, Hello, Message, VoterSet, decode
 from durable.cluster.replication.node_replicas import Replication
 from durable.cluster.replication.size_limits import ENTRY_BYTES_MAX, FRAME_BYTES, FRAME_MESSAGES_MAX, frames
 from durable.cluster.replication.tuning import ReplicationTuning
@@ -48,8 +48,8 @@ class Node:
         self.owns.pop(partition, None)
         self.told.append(("lost", why))
 
-    def roster_changed(self, roster: Roster) -> None:
-        self.told.append(("roster", roster.version))
+    def voter_set_changed(self, voter_set: VoterSet) -> None:
+        self.told.append(("roster", voter_set.version))
 
     def failed(self, error: BaseException) -> None:
         self.told.append(("failed", error))
@@ -80,7 +80,7 @@ class Net:
             for other in names:
                 node.log.seen(other, True)
         for node in self.nodes.values():
-            node.log.tell(lambda now, core=node.log.core: core.birth(now, names, names))
+            node.log.tell(lambda now, core=node.log.core: core.found_cluster(now, names, names))
         await self.until(lambda: sum(len(node.owns) for node in self.nodes.values()) == TUNING.partitions)
 
     async def until(self, holds: Callable[[], bool]) -> None:
@@ -296,12 +296,12 @@ def test_what_was_found_is_not_answered_for_before_the_first_fsync() -> None:
         disk.by_itself = False
         node = net.add(A, syncer=disk)
         net.add(B)
-        node.log.tell(lambda now: node.log.core.home.send_synced(B, Ack(7, 1, (1, B), 3)))
+        node.log.tell(lambda now: node.log.core.shared.send_synced(B, Ack(7, 1, (1, B), 3)))
         await asyncio.sleep(0)
         assert len(disk.waiting) == 1 and not net.frames
         disk.finish()
         assert [message for _, _, frame in net.frames for message in decode(frame)[1:]] == [Ack(7, 1, (1, B), 3)]
-        node.log.tell(lambda now: node.log.core.home.send_synced(B, Ack(7, 1, (1, B), 3)))
+        node.log.tell(lambda now: node.log.core.shared.send_synced(B, Ack(7, 1, (1, B), 3)))
         await asyncio.sleep(0)
         assert len(net.frames) == 2, "nothing was written since: it is on the disk"
 

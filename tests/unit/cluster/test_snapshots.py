@@ -9,7 +9,15 @@ import pytest
 
 from durable.cluster import snapshots
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.disk_rows import ReplicaState, Seal, applied_row, encode_row, log_key, snapshot_index, state_key
+from durable.cluster.replication.disk_rows import (
+    ClosingEntry,
+    ReplicaState,
+    applied_row,
+    encode_row,
+    log_key,
+    snapshot_index,
+    state_key,
+)
 from durable.cluster.replication.effects import SendSnapshot
 from durable.cluster.replication.messages import ZERO, Epoch, SnapshotPiece
 from durable.cluster.snapshots import SnapshotSender
@@ -124,7 +132,7 @@ def test_what_is_read_late_is_not_given_under_the_name_of_a_generation_that_was_
     assert {piece.partition for piece in link.arrived} == {8}
 
 
-SEAL = encode_row(Seal(2, {A: b"disk"}))
+CLOSING_ENTRY = encode_row(ClosingEntry(2, {A: b"disk"}))
 
 
 @pytest.mark.parametrize(
@@ -145,6 +153,6 @@ def test_what_is_applied_is_given_as_a_log_of_its_generation(
     assert snapshot_index(rows.get, 7, generation, epoch) == index
 
 
-def test_between_a_seal_that_is_applied_and_the_next_generation_all_but_the_seal_is_given() -> None:
-    rows = dict([(state_key(7), encode_row(ReplicaState(1, {A: b"disk"}))), applied_row(7, 13), (log_key(7, 13), SEAL)])
+def test_between_a_closing_entry_that_is_applied_and_the_next_generation_all_but_the_closing_entry_is_given() -> None:
+    rows = dict([(state_key(7), encode_row(ReplicaState(1, {A: b"disk"}))), applied_row(7, 13), (log_key(7, 13), CLOSING_ENTRY)])
     assert snapshot_index(rows.get, 7, 1, (1, A)) == 12

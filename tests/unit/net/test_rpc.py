@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import astuple
 from support.memory_nodes import asynchronous, turns, until
-from support.rpc_endpoints import LOOPBACK, ScriptedDesk, stations
+from support.rpc_endpoints import LOOPBACK, ScriptedDesk, rpc_nodes
 
 from durable import errors
 from durable.address import NodeAddress
@@ -31,8 +31,7 @@ from durable.errors import (
     WorkflowNotFound,
 )
 from durable.journal.entries import Command, EntryType, Start, Status, StatusRow
-from durable.net.rpc import endpoints as rpc
-from durable.net.rpc import peers
+from durable.net.rpc import endpoints, peers
 from durable.net.rpc.frames import ANSWER, REQUEST
 from durable.net.rpc.wire import ANSWERS, KINDS, AnyRequest, Owners, WireError, error_of, fault_of
 from durable.runtime.local_desk import LocalDesk
@@ -65,7 +64,7 @@ async def test_an_answer_has_its_declared_type() -> None:
     rows = [Start("hello", 1, b"1", 5, "3.11", b"12345678"), Command(EntryType.SLEEP, "", b"2", 6)]
     answers = {"outcome": row(Status.COMPLETED, b'"hi"'), "export": "text", "rows_before": rows, "submit": None}
     desk = ScriptedDesk(lambda name, *_: answers[name])
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         assert await a.client.call(b.address, OutcomeOf("x", 1.5), SOON) == answers["outcome"]
         assert await a.client.call(b.address, Export("x"), SOON) == "text"
         assert await a.client.call(b.address, Submit("hello", None, b"1", "x"), SOON) is None
@@ -83,7 +82,7 @@ async def test_an_answer_has_its_declared_type() -> None:
 async def test_answers_come_in_any_order_and_a_late_one_is_in_nobodys_way() -> None:
     gates = {str(n): asyncio.get_running_loop().create_future() for n in range(50)}
     desk = ScriptedDesk(lambda name, workflow_id, *_: gates[workflow_id] if name == "export" else None)
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         calls = {n: asyncio.create_task(a.client.call(b.address, Export(n), SOON)) for n in gates}
         await until(lambda: len(desk.asked) == 50)
         await a.client.call(b.address, Cancel("quick"), SOON)
@@ -114,7 +113,7 @@ def test_errors_arrive_as_they_were(error: Exception) -> None:
         def refuse(*_: Any) -> None:
             raise error
 
-        async with stations(ScriptedDesk(nobody), ScriptedDesk(refuse)) as (a, b):
+        async with rpc_nodes(ScriptedDesk(nobody), ScriptedDesk(refuse)) as (a, b):
             with pytest.raises(type(error)) as caught:
                 await a.client.call(b.address, Cancel("x"), SOON)
             assert type(caught.value) is type(error)
@@ -133,7 +132,7 @@ async def test_what_is_no_error_of_ours_arrives_as_text(caplog: pytest.LogCaptur
         def refuse(*_: Any, error: Exception = error) -> None:
             raise error
 
-        async with stations(ScriptedDesk(nobody), ScriptedDesk(refuse)) as (a, b):
+        async with rpc_nodes(ScriptedDesk(nobody), ScriptedDesk(refuse)) as (a, b):
             with pytest.raises(DurableError, match=r"a fault in the node|made here|both"):
                 await a.client.call(b.address, Cancel("x"), SOON)
     assert "could not be answered" in caplog.text
@@ -155,7 +154,7 @@ def test_any_fault_becomes_an_error(kind: str, args: list[Any]) -> None:
 @asynchronous
 async def test_a_deadline_ends_the_wait_on_both_sides() -> None:
     desk = ScriptedDesk(lambda *_: asyncio.sleep(3600))
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         with pytest.raises(Unanswered, match="may have done"):
             await a.client.call(b.address, Cancel("x"), 0.05)
         await until(lambda: desk.asked and len(b.server) == 0)
@@ -165,7 +164,7 @@ async def test_a_deadline_ends_the_wait_on_both_sides() -> None:
 @asynchronous
 async def test_a_caller_that_is_cancelled_frees_its_place() -> None:
     desk = ScriptedDesk(lambda *_: asyncio.sleep(3600))
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         calls = [asyncio.create_task(a.client.call(b.address, Cancel(str(n)), SOON)) for n in range(5)]
         await until(lambda: len(b.server) == 5)
         for call in calls[:4]:
@@ -182,10 +181,10 @@ async def test_a_caller_that_is_cancelled_frees_its_place() -> None:
 
 @asynchronous
 async def test_only_so_many_are_under_way_on_a_link(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rpc, "CALLS_MAX", 3)
+    monkeypatch.setattr(endpoints, "CALLS_MAX", 3)
     gate: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     desk = ScriptedDesk(lambda *_: asyncio.shield(gate))
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         calls = [asyncio.create_task(a.client.call(b.address, Cancel(str(n)), SOON)) for n in range(3)]
         await until(lambda: len(b.server) == 3)
         with pytest.raises(Overloaded, match="Nothing was sent"):
@@ -193,9 +192,9 @@ async def test_only_so_many_are_under_way_on_a_link(monkeypatch: pytest.MonkeyPa
         link = await a.peers.link(b.address)
         heard: list[bytes] = []
         a.client.frame = lambda link, data: heard.append(data)  # type: ignore[method-assign]
-        link.send(REQUEST + msgspec.msgpack.encode(rpc.Ask(99, Cancel("5"))))  # a caller that does not count
+        link.send(REQUEST + msgspec.msgpack.encode(endpoints.Ask(99, Cancel("5"))))  # a caller that does not count
         await until(lambda: heard)
-        assert isinstance(error_of(msgspec.msgpack.decode(heard[0], type=rpc.Response).fault), Overloaded)  # type: ignore[arg-type]
+        assert isinstance(error_of(msgspec.msgpack.decode(heard[0], type=endpoints.Response).fault), Overloaded)  # type: ignore[arg-type]
         del a.client.frame
         gate.set_result(None)
         await asyncio.gather(*calls)
@@ -204,11 +203,11 @@ async def test_only_so_many_are_under_way_on_a_link(monkeypatch: pytest.MonkeyPa
 
 @asynchronous
 async def test_waits_for_results_are_in_nobodys_way_and_nobody_is_in_theirs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rpc, "CALLS_MAX", 2)
-    monkeypatch.setattr(rpc, "WAITS_MAX", 3, raising=False)
+    monkeypatch.setattr(endpoints, "CALLS_MAX", 2)
+    monkeypatch.setattr(endpoints, "WAITS_MAX", 3, raising=False)
     gates = {name: asyncio.get_running_loop().create_future() for name in ("outcome", "cancel")}
     desk = ScriptedDesk(lambda name, *_: asyncio.shield(gates[name]))
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         calls = [asyncio.create_task(a.client.call(b.address, OutcomeOf("x", None), SOON)) for _ in range(3)]
         await until(lambda: len(b.server) == 3)
         calls += [asyncio.create_task(a.client.call(b.address, Cancel(str(n)), SOON)) for n in range(2)]
@@ -220,9 +219,9 @@ async def test_waits_for_results_are_in_nobodys_way_and_nobody_is_in_theirs(monk
         heard: list[bytes] = []
         a.client.frame = lambda link, data: heard.append(data)  # type: ignore[method-assign]
         for number, one in ((98, OutcomeOf("x", None)), (99, Cancel("4"))):  # a caller that does not count
-            link.send(REQUEST + msgspec.msgpack.encode(rpc.Ask(number, one)))
+            link.send(REQUEST + msgspec.msgpack.encode(endpoints.Ask(number, one)))
         await until(lambda: len(heard) == 2)
-        faults = [msgspec.msgpack.decode(data, type=rpc.Response).fault for data in heard]
+        faults = [msgspec.msgpack.decode(data, type=endpoints.Response).fault for data in heard]
         assert [fault.kind for fault in faults if fault] == ["Overloaded"] * 2
         assert [fault.text.split(" are ")[0] for fault in faults if fault] == ["3 waits for results", "2 requests"]
         del a.client.frame
@@ -239,7 +238,7 @@ async def test_waits_for_results_are_in_nobodys_way_and_nobody_is_in_theirs(monk
 @asynchronous
 async def test_who_waits_for_a_node_that_is_held_dead_is_told_at_once_and_others_wait_on() -> None:
     desks = [ScriptedDesk(lambda *_: asyncio.sleep(3600)) for _ in range(2)]
-    async with stations(ScriptedDesk(nobody), *desks) as (a, dead, alive):
+    async with rpc_nodes(ScriptedDesk(nobody), *desks) as (a, dead, alive):
         lost, kept = (asyncio.create_task(a.client.call(one.address, Cancel("x"), SOON)) for one in (dead, alive))
         await until(lambda: len(dead.server) == len(alive.server) == 1)
         a.client.gone(dead.address)
@@ -254,7 +253,7 @@ async def test_who_waits_for_a_node_that_is_held_dead_is_told_at_once_and_others
 async def test_a_link_that_breaks_tells_all_who_wait_and_is_dialled_anew() -> None:
     waits = True
     desk = ScriptedDesk(lambda *_: asyncio.sleep(3600) if waits else None)
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         calls = [asyncio.create_task(a.client.call(b.address, Cancel(str(n)), SOON)) for n in range(3)]
         await until(lambda: len(b.server) == 3)
         b.links[0].abort()
@@ -269,7 +268,7 @@ async def test_a_link_that_breaks_tells_all_who_wait_and_is_dialled_anew() -> No
 
 @asynchronous
 async def test_nobody_there_is_unreachable_and_never_unanswered() -> None:
-    async with stations(ScriptedDesk(nobody), ScriptedDesk(nobody)) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), ScriptedDesk(nobody)) as (a, b):
         await b.close()
         with pytest.raises(Unreachable) as caught:
             await a.client.call(b.address, Cancel("x"), SOON)
@@ -285,7 +284,7 @@ async def test_nobody_there_is_unreachable_and_never_unanswered() -> None:
 @asynchronous
 async def test_many_who_want_a_link_share_one_dial() -> None:
     desk = ScriptedDesk(lambda *_: None)
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         await asyncio.gather(*[a.client.call(b.address, Cancel(str(n)), SOON) for n in range(200)])
         assert len(b.links) == 1
         assert [asked[1] for asked in desk.asked] == [str(n) for n in range(200)], "begun in order"
@@ -296,7 +295,7 @@ async def test_a_value_too_long_for_a_link_is_an_error_and_no_silence(monkeypatc
     from durable.net.transports import links
 
     monkeypatch.setattr(links, "LINK_FRAME_BYTES_MAX", 10_000)
-    async with stations(ScriptedDesk(nobody), ScriptedDesk(lambda *_: "x" * 20_000)) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), ScriptedDesk(lambda *_: "x" * 20_000)) as (a, b):
         with pytest.raises(ClusterError, match="too long"):
             await a.client.call(b.address, Export("x"), SOON)
         with pytest.raises(Overloaded, match="too long to be sent"):
@@ -307,7 +306,7 @@ async def test_a_value_too_long_for_a_link_is_an_error_and_no_silence(monkeypatc
 async def test_a_finished_result_is_told_from_a_copy() -> None:
     copies = {"done": row(Status.COMPLETED, b"1")}
     desk = ScriptedDesk(lambda *_: None)
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         b.server._copy = copies.get
         assert await a.client.call(b.address, OutcomeOf("done", 0.0), SOON) == copies["done"]
         assert not desk.asked
@@ -321,7 +320,7 @@ def test_noise_on_a_link_asks_nothing_and_answers_nothing(noise: bytes, as_reque
     async def run() -> None:
         gate: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         desk = ScriptedDesk(lambda name, workflow_id: gate if workflow_id == "x" else "told")
-        async with stations(ScriptedDesk(nobody), desk) as (a, b):
+        async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
             call = asyncio.create_task(a.client.call(b.address, Export("x"), SOON))
             await until(lambda: desk.asked)
             link = (await a.peers.link(b.address)) if as_request else b.links[0]
@@ -343,7 +342,7 @@ def test_noise_on_a_link_asks_nothing_and_answers_nothing(noise: bytes, as_reque
 async def test_a_request_that_cannot_be_read_is_answered_and_the_others_on_its_link_go_on() -> None:
     gate: asyncio.Future[str] = asyncio.get_running_loop().create_future()
     desk = ScriptedDesk(lambda *_: gate)
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         other = asyncio.create_task(a.client.call(b.address, Export("x"), SOON))
         await until(lambda: desk.asked)
         for mistyped in (Cancel(7), SendMessage("x", "c", b"1", 7)):  # type: ignore[arg-type]
@@ -361,7 +360,7 @@ async def test_a_request_that_cannot_be_read_is_answered_and_the_others_on_its_l
 
 @asynchronous
 async def test_a_request_that_cannot_be_written_is_not_sent() -> None:
-    async with stations(ScriptedDesk(nobody), ScriptedDesk(nobody)) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), ScriptedDesk(nobody)) as (a, b):
         for wrong in (Cancel("\ud800"), Listing(None, None, None, 10**30, None)):
             with pytest.raises(EncodingError, match=r"cannot be written.*Nothing was sent"):
                 await a.client.call(b.address, wrong, SOON)
@@ -372,7 +371,7 @@ async def test_who_is_cancelled_while_a_link_is_dialled_is_cancelled_whatever_be
     silent = await asyncio.start_server({}.setdefault, "127.0.0.1", 0)  # holds its streams: Python 3.13 closes forgotten ones
     deaf = NodeAddress("127.0.0.1", silent.sockets[0].getsockname()[1])
     for dial_first in (True, False):
-        async with stations(ScriptedDesk(nobody)) as (a,):
+        async with rpc_nodes(ScriptedDesk(nobody)) as (a,):
             call = asyncio.create_task(a.client.call(deaf, Cancel("x"), SOON))
             await until(lambda: a.peers._dialling)
             await turns(3)
@@ -381,7 +380,7 @@ async def test_who_is_cancelled_while_a_link_is_dialled_is_cancelled_whatever_be
                 task.cancel()
             await asyncio.wait([call])
             assert call.cancelled(), dial_first
-    async with stations(ScriptedDesk(nobody)) as (a,):
+    async with rpc_nodes(ScriptedDesk(nobody)) as (a,):
         call = asyncio.create_task(a.client.call(deaf, Cancel("x"), SOON))
         await until(lambda: a.peers._dialling)
         await a.peers.close()
@@ -393,7 +392,7 @@ async def test_who_is_cancelled_while_a_link_is_dialled_is_cancelled_whatever_be
 @asynchronous
 async def test_who_has_ended_asks_nothing_not_even_on_a_link_that_comes_late() -> None:
     desk = ScriptedDesk(lambda *_: asyncio.sleep(3600))
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         asked = asyncio.create_task(a.client.call(b.address, Export("asked"), SOON))
         await until(lambda: desk.asked)
         b.links[0].abort()
@@ -418,15 +417,15 @@ async def test_who_has_ended_asks_nothing_not_even_on_a_link_that_comes_late() -
 async def test_an_answer_that_nobody_asked_for_or_of_a_wrong_type_is_not_believed() -> None:
     gate: asyncio.Future[str] = asyncio.get_running_loop().create_future()
     desk = ScriptedDesk(lambda *_: gate)
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         call = asyncio.create_task(a.client.call(b.address, Metadata("x"), SOON))
         await until(lambda: b.links)
         value = msgspec.Raw(msgspec.msgpack.encode({"workflow_id": 7}))
-        b.links[0].send(ANSWER + msgspec.msgpack.encode(rpc.Response(12345, value)))
+        b.links[0].send(ANSWER + msgspec.msgpack.encode(endpoints.Response(12345, value)))
         await turns(5)
         assert not call.done()
         number = next(iter(a.client._under_way.values())).copy().popitem()[0]
-        b.links[0].send(ANSWER + msgspec.msgpack.encode(rpc.Response(number, value)))
+        b.links[0].send(ANSWER + msgspec.msgpack.encode(endpoints.Response(number, value)))
         with pytest.raises(Unanswered, match="lost"):
             await call
         assert a.transport.dropped["unreadable answer"] == 1
@@ -435,7 +434,7 @@ async def test_an_answer_that_nobody_asked_for_or_of_a_wrong_type_is_not_believe
 @asynchronous
 async def test_what_is_said_while_a_link_is_dialled_arrives_in_order_or_is_counted() -> None:
     desk = ScriptedDesk(lambda *_: None)
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         heard: list[bytes] = []
         frame = b.frame
         b.frame = lambda link, data: heard.append(data) if data[:1] == b"r" else frame(link, data)  # type: ignore[method-assign]
@@ -458,7 +457,7 @@ async def test_what_a_link_refuses_is_lost_and_counted_and_the_rest_arrives(monk
 
     monkeypatch.setattr(links, "LINK_FRAME_BYTES_MAX", 10_000)
     desk = ScriptedDesk(lambda *_: None)
-    async with stations(ScriptedDesk(nobody), desk) as (a, b):
+    async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
         heard: list[bytes] = []
         frame = b.frame
         b.frame = lambda link, data: heard.append(data) if data[:1] == b"r" else frame(link, data)  # type: ignore[method-assign]
@@ -474,7 +473,7 @@ async def test_what_a_link_refuses_is_lost_and_counted_and_the_rest_arrives(monk
 
 @asynchronous
 async def test_a_peer_that_is_down_is_not_knocked_at_for_every_word(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with stations(ScriptedDesk(nobody)) as (a,):
+    async with rpc_nodes(ScriptedDesk(nobody)) as (a,):
         gone, knocks = NodeAddress("127.0.0.1", 1), 0
         connect = a.transport.connect
 
@@ -497,8 +496,8 @@ async def test_a_peer_that_is_down_is_not_knocked_at_for_every_word(monkeypatch:
 
 
 def test_a_request_is_one_of_the_declared() -> None:
-    assert set(ANSWERS) | {rpc.Withdraw} == set(AnyRequest.__args__)  # type: ignore[attr-defined]
+    assert set(ANSWERS) | {endpoints.Withdraw} == set(AnyRequest.__args__)  # type: ignore[attr-defined]
     for wrong in (b"", b"\x92\x01\x91\xa4open", msgspec.msgpack.encode([1, ["submit", 1, 2, 3, 4]])):
         with pytest.raises(msgspec.MsgspecError):
-            rpc._asks.decode(wrong)
+            endpoints._asks.decode(wrong)
     assert LOOPBACK.port == 0

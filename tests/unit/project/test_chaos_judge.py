@@ -278,7 +278,7 @@ def test_copies_that_disagree_are_found_and_those_that_lag_are_not() -> None:
     assert judge.copies_agree([one, behind, older]) == []
 
 
-def test_a_partition_without_a_copy_where_its_roster_has_one_is_named() -> None:
+def test_a_partition_without_a_copy_where_its_voter_set_has_one_is_named() -> None:
     one, two, three = (copy(node, 2, {1: b"x"}) for node in "abc")
     sets = {3: ("a", "b", "c")}
     assert judge.copies_are_whole([one, two, three], sets) == []

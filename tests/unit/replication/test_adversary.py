@@ -12,8 +12,16 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication import ZERO, Replication, ReplicationTuning, Roster
-from durable.cluster.replication.disk_rows import ROSTER, ReplicaState, Seal, applied_row, encode_entry, encode_row, state_key
+from durable.cluster.replication import ZERO, Replication, ReplicationTuning, VoterSet
+from durable.cluster.replication.disk_rows import (
+    VOTER_SET_PARTITION,
+    ClosingEntry,
+    ReplicaState,
+    applied_row,
+    encode_entry,
+    encode_row,
+    state_key,
+)
 from durable.cluster.replication.effects import InstallSnapshot, Send, SendSynced
 from durable.cluster.replication.messages import (
     Ack,
@@ -21,10 +29,10 @@ from durable.cluster.replication.messages import (
     AskChange,
     Base,
     BaseHeld,
-    Digest,
-    DigestAnswer,
     Fetch,
     HandOver,
+    Heartbeat,
+    HeartbeatAnswer,
     Hello,
     Message,
     Piece,
@@ -34,10 +42,10 @@ from durable.cluster.replication.messages import (
     PreVoted,
     Promise,
     Refused,
-    RosterNews,
     SnapshotPiece,
     Superseded,
     Sync,
+    VoterSetNews,
     decode,
     encode,
 )
@@ -47,7 +55,7 @@ from durable.cluster.replication.voter_set_view import NAMES_MAX
 A, B, C, D = (NodeId(name) for name in "abcd")
 TUNING = ReplicationTuning(partitions=2, virtual_nodes_per_node=3, tail_entries=2)
 MEMBERS = {name: b"disk-" + name.encode() for name in (A, B, C)}
-ROSTER_1 = Roster(1, b"cluster", MEMBERS, (), TUNING.settings)
+VOTER_SET_1 = VoterSet(1, b"cluster", MEMBERS, (), TUNING.settings)
 
 
 class Alone:
@@ -58,7 +66,7 @@ class Alone:
         for node, store in {**MEMBERS, D: b"disk-d"}.items():
             self.core.receive(now, node, Hello(store, b"cluster" if node != D else b"", 1, True))
             self.core.seen(now, node, True)
-        self.core.receive(now, B, RosterNews(ROSTER_1))
+        self.core.receive(now, B, VoterSetNews(VOTER_SET_1))
         self.effects = self.core.effects()
 
     def told(self, sender: NodeId, message: Any) -> list[Any]:
@@ -95,16 +103,16 @@ def test_a_beginning_that_was_asked_for_before_more_was_committed_is_swapped_in_
     """Entries that stand where their index is not are applied again, given to others, and found as a hole at the next start."""
     node = Alone()
     entries = [entry(b"%02d" % number) for number in range(1, 13)]
-    seal = encode_row(Seal(2, {A: MEMBERS[A], B: MEMBERS[B], D: b"disk-d"}))
+    closing = encode_row(ClosingEntry(2, {A: MEMBERS[A], B: MEMBERS[B], D: b"disk-d"}))
     node.told(B, Sync(0, 1, (1, B), MEMBERS, 0, 0))
     node.told(B, Append(0, 1, (1, B), 0, entries, 0))
     node.told(C, Base(0, 2, {A: MEMBERS[A], B: MEMBERS[B], D: b"disk-d"}, 13, (1, B), True))
     node.told(B, Append(0, 1, (1, B), 12, [], 12))  # it lay in another link: applied, and truncated
     assert node.replica.log.base > 0
-    node.told(C, Piece(0, 2, ZERO, 1, [*entries, seal], 13))
+    node.told(C, Piece(0, 2, ZERO, 1, [*entries, closing], 13))
     log = node.replica.log
     assert node.replica.generation == 2
-    assert (log.last, [log.entry(index) for index in range(log.base + 1, 14)]) == (13, [*entries, seal][log.base :])
+    assert (log.last, [log.entry(index) for index in range(log.base + 1, 14)]) == (13, [*entries, closing][log.base :])
 
 
 def test_a_newer_snapshot_that_is_given_up_half_way_takes_the_older_one_along() -> None:
@@ -127,13 +135,13 @@ def test_what_a_node_stages_is_bounded_for_all_its_partitions_and_each_gets_thro
     for node in (B, C):
         core.receive(0.0, node, Hello(MEMBERS[node], b"cluster", 1, True))
         core.seen(0.0, node, True)
-    core.receive(0.0, B, RosterNews(Roster(1, b"cluster", MEMBERS, (), tuning.settings)))
-    core.receive(0.0, B, Digest([]))
+    core.receive(0.0, B, VoterSetNews(VoterSet(1, b"cluster", MEMBERS, (), tuning.settings)))
+    core.receive(0.0, B, Heartbeat([]))
     for partition in range(8):
         core.receive(0.0, B, Sync(partition, 1, (1, B), MEMBERS, 8, 8))
     coming: dict[int, list[Any]] = {}
     now = 0.0
-    while any(not replica.adopted((1, B)) for partition, replica in core.replicas.items() if partition != ROSTER):
+    while any(not replica.adopted((1, B)) for partition, replica in core.replicas.items() if partition != VOTER_SET_PARTITION):
         for effect in core.effects():
             if isinstance(effect, Send) and isinstance(effect.message, Fetch):
                 coming[effect.message.partition] = answers(effect.message)
@@ -144,12 +152,12 @@ def test_what_a_node_stages_is_bounded_for_all_its_partitions_and_each_gets_thro
         else:
             now += 1.1
             assert now < 40, "each is asked for again, and comes to an end"
-            core.receive(now, B, Digest([]))
+            core.receive(now, B, Heartbeat([]))
             core.tick(now)
         under_way = [replica.transfer for replica in core.replicas.values() if replica.transfer is not None]
         held = [sum(map(len, one.entries)) + sum([len(key) + len(value) for key, value in one.rows or ()]) for one in under_way]
         assert held == [one.bytes for one in under_way] and sum(held) <= tuning.snapshot_bytes_max
-    assert {replica.log.last for partition, replica in core.replicas.items() if partition != ROSTER} == {8}
+    assert {replica.log.last for partition, replica in core.replicas.items() if partition != VOTER_SET_PARTITION} == {8}
     assert core.dropped["transfer too large"] == 0
 
 
@@ -180,7 +188,7 @@ def test_an_old_disk_does_not_answer_for_the_one_that_the_next_generation_counts
     after = {B: MEMBERS[B], D: b"disk-d", A: b"another disk of a"}
     node = Alone()
     node.told(B, Sync(0, 1, (1, B), MEMBERS, 0, 0))
-    node.told(B, Append(0, 1, (1, B), 0, [entry(b"1"), encode_row(Seal(2, after))], 2))
+    node.told(B, Append(0, 1, (1, B), 0, [entry(b"1"), encode_row(ClosingEntry(2, after))], 2))
     assert node.replica.next_generation == 2
     assert BaseHeld(0, 2) not in node.told(D, Base(0, 2, after, 2, (1, B), True))
 
@@ -189,7 +197,7 @@ def test_what_a_disk_holds_does_not_count_when_its_node_speaks_with_another() ->
     node = Alone()
     after = {B: MEMBERS[B], C: MEMBERS[C], D: b"another disk of d"}
     node.told(B, Sync(0, 1, (1, B), MEMBERS, 0, 0))
-    node.told(B, Append(0, 1, (1, B), 0, [entry(b"1"), encode_row(Seal(2, after))], 2))
+    node.told(B, Append(0, 1, (1, B), 0, [entry(b"1"), encode_row(ClosingEntry(2, after))], 2))
     node.told(D, BaseHeld(0, 2))
     node.told(D, Hello(b"another disk of d", b"", 1, True))
     node.told(B, BaseHeld(0, 2))
@@ -258,22 +266,22 @@ def test_names_that_somebody_invents_are_not_remembered_without_end() -> None:
         for hello in (Hello(b"disk", b"cluster", 0, number % 2 == 0), Hello(b"disk", b"another cluster", 0, True)):
             node.core.seen(0.0, name, True)
             node.core.receive(0.0, name, hello)
-            node.core.receive(0.0, name, Digest([(0, 1, ZERO, 0, 0)]))
+            node.core.receive(0.0, name, Heartbeat([(0, 1, ZERO, 0, 0)]))
             node.core.receive(0.0, name, AskChange(name, b"disk", False))
             node.core.receive(0.0, name, AskChange(NodeId(f"of-{number}"), None, False))
             node.core.seen(0.0, name, False)
         node.core.effects()
     assert max(sizes(node.core, set())) <= 2 * NAMES_MAX
-    assert {A, B, C, D} <= node.core.home.stores.keys(), "the members, and the guest that is alive, are known as before"
+    assert {A, B, C, D} <= node.core.shared.stores.keys(), "the members, and the guest that is alive, are known as before"
     newcomer = NodeId("newcomer")
     node.core.receive(0.0, newcomer, Hello(b"disk-n", b"cluster", 1, True))
-    assert node.core.home.stores[newcomer] == b"disk-n"
+    assert node.core.shared.stores[newcomer] == b"disk-n"
 
 
-def test_who_is_started_as_a_witness_owns_nothing_also_while_the_roster_does_not_know() -> None:
+def test_who_is_started_as_a_witness_owns_nothing_also_while_the_voter_set_does_not_know() -> None:
     core = Replication(A, MEMBERS[A], tuning=TUNING, random=Random(1), witness=True)
     core.receive(0.0, B, Hello(MEMBERS[B], b"cluster", 1, True))
-    core.receive(0.0, B, RosterNews(ROSTER_1))
+    core.receive(0.0, B, VoterSetNews(VOTER_SET_1))
     core.receive(0.0, B, HandOver(0, 1, ZERO))
     assert core.epoch(0) == ZERO
 
@@ -293,7 +301,7 @@ ABSURD = (2**53, B)
         Base(0, 2, MEMBERS, 1, ZERO, True, ABSURD),
         PreVoted(0, 1, 7, True, ABSURD),
         Refused(0, 1, (1, A), ABSURD),
-        DigestAnswer([(0, 1, ABSURD, ZERO, 0)], True),
+        HeartbeatAnswer([(0, 1, ABSURD, ZERO, 0)], True),
     ],
 )
 @pytest.mark.parametrize("owns", [True, False])
@@ -305,7 +313,7 @@ def test_an_epoch_that_no_elections_can_have_come_to_is_counted_and_raises_nothi
         message = replace(message, round=replica.election.round) if isinstance(message, PreVoted) else message
     elif isinstance(message, PreVoted):
         return  # who owns has asked nobody
-    answers_an_owner = isinstance(message, DigestAnswer)
+    answers_an_owner = isinstance(message, HeartbeatAnswer)
     core.receive(1.0, B, message)
     carried_out(core, 1.0)
     assert (core.dropped["absurd epoch"] > 0) is (owns or not answers_an_owner)
@@ -321,24 +329,24 @@ SETTINGS = TUNING.settings
 
 
 @pytest.mark.parametrize(
-    "roster",
+    "voter_set",
     [
-        Roster(2, b"cluster", MEMBERS, (), {}),
-        Roster(2, b"cluster", MEMBERS, (), {**SETTINGS, "partitions": "many"}),
-        Roster(2, b"cluster", MEMBERS, (), {**SETTINGS, "partitions": "1"}),
-        Roster(2, b"cluster", MEMBERS, (), {**SETTINGS, "virtual_nodes_per_node": "-1"}),
-        Roster(2, b"cluster", {}, (), SETTINGS),
+        VoterSet(2, b"cluster", MEMBERS, (), {}),
+        VoterSet(2, b"cluster", MEMBERS, (), {**SETTINGS, "partitions": "many"}),
+        VoterSet(2, b"cluster", MEMBERS, (), {**SETTINGS, "partitions": "1"}),
+        VoterSet(2, b"cluster", MEMBERS, (), {**SETTINGS, "virtual_nodes_per_node": "-1"}),
+        VoterSet(2, b"cluster", {}, (), SETTINGS),
     ],
 )
-def test_a_roster_that_makes_no_sense_is_not_believed(roster: Roster) -> None:
+def test_a_voter_set_that_makes_no_sense_is_not_believed(voter_set: VoterSet) -> None:
     node = Alone()
-    node.told(B, Plan(roster, 1))
-    node.told(B, RosterNews(roster))
-    assert node.core.roster == ROSTER_1
+    node.told(B, Plan(voter_set, 1))
+    node.told(B, VoterSetNews(voter_set))
+    assert node.core.voter_set == VOTER_SET_1
     newcomer = Replication(D, b"disk-d", tuning=TUNING, random=Random(1))
     newcomer.receive(0.0, B, Hello(MEMBERS[B], b"cluster", 2, True))
-    newcomer.receive(0.0, B, RosterNews(roster))
-    assert newcomer.roster is None
+    newcomer.receive(0.0, B, VoterSetNews(voter_set))
+    assert newcomer.voter_set is None
 
 
 @pytest.mark.parametrize("wild", [b"", b"\x82", b"\x80", b"\xff", b"\x91\x01"])
@@ -360,18 +368,20 @@ def test_nobody_speaks_in_the_name_of_no_epoch() -> None:
     assert node.replica.log.last == 0
 
 
-def test_a_base_of_the_rosters_log_is_not_taken() -> None:
+def test_a_base_of_the_voter_sets_log_is_not_taken() -> None:
     node = Alone()
-    assert node.told(B, Base(ROSTER, 2, MEMBERS, 2, (1, B), True)) == []
+    assert node.told(B, Base(VOTER_SET_PARTITION, 2, MEMBERS, 2, (1, B), True)) == []
 
 
 names = st.sampled_from([A, B, C, D])
 numbers = st.sampled_from([0, 1, 2, 3, 5, 2**40, 2**53 - 1])
 epochs = st.tuples(st.sampled_from([0, 1, 2, 3, 9]), names)
 members = st.dictionaries(names, st.sampled_from([*MEMBERS.values(), b"disk-d", b""]), max_size=4)
-entries = st.lists(st.sampled_from([entry(b"1"), entry(b"2"), b"", b"\x80", b"\xff", encode_row(Seal(2, MEMBERS))]), max_size=3)
+entries = st.lists(
+    st.sampled_from([entry(b"1"), entry(b"2"), b"", b"\x80", b"\xff", encode_row(ClosingEntry(2, MEMBERS))]), max_size=3
+)
 by_name = {
-    "partition": st.sampled_from([0, 0, 0, 1, 5, ROSTER, 0xFFFF]),
+    "partition": st.sampled_from([0, 0, 0, 1, 5, VOTER_SET_PARTITION, 0xFFFF]),
     "generation": st.sampled_from([0, 1, 1, 1, 2, 3]),
     "epoch": epochs,
     "log_epoch": epochs,
@@ -380,8 +390,8 @@ by_name = {
     "members": members,
     "store_id": st.sampled_from([b"disk-a", b"disk-b", b"disk-d", b""]),
 }
-rosters = st.builds(
-    Roster, numbers, st.sampled_from([b"cluster", b"", b"another"]), members, st.lists(names, max_size=2).map(tuple),
+voter_sets = st.builds(
+    VoterSet, numbers, st.sampled_from([b"cluster", b"", b"another"]), members, st.lists(names, max_size=2).map(tuple),
     st.sampled_from([SETTINGS, {}, {"partitions": "x"}]),
 )  # fmt: skip
 
@@ -393,13 +403,13 @@ def of_kind(kind: type[Any]) -> st.SearchStrategy[Any]:
         wild: st.SearchStrategy[Any] = st.nothing() if special else st.from_type(field.type)
         if field.name in by_name:
             wild = by_name[field.name]
-        elif field.name == "roster":
-            wild = rosters
+        elif field.name == "voter_set":
+            wild = voter_sets
         elif field.name == "rows" and kind.__name__ == "SnapshotPiece":
             wild = st.just([(b"\0\0k", b"v")])
-        elif field.name == "rows" and kind.__name__ == "Digest":
+        elif field.name == "rows" and kind.__name__ == "Heartbeat":
             wild = st.lists(st.tuples(by_name["partition"], numbers, epochs, numbers, numbers), max_size=3)
-        elif field.name == "rows" and kind.__name__ == "DigestAnswer":
+        elif field.name == "rows" and kind.__name__ == "HeartbeatAnswer":
             wild = st.lists(st.tuples(by_name["partition"], numbers, epochs, epochs, numbers), max_size=3)
         elif field.name == "rows":
             wild = st.lists(st.tuples(by_name["partition"], numbers, epochs), max_size=3)
@@ -424,7 +434,7 @@ KINDS = Message.__args__
 
 def carried_out(core: Replication, now: float) -> None:
     core.effects()
-    core.synced(now, core.home.mark)
+    core.synced(now, core.shared.mark)
     core.effects()
 
 

@@ -4,24 +4,25 @@ from __future__ import annotations
 
 from random import Random
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication import Replication, ReplicationTuning
+from durable.cluster.replication import Replication, ReplicationTuning, VoterSet
 from durable.cluster.replication.disk_rows import (
     PREFIX,
+    ClosingEntry,
     Loaded,
     ReplicaState,
-    Seal,
     applied_index,
     applied_row,
+    decode_closing_entry,
     decode_entry,
-    decode_seal,
     encode_entry,
     encode_row,
-    is_seal,
+    is_closing_entry,
     log_key,
     state_key,
 )
@@ -39,14 +40,20 @@ def test_byte_order_is_the_order_of_partitions_and_indices(places: list[tuple[in
 
 
 @given(st.lists(st.tuples(st.binary(max_size=9), st.none() | st.binary(max_size=9)), max_size=40))
-def test_a_batch_is_an_entry_and_never_taken_for_a_seal(writes: list[tuple[bytes, bytes | None]]) -> None:
+def test_a_batch_is_an_entry_and_never_taken_for_a_closing_entry(writes: list[tuple[bytes, bytes | None]]) -> None:
     entry = encode_entry(writes)
-    assert decode_entry(entry) == writes and not is_seal(entry)
+    assert decode_entry(entry) == writes and not is_closing_entry(entry)
 
 
-def test_a_seal_is_told_from_a_batch_by_its_first_byte() -> None:
-    seal = Seal(4, {A: b"disk"})
-    assert is_seal(encode_row(seal)) and decode_seal(encode_row(seal)) == seal
+def test_a_closing_entry_is_told_from_a_batch_by_its_first_byte() -> None:
+    closing = ClosingEntry(4, {A: b"disk"})
+    assert is_closing_entry(encode_row(closing)) and decode_closing_entry(encode_row(closing)) == closing
+
+
+def test_a_closing_entry_keeps_its_stored_keys() -> None:
+    stored = msgspec.msgpack.encode({"version": 2, "members": {A: b"disk"}, "roster": [2, b"id", {A: b"disk"}, [], {}]})
+    closing = ClosingEntry(2, {A: b"disk"}, VoterSet(2, b"id", {A: b"disk"}, (), {}))
+    assert encode_row(closing) == stored and decode_closing_entry(stored) == closing
 
 
 def test_what_was_written_is_what_is_loaded() -> None:

@@ -124,7 +124,7 @@ def test_an_owner_that_is_cut_off_from_its_replicas_resigns_and_another_owns_tho
     assert index == 1, "its entry gave way"
 
 
-def test_a_cut_off_owner_takes_nothing_in_once_three_digests_were_not_answered() -> None:
+def test_a_cut_off_owner_takes_nothing_in_once_three_heartbeats_were_not_answered() -> None:
     cluster = trio()
     first = cluster.core("a").replica_set(0)[0]
     cluster.cut([first], [name for name in "abc" if name != first])
@@ -226,7 +226,7 @@ def test_a_node_whose_disk_is_suspect_owns_nothing_votes_for_nobody_and_campaign
     assert cluster.owners() == {}, "of three, one is dead and one may not vote"
 
 
-def test_a_replica_that_missed_messages_fetches_them_when_the_digest_tells() -> None:
+def test_a_replica_that_missed_messages_fetches_them_when_the_heartbeat_tells() -> None:
     cluster = trio()
     owner, _, third = cluster.core("a").replica_set(0)
     cluster.cut([owner], [third])

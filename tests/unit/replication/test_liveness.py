@@ -6,7 +6,7 @@ import pytest
 from support.replica_cluster import Cluster, Host, cluster_with_data, join, write
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.disk_rows import ROSTER
+from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION
 from durable.cluster.replication.messages import Hello, Message, SnapshotPiece, decode, encode
 
 FOUNDERS = ("a", "b", "c", "d", "e")
@@ -18,14 +18,14 @@ def stall(host: Host) -> None:
     host.synced = lambda *_: None  # type: ignore[method-assign]
 
 
-def sealed(cluster: Cluster, *, roster: bool) -> list[tuple[Host, int]]:
+def closed(cluster: Cluster, *, voter_set: bool) -> list[tuple[Host, int]]:
     """Who has written a seal, and of which partition."""
     return [
         (host, number)
         for host in cluster.hosts.values()
         if host.core is not None
         for number, replica in host.core.replicas.items()
-        if (number == ROSTER) is roster and replica.owner is not None and replica.closed()
+        if (number == VOTER_SET_PARTITION) is voter_set and replica.owner is not None and replica.is_closed()
     ]
 
 
@@ -33,20 +33,22 @@ def founded_late() -> tuple[Cluster, Host]:
     """A birth of five, and the one of them whose disk has not got the roster yet that it has heard of."""
     cluster = Cluster(*FOUNDERS, partitions=16)
     late = cluster["d"]
-    cluster.birth(*FOUNDERS)
-    cluster.run(10, until=lambda: late.core is not None and late.core.roster is not None)
+    cluster.found_cluster(*FOUNDERS)
+    cluster.run(10, until=lambda: late.core is not None and late.core.voter_set is not None)
     stall(late)
     return cluster, late
 
 
-@pytest.mark.parametrize("roster", [False, True])
+@pytest.mark.parametrize("voter_set", [False, True])
 @pytest.mark.parametrize("stalls_s", [5.0, 10.0])
-def test_those_who_heard_that_their_generation_is_over_elect_again_when_who_said_so_is_lost(roster: bool, stalls_s: float) -> None:
+def test_those_who_heard_that_their_generation_is_over_elect_again_when_who_said_so_is_lost(
+    voter_set: bool, stalls_s: float
+) -> None:
     """It had told them at once, and what the next generation begins with waited for its fsync."""
     cluster = cluster_with_data("a", "b", "c")
     join(cluster, "d")
-    cluster.run(60, until=lambda: bool(sealed(cluster, roster=roster)))
-    owner, partition = sealed(cluster, roster=roster)[0]
+    cluster.run(60, until=lambda: bool(closed(cluster, voter_set=voter_set)))
+    owner, partition = closed(cluster, voter_set=voter_set)[0]
     stall(owner)
     cluster.run(stalls_s)
     cluster.kill(owner.name)
@@ -58,13 +60,13 @@ def test_those_who_heard_that_their_generation_is_over_elect_again_when_who_said
     cluster.run(120, until=owned_by_others)
 
 
-def test_what_a_roster_begins_with_counts_when_it_is_on_the_disk_of_who_has_heard_of_it() -> None:
+def test_what_a_voter_set_begins_with_counts_when_it_is_on_the_disk_of_who_has_heard_of_it() -> None:
     cluster, _ = founded_late()
     said: list[int] = []
     carry = cluster.carry
 
     def listen(sender: NodeId, to: NodeId, frame: bytes) -> None:
-        said.extend(message.roster_version for message in decode(frame) if sender == "d" and isinstance(message, Hello))
+        said.extend(message.voter_set_version for message in decode(frame) if sender == "d" and isinstance(message, Hello))
         carry(sender, to, frame)
 
     cluster.carry = listen  # type: ignore[method-assign]
@@ -72,7 +74,7 @@ def test_what_a_roster_begins_with_counts_when_it_is_on_the_disk_of_who_has_hear
     assert set(said) == {0}
 
 
-def test_who_missed_the_first_roster_gets_what_it_began_with_from_another() -> None:
+def test_who_missed_the_first_voter_set_gets_what_it_began_with_from_another() -> None:
     """Of partitions that nobody has owned yet: one member is lost, one has begun, and one comes to know only the next roster."""
     cluster, late = founded_late()
     cluster.run(0.5)
@@ -86,7 +88,7 @@ def test_who_missed_the_first_roster_gets_what_it_began_with_from_another() -> N
     cluster.run(60, until=lambda: len(cluster.owners()) == 16)
 
 
-def test_rosters_go_on_though_their_owner_never_heard_one_of_the_dead() -> None:
+def test_voter_sets_go_on_though_their_owner_never_heard_one_of_the_dead() -> None:
     cluster = Cluster(*FOUNDERS, partitions=16, replace_after_s=60.0).born(*FOUNDERS)
     cluster.run(5)
     write(cluster, b"1")

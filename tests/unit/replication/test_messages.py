@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication.effects import SendSnapshot, snapshot_pieces
-from durable.cluster.replication.messages import VERSION, Ack, Append, Hello, Message, Roster, RosterNews, Sync, decode, encode
+from durable.cluster.replication.messages import VERSION, Ack, Append, Hello, Message, Sync, VoterSet, VoterSetNews, decode, encode
 from durable.errors import ProtocolError
 
 A = NodeId("a")
@@ -31,9 +31,9 @@ def test_every_message_has_a_tag_of_its_own() -> None:
     assert len(set(tags)) == len(kinds) == 27
 
 
-def test_a_roster_travels_whole() -> None:
-    roster = Roster(4, b"id", {A: b"disk"}, (A,), {"replicas": "3"})
-    assert decode(encode([RosterNews(roster)])) == [RosterNews(roster)]
+def test_a_voter_set_travels_whole() -> None:
+    voter_set = VoterSet(4, b"id", {A: b"disk"}, (A,), {"replicas": "3"})
+    assert decode(encode([VoterSetNews(voter_set)])) == [VoterSetNews(voter_set)]
 
 
 def test_an_acknowledgement_takes_few_bytes() -> None:

@@ -33,9 +33,9 @@ def wipe(cluster: Cluster, name: str, store_id: bytes) -> None:
 
 
 def voters(cluster: Cluster, at: str) -> set[str]:
-    roster = cluster.core(at).roster
-    assert roster is not None
-    return set(roster.voters)
+    voter_set = cluster.core(at).voter_set
+    assert voter_set is not None
+    return set(voter_set.voters)
 
 
 def planner(cluster: Cluster) -> Planner | None:
@@ -152,7 +152,7 @@ def test_a_newcomer_that_is_started_again_with_an_empty_disk_is_let_in_with_that
     assert all(copies(cluster, partition) == set(old) for partition in range(16))
     cluster.cuts.clear()
     settle(cluster, 2)
-    assert cluster.core("a").roster.voters[NodeId("d")] == b"another disk"  # type: ignore[union-attr]
+    assert cluster.core("a").voter_set.voters[NodeId("d")] == b"another disk"  # type: ignore[union-attr]
 
 
 def test_a_plan_for_a_disk_that_is_no_more_is_given_up_before_the_next_one_asks() -> None:
@@ -160,10 +160,10 @@ def test_a_plan_for_a_disk_that_is_no_more_is_given_up_before_the_next_one_asks(
     join(cluster, "d")
     deaf(cluster, "d")
     cluster.run(5, until=lambda: planner(cluster) is not None)
-    maker, roster = planner(cluster), cluster.core("a").roster
-    assert maker is not None and roster is not None
-    maker._home.stores[NodeId("d")] = b"another disk"
-    assert maker.beat(roster) is None and maker.plan is None
+    maker, voter_set = planner(cluster), cluster.core("a").voter_set
+    assert maker is not None and voter_set is not None
+    maker._shared.stores[NodeId("d")] = b"another disk"
+    assert maker.beat(voter_set) is None and maker.plan is None
 
 
 def test_two_newcomers_that_cannot_be_filled_have_their_turns_each_longer_than_the_last() -> None:
@@ -178,7 +178,7 @@ def test_two_newcomers_that_cannot_be_filled_have_their_turns_each_longer_than_t
     def five() -> bool:
         maker = planner(cluster)
         if maker is not None and maker.plan is not None:
-            new = {str(node) for node in maker.plan.roster.voters} - set("abc")
+            new = {str(node) for node in maker.plan.voter_set.voters} - set("abc")
             if not turns or turns[-1][1] != new:
                 turns.append((cluster.now, new))
         return len(turns) == 5
@@ -236,11 +236,11 @@ def test_a_leave_of_long_ago_is_forgotten_also_where_nobody_could_grant_it() -> 
 
 
 @pytest.mark.parametrize(("replicas", "founders", "missing"), [(3, "abcde", "de"), (2, "abcd", "d"), (1, "abc", "c")])
-def test_what_a_founder_begins_waits_for_one_that_has_not_heard_of_the_birth(replicas: int, founders: str, missing: str) -> None:
+def test_what_a_founder_begins_waits_for_one_that_has_not_heard_of_the_founding(replicas: int, founders: str, missing: str) -> None:
     """Its partitions have no owner because they have not begun: they are not lost."""
     cluster = Cluster(*founders, partitions=32, replicas=replicas)
-    cluster.birth(*founders)
-    cluster.run(10, until=lambda: any(host.core is not None and host.core.roster is not None for host in cluster.hosts.values()))
+    cluster.found_cluster(*founders)
+    cluster.run(10, until=lambda: any(host.core is not None and host.core.voter_set is not None for host in cluster.hosts.values()))
     for name in missing:
         cluster.kill(name)
     cluster.run(30)
@@ -335,7 +335,7 @@ def test_after_a_day_of_waiting_a_newcomer_that_can_be_filled_at_last_waits_for_
     maker = planner(cluster)
     assert maker is not None and maker.plan is not None
     maker._put_off = {NodeId("d"): 12, NodeId("e"): 12}  # as it would be after a day
-    (waits,) = set("de") - {str(node) for node in maker.plan.roster.voters}
+    (waits,) = set("de") - {str(node) for node in maker.plan.voter_set.voters}
     cluster.cuts = {(one, other) for one, other in cluster.cuts if other != waits}
     cluster.run(2 * PATIENCE_S * 2**DOUBLINGS_MAX, until=lambda: waits in voters(cluster, "a"))
 
@@ -384,7 +384,7 @@ def test_partitions_that_lost_their_majority_do_not_keep_the_others_from_being_r
     assert entries_of_all(cluster) == {(b"1",)}
 
 
-def test_how_many_copies_there_are_to_be_stands_in_the_roster() -> None:
+def test_how_many_copies_there_are_to_be_stands_in_the_voter_set() -> None:
     """All nodes are started again with another number: membership compares them with each other, and finds nothing."""
     cluster = cluster_with_data("a", "b", "c")
     for name in "abc":
@@ -407,10 +407,10 @@ def test_what_is_said_of_one_plan_does_not_count_for_another_of_the_same_version
     assert maker is not None and maker.plan is not None
     first = maker.plan
     maker.forget()
-    roster = cluster.core("a").roster
-    assert roster is not None
+    voter_set = cluster.core("a").voter_set
+    assert voter_set is not None
     maker.ask(AskChange(NodeId("e"), b"disk-of-e", False))
-    maker._home.live[NodeId("e")] = None
-    maker._plan(roster, AskChange(NodeId("e"), b"disk-of-e", False))
-    maker.report(NodeId("b"), PlanReady(first.roster.version, first.number, [0, 1, 2, 3], [0, 1, 2, 3]))
-    assert not maker._is_ready(roster)
+    maker._shared.live[NodeId("e")] = None
+    maker._plan(voter_set, AskChange(NodeId("e"), b"disk-of-e", False))
+    maker.report(NodeId("b"), PlanReady(first.voter_set.version, first.number, [0, 1, 2, 3], [0, 1, 2, 3]))
+    assert not maker._is_ready(voter_set)

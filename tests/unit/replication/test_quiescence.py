@@ -9,7 +9,7 @@ from support.replica_cluster import Cluster, Host
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication import decode
-from durable.cluster.replication.messages import Digest, DigestAnswer
+from durable.cluster.replication.messages import Heartbeat, HeartbeatAnswer
 
 NAMES = ("a", "b", "c", "d", "e")
 
@@ -22,7 +22,7 @@ def idle_cluster(partitions: int = 32) -> Cluster:
 
 def restless(host: Host) -> list[int]:
     assert host.core is not None
-    return sorted(host.core.home.quiet.restless)
+    return sorted(host.core.shared.quiet.restless)
 
 
 def listen(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> list[Any]:
@@ -45,10 +45,10 @@ def test_an_idle_cluster_lists_no_partition_and_looks_at_none(monkeypatch: pytes
     owners = cluster.owners()
     cluster.run(60)
     assert cluster.owners() == owners and [host.lost for host in cluster.hosts.values()] == [[]] * 5
-    digests = [message for message in said if isinstance(message, Digest)]
-    assert len(digests) >= 60 * 5 * 4 and not any(digest.rows for digest in digests)
-    assert sum(digest.quiet for digest in digests) >= 60 * 2 * 32, "two copies a partition and second"
-    assert all(answer.known and not answer.rows for answer in said if isinstance(answer, DigestAnswer))
+    heartbeats = [message for message in said if isinstance(message, Heartbeat)]
+    assert len(heartbeats) >= 60 * 5 * 4 and not any(heartbeat.rows for heartbeat in heartbeats)
+    assert sum(heartbeat.quiet for heartbeat in heartbeats) >= 60 * 2 * 32, "two copies a partition and second"
+    assert all(answer.known and not answer.rows for answer in said if isinstance(answer, HeartbeatAnswer))
 
 
 def test_after_an_append_one_line_is_said_until_it_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -56,7 +56,7 @@ def test_after_an_append_one_line_is_said_until_it_is_answered(monkeypatch: pyte
     said = listen(cluster, monkeypatch)
     cluster[cluster.owners()[7]].append(7, b"x")
     cluster.run(4)
-    rows = [row for message in said if isinstance(message, Digest) for row in message.rows]
+    rows = [row for message in said if isinstance(message, Heartbeat) for row in message.rows]
     assert [row[0] for row in rows] == [7, 7] and {row[3:] for row in rows} == {(1, 1)}
     assert [restless(host) for host in cluster.hosts.values()] == [[]] * 5
 
@@ -74,7 +74,7 @@ def test_a_copy_that_was_said_to_be_alike_hears_of_a_commit_that_came_later() ->
     cluster[owner].syncing = True  # until it is done
     cluster[owner].append(0, b"x")
     cluster.run(4)
-    said = cluster.core(owner).home.quiet.said[NodeId(near)]
+    said = cluster.core(owner).shared.quiet.said[NodeId(near)]
     assert 0 in said.rows and cluster[owner].committed == {} and cluster[near].rows(0) == []
     cluster[owner].syncing = False
     cluster[owner].turn()
@@ -83,7 +83,7 @@ def test_a_copy_that_was_said_to_be_alike_hears_of_a_commit_that_came_later() ->
     assert cluster[near].rows(0) == [b"x"]
 
 
-def test_an_owner_that_dies_unnoticed_is_missed_after_three_digests_though_its_partitions_rested() -> None:
+def test_an_owner_that_dies_unnoticed_is_missed_after_three_heartbeats_though_its_partitions_rested() -> None:
     cluster = idle_cluster()
     silent = cluster.owners()[7]
     cluster.cut([silent], [name for name in NAMES if name != silent])
@@ -109,8 +109,8 @@ def test_lines_that_differ_are_said_again_at_once(monkeypatch: pytest.MonkeyPatc
     cluster.start("a")
     said = listen(cluster, monkeypatch)
     cluster.run(1.3)
-    refused = [message for message in said if isinstance(message, DigestAnswer) and not message.known]
-    listed = [message for message in said if isinstance(message, Digest) and message.rows]
+    refused = [message for message in said if isinstance(message, HeartbeatAnswer) and not message.known]
+    listed = [message for message in said if isinstance(message, Heartbeat) and message.rows]
     assert len(refused) == 4 <= len(listed)
     cluster.run(20, until=cluster.all_owned)
     cluster.run(12)

@@ -13,8 +13,8 @@ from support.replica_cluster import Cluster, cluster_with_data, copies, entries_
 from durable.address import NodeAddress
 from durable.cluster.founding import Founding
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication import ROSTER
-from durable.cluster.replication.disk_rows import applied_key, is_seal, log_key
+from durable.cluster.replication import VOTER_SET_PARTITION
+from durable.cluster.replication.disk_rows import applied_key, is_closing_entry, log_key
 from durable.cluster.replication.log_transfer import Kind, Transfer
 from durable.cluster.replication.messages import ZERO, BaseHeld
 from durable.cluster.replication.reconfiguration import Move
@@ -48,7 +48,7 @@ def test_one_node_grows_to_two_and_three_and_what_it_had_before_it_was_a_cluster
     cluster = Cluster("a", partitions=2)
     for partition in range(2):
         cluster["a"].disk.write((), [(partition.to_bytes(2, "big") + b"old", b"old")])
-    cluster.core("a").birth(0.0, (), ())
+    cluster.core("a").found_cluster(0.0, (), ())
     cluster["a"].turn()
     cluster.run(2, until=cluster.all_owned)
     join(cluster, "b")
@@ -66,7 +66,7 @@ def test_a_leaving_node_serves_until_others_hold_what_it_had() -> None:
     core.ask_out(cluster.now)
     settle(cluster, 2)
     cluster.run(10)
-    assert "a" not in core.roster.voters and all("a" not in copies(cluster, partition) for partition in range(4))  # type: ignore[union-attr]
+    assert "a" not in core.voter_set.voters and all("a" not in copies(cluster, partition) for partition in range(4))  # type: ignore[union-attr]
     assert entries_of_all(cluster) == {(b"1",)}
 
 
@@ -115,7 +115,7 @@ def test_a_voter_that_was_removed_while_it_was_dead_comes_back_as_a_newcomer() -
         assert copies(cluster, partition) == set(cluster.core("b").replica_set(partition))
 
 
-def test_a_wiped_disk_under_an_old_name_has_no_vote_until_the_roster_knows_it() -> None:
+def test_a_wiped_disk_under_an_old_name_has_no_vote_until_the_voter_set_knows_it() -> None:
     cluster = cluster_with_data("a", "b", "c")
     cluster["b"].stop()
     cluster["b"].disk = type(cluster["b"].disk)(b"another disk")
@@ -160,7 +160,7 @@ def test_who_leaves_does_not_wait_for_copies_that_were_made_for_a_plan_that_was_
     cluster.run(3)
     core = cluster.core("a")
     learned = [replica for replica in core.replicas.values() if replica.ready and not replica.is_member(NodeId("a"))]
-    assert core.roster is not None and core.roster.version == 1 and learned
+    assert core.voter_set is not None and core.voter_set.version == 1 and learned
     core.ask_out(cluster.now)
     core.hand_over_all(cluster.now)
     cluster["a"].turn()
@@ -195,18 +195,18 @@ def test_a_wiped_disk_and_one_survivor_decide_nothing() -> None:
     assert cluster.owners() == {} and cluster.version() == 1
 
 
-def test_a_move_goes_on_when_its_owner_dies_between_the_seal_and_the_next_generation() -> None:
+def test_a_move_goes_on_when_its_owner_dies_between_the_closing_entry_and_the_next_generation() -> None:
     for after_s in (0.001, 0.003, 0.005, 0.008, 0.012, 0.02):
         cluster = cluster_with_data("a", "b", "c")
         join(cluster, "d")
-        cluster.run(60, until=partial(bool_of, sealing_owners, cluster))
-        sealing = sealing_owners(cluster)[0]
+        cluster.run(60, until=partial(bool_of, closing_owners, cluster))
+        closing = closing_owners(cluster)[0]
         cluster.run(after_s)
-        cluster.kill(sealing)
+        cluster.kill(closing)
         cluster.run(20, until=cluster.all_owned)
         cluster.run(5)
         assert entries_of_all(cluster) == {(b"1",)}
-        cluster.start(sealing)
+        cluster.start(closing)
         settle(cluster, 2)
         cluster.run(10)
         assert entries_of_all(cluster) == {(b"1",)}
@@ -227,17 +227,22 @@ def test_a_partition_that_lost_its_majority_before_it_moved_is_nobodys_though_it
         assert isinstance(error, NoQuorum) and (error.have, error.need) == (1, 2), "of a, b and c only a is there"
 
 
-def sealing_owners(cluster: Cluster) -> list[str]:
+def closing_owners(cluster: Cluster) -> list[str]:
     """Who has a seal in a log that it owns."""
     cores = [(host.name, host.core.replicas) for host in cluster.hosts.values() if host.core is not None]
-    return [name for name, replicas in cores for p, r in replicas.items() if p != ROSTER and r.owner is not None and r.closed()]
+    return [
+        name
+        for name, replicas in cores
+        for p, r in replicas.items()
+        if p != VOTER_SET_PARTITION and r.owner is not None and r.is_closed()
+    ]
 
 
 def bool_of(function: Callable[[Cluster], object], cluster: Cluster) -> bool:
     return bool(function(cluster))
 
 
-def test_a_roster_change_is_decided_by_a_majority_of_the_voters_before_it() -> None:
+def test_a_voter_set_change_is_decided_by_a_majority_of_the_voters_before_it() -> None:
     cluster = cluster_with_data("a", "b", "c")
     cluster.kill("b")
     cluster.kill("c")
@@ -268,7 +273,7 @@ def test_a_member_that_never_got_the_beginning_has_it_from_whoever_is_left() -> 
     cluster.cut([third], [owner, second])
     cluster.kill(owner)
     core = cluster.core(third)
-    core.replicas[0] = core.replica_class(core.home, 0)  # as before anybody offered it anything
+    core.replicas[0] = core.replica_class(core.shared, 0)  # as before anybody offered it anything
     cluster.cuts.clear()
     cluster.run(30, until=lambda: 0 in cluster.owners())
     assert cluster.owners()[0] in (second, third)
@@ -289,7 +294,7 @@ def test_a_member_without_the_bare_beginning_has_it_from_the_one_that_holds_it()
     cluster.kill(wiped)
     cluster.core(holder).replicas[partition].log_epoch = ZERO
     core = cluster.core(lacking)
-    core.replicas[partition] = core.replica_class(core.home, partition)
+    core.replicas[partition] = core.replica_class(core.shared, partition)
     cluster.cuts.clear()
     cluster.run(30, until=lambda: partition in cluster.owners())
     assert cluster.owners()[partition] in (holder, lacking)
@@ -299,7 +304,7 @@ def test_a_member_without_the_bare_beginning_has_it_from_the_one_that_holds_it()
 def test_a_copy_is_not_deleted_on_the_word_of_a_disk_that_was_wiped_since() -> None:
     cluster = cluster_with_data("a", "b", "c")
     replica = cluster.core("a").replicas[0]
-    stores = replica.home.stores
+    stores = replica.shared.stores
     members = {NodeId("b"): stores[NodeId("b")], NodeId("c"): stores[NodeId("c")], NodeId("d"): b"the disk of d"}
     replica.next_generation, replica.next_members = 2, members
     replica.move = move = Move(replica, 2, members, replica.log.last, hand_over=False)
@@ -392,7 +397,7 @@ def test_a_copy_gives_up_a_source_whose_disk_is_another_one_and_takes_what_the_t
     cluster.cut([lacking], [owner, holder])
     core, status = cluster.core(lacking), cluster.core(owner).status(0)
     assert status is not None
-    replica = core.replicas[0] = core.replica_class(core.home, 0)
+    replica = core.replicas[0] = core.replica_class(core.shared, 0)
     members = cluster.core(holder).replicas[0].members
     cluster[owner].stop()
     cluster[owner].disk = type(cluster[owner].disk)(b"another disk")
@@ -406,7 +411,7 @@ def test_a_copy_gives_up_a_source_whose_disk_is_another_one_and_takes_what_the_t
     assert cluster[lacking].rows(0) == cluster[holder].rows(0) == [b"1"]
 
 
-def test_a_seal_that_was_applied_without_what_comes_with_it_is_applied_again() -> None:
+def test_a_closing_entry_that_was_applied_without_what_comes_with_it_is_applied_again() -> None:
     """The two are effects one behind the other. Whoever carries them out may stop in between."""
 
     class PowerCut(Exception):
@@ -419,13 +424,13 @@ def test_a_seal_that_was_applied_without_what_comes_with_it_is_applied_again() -
     disk = cluster["a"].disk
     whole = disk.write
 
-    def until_the_seal(clear: Sequence[bytes], rows: Batch) -> None:
+    def until_the_closing_entry(clear: Sequence[bytes], rows: Batch) -> None:
         whole(clear, rows)
         applied = dict(rows).get(applied_key(0))
-        if applied is not None and is_seal(disk.rows[log_key(0, int.from_bytes(applied, "big"))]):
+        if applied is not None and is_closing_entry(disk.rows[log_key(0, int.from_bytes(applied, "big"))]):
             raise PowerCut
 
-    disk.write = until_the_seal  # type: ignore[method-assign]
+    disk.write = until_the_closing_entry  # type: ignore[method-assign]
     join(cluster, "b")
     with pytest.raises(PowerCut):
         cluster.run(30)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication import ZERO, Replication, ReplicationTuning, Roster
+from durable.cluster.replication import ZERO, Replication, ReplicationTuning, VoterSet
 from durable.cluster.replication.disk_rows import decode_entry, encode_entry
 from durable.cluster.replication.effects import Apply, InstallSnapshot, Persist, Send, SendSnapshot, SendSynced
 from durable.cluster.replication.messages import (
@@ -17,10 +17,10 @@ from durable.cluster.replication.messages import (
     Base,
     BaseHeld,
     Behind,
-    Digest,
-    DigestAnswer,
     Fetch,
     HandOver,
+    Heartbeat,
+    HeartbeatAnswer,
     Hello,
     Piece,
     Prepare,
@@ -28,16 +28,16 @@ from durable.cluster.replication.messages import (
     PreVoted,
     Promise,
     Refused,
-    RosterNews,
     SnapshotPiece,
     Superseded,
     Sync,
+    VoterSetNews,
 )
 
 A, B, C, D = (NodeId(name) for name in "abcd")
 TUNING = ReplicationTuning(partitions=1, virtual_nodes_per_node=3, tail_entries=2)
 MEMBERS = {name: b"disk-" + name.encode() for name in (A, B, C)}
-ROSTER_1 = Roster(1, b"cluster", MEMBERS, (), TUNING.settings)
+VOTER_SET_1 = VoterSet(1, b"cluster", MEMBERS, (), TUNING.settings)
 
 
 class Alone:
@@ -48,7 +48,7 @@ class Alone:
         for node, store in {**MEMBERS, D: b"disk-d"}.items():
             self.core.receive(0.0, node, Hello(store, b"cluster" if node != D else b"", 1, True))
             self.core.seen(0.0, node, True)
-        self.core.receive(0.0, B, RosterNews(ROSTER_1))
+        self.core.receive(0.0, B, VoterSetNews(VOTER_SET_1))
         self.effects = self.core.effects()
         self.now = 0.0
 
@@ -172,17 +172,17 @@ def test_a_catch_up_that_ends_after_newer_entries_came_by_themselves_does_not_cu
     assert node.replica.log.last == 4
 
 
-def test_a_digest_tells_what_is_committed_and_what_is_missing() -> None:
+def test_a_heartbeat_tells_what_is_committed_and_what_is_missing() -> None:
     node = Alone()
     node.follow((1, B), b"1", b"2")
-    answers = node.told(B, Digest([(0, 1, (1, B), 3, 2)]))
-    assert answers == [Fetch(0, 1, (1, B), 3), DigestAnswer([(0, 1, (1, B), (1, B), 2)])]
+    answers = node.told(B, Heartbeat([(0, 1, (1, B), 3, 2)]))
+    assert answers == [Fetch(0, 1, (1, B), 3), HeartbeatAnswer([(0, 1, (1, B), (1, B), 2)])]
     assert node.replica.commit == 2
 
 
-def test_a_digest_about_a_partition_that_is_not_here_is_answered_with_nothing() -> None:
+def test_a_heartbeat_about_a_partition_that_is_not_here_is_answered_with_nothing() -> None:
     node = Alone()
-    assert node.told(B, Digest([(77, 1, (1, B), 3, 2)])) == [DigestAnswer([(77, 0, ZERO, ZERO, 0)])]
+    assert node.told(B, Heartbeat([(77, 1, (1, B), 3, 2)])) == [HeartbeatAnswer([(77, 0, ZERO, ZERO, 0)])]
 
 
 def test_a_pre_vote_is_granted_when_no_owner_is_heard_and_changes_nothing() -> None:
@@ -210,7 +210,7 @@ def test_a_source_gives_its_log_to_whom_it_promised_and_to_nobody_older() -> Non
 def test_what_was_truncated_is_given_as_a_snapshot() -> None:
     node = Alone()
     node.follow((1, B), *(b"%d" % number for number in range(20)))
-    node.told(B, Digest([(0, 1, (1, B), 20, 20)]))
+    node.told(B, Heartbeat([(0, 1, (1, B), 20, 20)]))
     assert node.replica.log.base == 18, "a tail of two"
     node.told(C, Prepare(0, 1, (2, C)))
     assert node.told(C, Fetch(0, 1, (2, C), 5)) == []
@@ -240,7 +240,7 @@ def test_pieces_of_a_snapshot_that_are_missing_or_of_another_are_not_mixed() -> 
     assert node.replica.applied == 5
 
 
-def test_r8_a_base_is_fetched_from_who_knows_the_seal_and_reported_when_it_is_written() -> None:
+def test_r8_a_base_is_fetched_from_who_knows_the_closing_entry_and_reported_when_it_is_written() -> None:
     node = Alone()
     node.follow((1, B), b"1")
     after = {A: MEMBERS[A], D: b"disk-d"}

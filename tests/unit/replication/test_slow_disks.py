@@ -13,7 +13,7 @@ from support import replica_cluster
 from support.replica_cluster import Cluster
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.messages import DigestAnswer, Message, Prepare, decode
+from durable.cluster.replication.messages import HeartbeatAnswer, Message, Prepare, decode
 
 FAST_S = 0.002
 PARTITIONS = 6
@@ -158,7 +158,7 @@ def test_a_copy_that_knows_other_lines_says_so_before_its_disk_is_done() -> None
     replica_cluster.FSYNC_S = 3.0
     cluster["n0"].stop()
     cluster.start("n0")
-    answers = said(cluster, DigestAnswer)
+    answers = said(cluster, HeartbeatAnswer)
     cluster.run(1.5)
     told = {to for _, sender, to, answer in answers if sender == "n0" and not answer.known}
     assert told == set(cluster.owners().values()) - {"n0"}

@@ -77,13 +77,13 @@ def test_a_cluster_with_witnesses_owns_everything_and_goes_on_without_any_one_no
         cluster.run(20, until=cluster.all_owned)
 
 
-def test_a_cluster_that_was_placed_by_other_rules_moves_with_its_next_roster(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_cluster_that_was_placed_by_other_rules_moves_with_its_next_voter_set(monkeypatch: pytest.MonkeyPatch) -> None:
     """A generation keeps its members: what an older release decided stays, and nothing is appended to change it."""
     names = ["a", "b", "w1", "w2", "w3"]
     with monkeypatch.context() as older:
-        older.setattr(voter_set_view, "replica_sets", lambda roster: replica_sets(replace(roster, witnesses=())))
+        older.setattr(voter_set_view, "replica_sets", lambda voter_set: replica_sets(replace(voter_set, witnesses=())))
         cluster = Cluster(*names, partitions=8, witnesses=names[2:])
-        cluster.birth(*names)
+        cluster.found_cluster(*names)
         cluster.run(20)
     for name in names:
         cluster[name].stop()

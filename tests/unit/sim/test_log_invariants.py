@@ -10,7 +10,15 @@ import pytest
 from msgspec.structs import replace
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.disk_rows import ReplicaState, Seal, applied_row, encode_entry, encode_row, log_key, state_key
+from durable.cluster.replication.disk_rows import (
+    ClosingEntry,
+    ReplicaState,
+    applied_row,
+    encode_entry,
+    encode_row,
+    log_key,
+    state_key,
+)
 from durable.cluster.replication.messages import Epoch, Members
 from durable.sim.invariants import LawBroken
 from durable.sim.process import Machine
@@ -22,7 +30,7 @@ A, B, C, D = map(NodeId, "abcd")
 OLD: Members = {A: b"1", B: b"2", C: b"3"}
 NEW: Members = {B: b"2", C: b"3", D: b"4"}
 FIRST, LATE, SECOND = (1, A), (2, C), (3, B)
-SEAL = encode_row(Seal(2, NEW))
+CLOSING_ENTRY = encode_row(ClosingEntry(2, NEW))
 PUT = encode_entry([(b"k", b"v")])
 
 Writes = Callable[..., None]
@@ -66,15 +74,15 @@ def test_who_wins_late_may_lack_what_a_later_epoch_applied_as_the_next_generatio
     """Found by seed 92004593: a candidate stood still between its promises and its log. A later owner sealed the log meanwhile."""
     writes(B, old(FIRST))
     writes(B, old(SECOND))
-    writes(B, old(SECOND), SEAL)
-    writes(B, new(SECOND), SEAL, applied=1)
+    writes(B, old(SECOND), CLOSING_ENTRY)
+    writes(B, new(SECOND), CLOSING_ENTRY, applied=1)
     writes(D, new(SECOND), applied=1)
     writes(C, old(LATE))
 
 
 def test_who_wins_may_not_lack_what_an_earlier_epoch_applied_as_the_next_generation_began(writes: Writes) -> None:
-    writes(A, old(FIRST), SEAL)
-    writes(A, new(FIRST), SEAL, applied=1)
+    writes(A, old(FIRST), CLOSING_ENTRY)
+    writes(A, new(FIRST), CLOSING_ENTRY, applied=1)
     with pytest.raises(LawBroken, match="every later owner has it"):
         writes(C, old(LATE))
 
@@ -86,13 +94,13 @@ def test_what_one_alone_applied_before_there_was_an_epoch_is_in_every_epoch(writ
         writes(C, old(LATE))
 
 
-def test_a_seal_that_the_same_batch_takes_away_is_not_in_front_of_anything(writes: Writes) -> None:
+def test_a_closing_entry_that_the_same_batch_takes_away_is_not_in_front_of_anything(writes: Writes) -> None:
     """Found by seed 92006083: a deposed owner's own seal was dropped as it took the log that the others had gone on with."""
-    writes(A, old(FIRST), PUT, SEAL)
+    writes(A, old(FIRST), PUT, CLOSING_ENTRY)
     writes(B, old(SECOND), PUT, PUT, PUT)
     writes(A, replace(old(SECOND), base=2), PUT, gone=(1, 2))
 
 
-def test_nothing_follows_a_seal_in_its_generation(writes: Writes) -> None:
+def test_nothing_follows_a_closing_entry_in_its_generation(writes: Writes) -> None:
     with pytest.raises(LawBroken, match="nothing behind a seal"):
-        writes(A, old(FIRST), SEAL, PUT)
+        writes(A, old(FIRST), CLOSING_ENTRY, PUT)

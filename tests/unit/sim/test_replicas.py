@@ -40,7 +40,7 @@ def test_what_was_not_synced_is_gone_after_a_crash_and_what_was_is_not() -> None
     replicas.append(B, "b")
     replicas.crash(B)
     replicas.start(B)
-    replica = replicas.stations[B].core.replicas[0]  # type: ignore[union-attr]
+    replica = replicas.shells[B].core.replicas[0]  # type: ignore[union-attr]
     assert replica.log.last == 1 and committed(replicas) == [1]
 
 
@@ -67,7 +67,7 @@ def test_messages_on_a_cut_path_are_seen_and_do_not_arrive() -> None:
     assert committed(replicas) == [1], "two of three have it"
     replicas.heal()
     replicas.run(2.0)
-    assert replicas.stations[A].core.status(0).commit == 1  # type: ignore[union-attr]
+    assert replicas.shells[A].core.status(0).commit == 1  # type: ignore[union-attr]
 
 
 def test_a_wiped_disk_comes_back_as_another_and_is_let_in_again() -> None:
@@ -76,7 +76,7 @@ def test_a_wiped_disk_comes_back_as_another_and_is_let_in_again() -> None:
     replicas.run(2.0)
     replicas.wipe(C)
     replicas.start(C)
-    core = replicas.stations[C].core
+    core = replicas.shells[C].core
     assert core is not None and not core.voter and 0 not in core.replicas
     replicas.tell(C, lambda core: core.ask_in(replicas.queue.now))
     replicas.run_until(lambda: core.voter and core.status(0) is not None and core.status(0).applied >= 1)  # type: ignore[union-attr]

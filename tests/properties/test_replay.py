@@ -15,7 +15,7 @@ from durable.journal.entries import Command, Completion, EntryType, Row, Status
 from durable.workflows.machine import WorkflowMachine
 from durable.workflows.replayer import replay
 
-LAW = settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
+INVARIANT = settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
 CANCELS = st.one_of(st.none(), st.integers(0, 6))
 
 
@@ -27,7 +27,7 @@ def shown(machine: WorkflowMachine) -> tuple[Any, ...]:
     return ended, waits, machine.now_ms, dict(machine.state), machine.checkpoint, machine.cursor.made
 
 
-@LAW
+@INVARIANT
 @given(TREES, st.integers(0, 2**32), CANCELS)
 def test_a_journal_replays_to_the_same_machine_and_asks_for_nothing_new(shape: Any, seed: int, cancel_at: int | None) -> None:
     world = World(shape, seed, cancel_at).run()
@@ -37,7 +37,7 @@ def test_a_journal_replays_to_the_same_machine_and_asks_for_nothing_new(shape: A
     assert shown(again) == shown(world.machine)
 
 
-@LAW
+@INVARIANT
 @given(TREES, st.integers(0, 2**32), CANCELS, st.data())
 def test_half_a_journal_goes_on_as_if_there_had_been_no_crash(
     shape: Any, seed: int, cancel_at: int | None, data: st.DataObject
@@ -56,7 +56,7 @@ def test_half_a_journal_goes_on_as_if_there_had_been_no_crash(
     assert shown(machine) == shown(world.machine)
 
 
-@LAW
+@INVARIANT
 @given(TREES, st.integers(0, 2**32))
 @pytest.mark.slow
 def test_every_operation_has_its_place_and_at_most_one_answer(shape: Any, seed: int) -> None:
@@ -73,7 +73,7 @@ def test_every_operation_has_its_place_and_at_most_one_answer(shape: Any, seed: 
     assert world.machine.cursor.made == made
 
 
-@LAW
+@INVARIANT
 @given(TREES, st.integers(0, 2**32), st.data())
 @pytest.mark.slow
 def test_what_the_journal_does_not_say_is_reported_with_both_lines(shape: Any, seed: int, data: st.DataObject) -> None:
@@ -96,7 +96,7 @@ def test_what_the_journal_does_not_say_is_reported_with_both_lines(shape: Any, s
     assert replay(tree, world.start, world.rows, "tree-1").divergence is None  # put back, it goes on
 
 
-@LAW
+@INVARIANT
 @given(st.lists(st.lists(st.integers(0, 9), max_size=4), min_size=2, max_size=4), st.integers(0, 2**32))
 @pytest.mark.slow
 def test_gathered_sequences_replay_in_any_interleaving(sequences: list[list[int]], seed: int) -> None:

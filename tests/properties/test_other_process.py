@@ -66,7 +66,7 @@ def test_a_journal_replays_in_a_process_with_another_hash_seed(hash_seed: str, t
     file = tmp_path / "journals.json"
     file.write_text(json.dumps(journals()))
     program = (
-        "import sys, json; sys.path[:0] = [sys.argv[1], sys.argv[1] + '/laws']\n"
+        "import sys, json; sys.path[:0] = [sys.argv[1], sys.argv[1] + '/properties']\n"
         "from test_other_process import replay_all\n"
         "print(json.dumps(replay_all(json.load(open(sys.argv[2])))))"
     )
