@@ -28,10 +28,10 @@ async def wire() -> None:
 
 @durable.function("restarts-copy")
 async def copy_rows() -> int:
-    if (done := current_call().last_heartbeat) is not None:
-        return done
-    current_call().heartbeat(700)
-    await asyncio.Event().wait()
+    if current_call().last_heartbeat is None:
+        current_call().heartbeat(700)
+        await asyncio.Event().wait()
+    return current_call().last_heartbeat
 
 
 @durable.workflow("restarts-order")
