@@ -25,8 +25,10 @@ _MARKS = {
     Status.COMPLETED: "✓", Status.FAILED: "✗", Status.CANCELLED: "⊘", Status.DIVERGED: "≠",
 }  # fmt: skip
 _OUR_FRAME = re.compile(
-    r'^  File ".*[/\\](durable[/\\](bodies|workflows|journal)|asyncio)[/\\]\w+\.py".*\n(    .*\n)*', re.MULTILINE
+    r'^  File ".*[/\\](durable[/\\](runtime[/\\]executors|bodies|workflows|journal)|asyncio)[/\\]\w+\.py".*\n(    .*\n)*',
+    re.MULTILINE,
 )
+"""A frame of a traceback that says nothing to an operator. Those that earlier releases stored have ``bodies`` for the executors."""
 
 
 def counted(count: int, thing: str) -> str:

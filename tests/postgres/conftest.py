@@ -43,7 +43,7 @@ def spawn() -> Iterator[Callable[[str], subprocess.Popen[str]]]:
     started: list[subprocess.Popen[str]] = []
 
     def start(url: str) -> subprocess.Popen[str]:
-        command = [sys.executable, "-m", "durable", "worker", "--store", url, "--app", "support/postgres_app.py"]
+        command = [sys.executable, "-m", "durable", "worker", "--store", url, "--app", "support.postgres_app.py"]
         environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
         started.append(worker := subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True))
         assert "worker" in (line := worker.stdout.readline()) and "hunter2" not in line
