@@ -48,7 +48,16 @@ from durable.journal.entries import (
     StatusRow,
     WorkflowMetadata,
 )
-from durable.runtime import creation, inspection, manual_retry, message_acceptance, purging, time_index, watchers
+from durable.runtime import (
+    creation,
+    inspection,
+    manual_retry,
+    message_acceptance,
+    purging,
+    store_requirements,
+    time_index,
+    watchers,
+)
 from durable.runtime.engine import Engine
 from durable.runtime.execution import Execution
 from durable.runtime.operations import Answer
@@ -103,6 +112,7 @@ class LocalDesk:
                 definition = REGISTRY.workflow(workflow)
                 version, module = definition.version, definition.module
                 input_json = definition.checked_input(None if is_default else input_json, engine.config.value_bytes_max)
+            store_requirements.check(engine, workflow, module)
             if len(engine.live) >= engine.config.max_pending:
                 raise Overloaded(
                     f"{len(engine.live):,} executions are accepted and not finished, and max_pending is "

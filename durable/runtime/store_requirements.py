@@ -1,0 +1,91 @@
+"""Finds functions that this store cannot run, so that nobody learns of it halfway through an execution.
+
+A worker names them in its log when it starts. It does not refuse to start, since one program may have workflows for two stores.
+It does refuse to submit a workflow that is certain to call one.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import logging
+import textwrap
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from typing import Any
+from weakref import WeakKeyDictionary, WeakSet
+
+from durable.errors import NotAllowedHere
+from durable.workflows.function_definition import Function
+from durable.workflows.registry import REGISTRY
+
+log = logging.getLogger("durable")
+
+REQUIREMENTS: WeakKeyDictionary[Function[..., Any], Callable[[Any], str]] = WeakKeyDictionary()
+"""For each function that only some stores can run: takes an engine, and returns what it lacks, or ""."""
+_warned: WeakSet[Any] = WeakSet()
+_BRANCHES = (ast.If, ast.IfExp, ast.BoolOp, ast.Match, ast.For, ast.AsyncFor, ast.While, ast.Try, ast.TryStar)
+_LATER = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
+
+
+def warn(engine: object) -> None:
+    """Log what this engine cannot run, the first time that it is asked."""
+    if REQUIREMENTS and engine not in _warned:
+        _warned.add(engine)
+        for function in list(REGISTRY.functions.values()):
+            if problem := _problem(engine, function):
+                log.warning("%s", problem)
+
+
+def check(engine: object, workflow: str, module: str) -> None:
+    """Raise `NotAllowedHere` if every successful run of this workflow would call a function that the engine cannot run."""
+    if not REQUIREMENTS or workflow not in REGISTRY.workflows:
+        return
+    body = inspect.unwrap(REGISTRY.workflow(workflow, module).body)
+    if not inspect.isfunction(body):
+        return
+    for first, *attributes in _always_called(body):
+        found = None if first in body.__code__.co_varnames else _named(body, first)
+        for attribute in attributes:
+            found = getattr(found, attribute, None) if inspect.ismodule(found) else None
+        if isinstance(found, Function) and (problem := _problem(engine, found)):
+            raise NotAllowedHere(f"workflow {workflow!r} cannot run here, so nothing was started: {problem}")
+
+
+def _problem(engine: object, function: Function[..., Any]) -> str:
+    is_faked = function.body is not function.__wrapped__  # by a test
+    return "" if is_faked or function not in REQUIREMENTS else REQUIREMENTS[function](engine)
+
+
+def _named(body: Any, name: str) -> object:
+    if name not in body.__code__.co_freevars:
+        return body.__globals__.get(name)
+    try:
+        return body.__closure__[body.__code__.co_freevars.index(name)].cell_contents
+    except ValueError:  # not assigned yet
+        return None
+
+
+@lru_cache(maxsize=1024)
+def _always_called(body: Callable[..., Any]) -> list[list[str]]:
+    """Return the dotted name in each ``await ctx.call(name, ...)`` that no branch, handler or early return can avoid."""
+    try:
+        (definition,) = ast.parse(textwrap.dedent(inspect.getsource(body))).body
+    except Exception:  # without the source, the call itself raises
+        return []
+    found = []
+    for statement in getattr(definition, "body", ()):
+        for node in _unconditional(statement):
+            match node:
+                case ast.Await(ast.Call(ast.Attribute(ast.Name(), "call"), [target, *_])):
+                    found.append(ast.unparse(target).split("."))
+        if any(isinstance(node, ast.Return) or getattr(node, "attr", "") == "continue_as_new" for node in ast.walk(statement)):
+            break
+    return found
+
+
+def _unconditional(node: ast.AST) -> Iterator[ast.AST]:
+    if not isinstance(node, (*_BRANCHES, *_LATER, ast.With)):  # `with suppress(...)` is a handler
+        yield node
+        for child in ast.iter_child_nodes(node):
+            yield from _unconditional(child)
