@@ -444,7 +444,31 @@ def decoder(hint: Any, zoned: bool) -> Callable[[bytes], Any]:
     decode = msgspec.json.Decoder(readable(hint, zoned), dec_hook=read_part).decode
     if zoned and is_native(hint, zoned):  # the type has no dates or times, so only their text is wanted
         return lambda data: decode(datetimes.without_zones(data))
-    return decode
+    if zoned or (direct := _direct_decoder(hint)) is None:
+        return decode
+
+    def directly(data: bytes) -> Any:
+        try:
+            return direct(data)
+        except UNREADABLE:
+            return decode(data)  # it knows more forms, and its errors name the place
+
+    return directly
+
+
+def _direct_decoder(hint: Any) -> Callable[[bytes], Any] | None:
+    """Return a decoder that hands pydantic the JSON itself, for a model or for arguments with models among them. Otherwise msgspec
+    would decode that JSON, only for it to be encoded again."""
+    is_tuple = typing.get_origin(hint) is tuple and ... not in typing.get_args(hint)
+    parts = typing.get_args(hint) if is_tuple else (hint,)
+    readers = {at: pydantic_values.json_reader(part) for at, part in enumerate(parts) if pydantic_values.is_model(part)}
+    if not readers:
+        return None
+    kinds: Any = tuple(msgspec.Raw if at in readers else readable(part, False) for at, part in enumerate(parts))
+    split = msgspec.json.Decoder(tuple[kinds] if is_tuple else kinds[0], dec_hook=read_part).decode
+    if not is_tuple:
+        return lambda data: readers[0](split(data))
+    return lambda data: tuple([readers[at](part) if at in readers else part for at, part in enumerate(split(data))])
 
 
 def read(hint: Any, value: Any, zoned: bool) -> Any:

@@ -29,6 +29,10 @@ def known(kind: Any) -> bool:
     return hasattr(kind, "__get_pydantic_core_schema__")
 
 
+def is_model(kind: Any) -> bool:
+    return isinstance(kind, type) and hasattr(kind, "__pydantic_root_model__")
+
+
 @kept
 def _adapter(kind: Any) -> tuple[Any, dict[str, bool]]:
     """Return pydantic's adapter for a type, and the arguments that let it read a field with an alias by its own name too."""
@@ -121,6 +125,21 @@ def read(kind: Any, value: Any, zoned: bool, read_part: ReadPart) -> Any:
     if zoned and (moved := datetimes.read_all(value)) != value:
         return adapter.validate_python(moved, strict=False, **by_name)  # a strict model would refuse all other text
     return adapter.validate_json(_encode(value), **by_name)
+
+
+def json_reader(kind: type) -> Callable[[msgspec.Raw], Any]:
+    """Return a function that is like `read`, for JSON without zones that is not yet decoded. It raises `ValueError` if the JSON
+    does not fit, or may have been written field by field."""
+    name = _encode(kind.__name__)
+
+    def read_json(raw: msgspec.Raw) -> Any:
+        data = bytes(raw)
+        if data.lstrip(b"{ \t\r\n").startswith(name):
+            raise ValueError("it may have been written field by field")
+        adapter, by_name = _adapter(kind)
+        return adapter.validate_json(data, **by_name)
+
+    return read_json
 
 
 def _told(error: Exception) -> str:

@@ -44,6 +44,8 @@ def bare(hint: Any) -> Any:
     """Strip a declared type of what only type checkers read: ``Annotated``, `NewType`, ``type`` aliases. A `TypeVar` becomes its
     bound."""
     while True:
+        if isinstance(hint, type) and hint is not object:
+            return hint
         if typing.get_origin(hint) in _ONLY_FOR_CHECKERS:
             hint = typing.get_args(hint)[0]
         elif isinstance(hint, typing.NewType):

@@ -1,6 +1,7 @@
 """The fast ways to write a value give the bytes of the slow ways, and refuse the same values."""
 
 import collections
+import contextlib
 import datetime as dt
 import enum
 import itertools
@@ -11,6 +12,7 @@ from typing import Annotated, Any, Literal
 from unittest import mock
 from zoneinfo import ZoneInfo
 
+import msgspec
 import pydantic
 import pytest
 from hypothesis import given, settings
@@ -147,6 +149,25 @@ def test_a_plan_writes_and_refuses_what_pydantic_would(data):
             assert planned == outcome(value, value_type(kind))
 
 
+@settings(max_examples=40)
+@given(st.data())
+def test_reading_the_json_directly_gives_what_the_general_reader_gives(data):
+    kind, values = data.draw(classes())
+
+    def read(decode, written):
+        try:
+            return repr(decode(written))
+        except json_forms.UNREADABLE as error:
+            return str(error)
+
+    for hint, value in (kind, data.draw(values)), (tuple[int, kind], (7, data.draw(values))):
+        general = msgspec.json.Decoder(json_forms.readable(hint, False), dec_hook=json_forms.read_part).decode
+        with contextlib.suppress(EncodingError):
+            written = value_type(hint).encode(value)
+            for each in written, msgspec.json.format(written), written.replace(b'":', b'x":', 1), written[:-1]:
+                assert read(json_forms.decoder(hint, False), each) == read(general, each)
+
+
 class Line(pydantic.BaseModel):
     price: Decimal
     colour: Colour = Colour.RED
@@ -172,6 +193,13 @@ def test_a_model_of_plain_fields_is_written_without_pydantic():
     wanted = order.model_dump_json().encode()
     with mock.patch.object(pydantic_values, "read", side_effect=AssertionError), mock.patch.object(pydantic_values, "_WAYS", None):
         assert encode_value(order) == wanted
+
+
+def test_a_model_is_read_without_a_detour_through_dictionaries():
+    line = Line(price="9.90")
+    with mock.patch.object(pydantic_values, "_encode", wraps=pydantic_values._encode) as encode:
+        assert value_type(tuple[str, Line]).decode(encode_value(("first", line))) == ("first", line)
+    assert len([each for each in encode.call_args_list if isinstance(each.args[0], dict)]) == 1  # to write it
 
 
 def test_a_field_that_was_changed_after_validation_is_still_refused():
