@@ -19,7 +19,7 @@ from durable.runtime.transitions import Trigger
 from durable.runtime.write_barrier import PartitionBatch
 from durable.storage.node import journal_prefix
 from durable.workflows.machine import Outcome, WorkflowMachine
-from durable.workflows.registry import REGISTRY
+from durable.workflows.registry import REGISTRY, SCHEDULE_ID
 
 DELETED_BYTES = 64
 """The most bytes that a row's key adds to its workflow id."""
@@ -37,6 +37,9 @@ def new_start(
 ) -> Start:
     if engine.observers is not None and (parent is not None or not trace):  # the current context is that of some other request
         trace = Context().run(engine.observers.tell, "submitted", workflow, workflow_id, trace) or trace
+    if (newest := REGISTRY.workflows.get(workflow)) is not None and newest.version != version:
+        is_scheduled = parent is not None and parent.workflow_id.startswith(SCHEDULE_ID)
+        module, version, input_json = REGISTRY.for_new_run(workflow, module, version, input_json, newest=is_scheduled)
     incarnation = engine.entropy.random_bytes(8)
     return Start(
         workflow=workflow,

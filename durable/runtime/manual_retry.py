@@ -25,7 +25,7 @@ from durable.runtime.write_barrier import size_of
 from durable.storage.node import attempt_write, journal_prefix
 from durable.workflows import questions
 from durable.workflows.registry import REGISTRY
-from durable.workflows.replayer import replay
+from durable.workflows.replayer import replay_registered
 
 
 def retry(
@@ -85,7 +85,7 @@ def _replays(workflow_id: str, value_bytes_max: int, rows: Sequence[Row]) -> boo
     start = rows[0]
     assert isinstance(start, Start)
     try:
-        replay(REGISTRY.workflow(start.workflow, start.module), start, rows, workflow_id, 0, value_bytes_max).close()
+        replay_registered(start, rows, workflow_id, 0, value_bytes_max).close()
     except (NotRegistered, ReplayError):
         return False
     return True
@@ -96,9 +96,13 @@ def _new_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int) -
 
     The messages that the old run received may be sent again, and the questions that it left open are refused.
     """
-    run = row.run + 1
+    run, old = row.run + 1, engine.storage.start(workflow_id, row)
+    module, version, input_json = REGISTRY.for_new_run(old.workflow, old.module, old.version, old.input_json, newest=True)
     start = replace(
-        engine.storage.start(workflow_id, row),
+        old,
+        module=module,
+        version=version,
+        input_json=input_json,
         run=run,
         timestamp=now_ms,
         python=engine.python,

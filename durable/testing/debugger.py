@@ -141,7 +141,7 @@ def debug(journal: str, at: int | None = None, workflow: Workflow[Any, Any] | st
     2
     """
     recorded = read_export(journal)
-    definition = REGISTRY.workflow(workflow or recorded.workflow, recorded.start.module)
+    definition = REGISTRY.workflow(workflow or recorded.workflow, recorded.start.module, recorded.start.version)
     commands = recorded.commands
     if at is not None and not 0 <= at < len(commands):
         raise WorkflowError(

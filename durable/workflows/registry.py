@@ -1,8 +1,9 @@
 """The registry, which finds code by its name after a crash.
 
 A journal holds the names of code, not the code itself, so the process that resumes an execution looks its code up by name.
-Registering a name again, as when a notebook cell runs twice, replaces the definition without an error: running executions
-continue if their journals match the new code. `Registry` explains what happens when two modules use one name.
+Registering a name and version again, as when a notebook cell runs twice, replaces the definition without an error: running
+executions continue if their journals match the new code. `Registry` explains what happens when a name has two versions, or when two
+modules use it.
 """
 
 from __future__ import annotations
@@ -12,10 +13,12 @@ import inspect
 import logging
 import weakref
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from types import MethodType
 from typing import TYPE_CHECKING, Any
 
-from durable.errors import NotRegistered
+from durable.errors import NotRegistered, WorkflowError
+from durable.journal.codec import VALUE_BYTES_MAX
 from durable.workflows.function_definition import Function
 from durable.workflows.signatures import (
     Recipe,
@@ -35,14 +38,18 @@ class Registry:
     """Finds code by its name. Listeners are told of every registration: a runtime then starts the executions that waited for that
     code.
 
-    Two modules may use the same name. ``workflows`` and ``functions`` hold the last one that was registered, as Python keeps the
-    last definition of a name. But if a caller passes a workflow itself and not only its name, that workflow runs, because its
-    module is recorded beside its name:
+    Every version of a workflow stays registered. An execution runs the version that it has recorded, or the newest if that one is
+    missing. The newest is the one with the highest number, and it is the one in ``workflows``.
+
+    Two modules may use the same name and version. ``workflows`` and ``functions`` hold the last one that was registered, as Python
+    keeps the last definition of a name. But if a caller passes a workflow itself and not only its name, that workflow runs, because
+    its module is recorded beside its name:
 
     - ``billing.process`` and ``shipping.process`` are two workflows. Each execution runs the code of the module that it was started
       with, whatever the order in which the modules are imported.
     - A name that an author chooses, as in ``@workflow("process-order")``, belongs to one workflow, wherever its code is. So a
       module can replace a workflow that another module has registered. The last registration runs.
+    - Versions may be in different modules, if a decorator spells out their name.
     - If the recorded module has not registered the name here, the last registration runs too: modules are renamed, and executions
       outlive that.
 
@@ -55,19 +62,20 @@ class Registry:
         self.functions: dict[str, Function[..., Any]] = {}
         self.schedules: dict[str, Declaration | None] = {}
         """The declared schedules, by workflow id. None ends one."""
-        self._of_modules: dict[tuple[type, str], dict[str, Any]] = {}
-        """Every definition, by its kind and name, and then by its module."""
-        self._told: set[tuple[str, ...]] = set()
-        """The clashes of names that the log has warned about."""
+        self._of_modules: dict[tuple[type, str], dict[tuple[str, int], Any]] = {}
+        """Every definition, by its kind and name, and then by its `_place`, in the order of registration."""
+        self._told: set[tuple[object, ...]] = set()
+        """The warnings that the log has had."""
         self._listeners: weakref.WeakSet[Any] = weakref.WeakSet()
         """One listener for each node in this process."""
 
     def add(self, item: Workflow[Any, Any] | Function[..., Any]) -> None:
-        if isinstance(item, Workflow):
-            self.workflows[item.name] = item
-        else:
+        others = self._of_modules.get((type(item), item.name), {}).items()  # it is copied, because a thread may be reading it
+        self._of_modules[type(item), item.name] = {at: each for at, each in others if at != _place(item)} | {_place(item): item}
+        if not isinstance(item, Workflow):
             self.functions[item.name] = item
-        self._of_modules.setdefault((type(item), item.name), {})[item.module] = item
+        elif item.version >= self.workflows.get(item.name, item).version:
+            self.workflows[item.name] = item
         for listener in sorted(self._listeners, key=id):
             listener.registered(item)
 
@@ -86,19 +94,47 @@ class Registry:
     def listen(self, listener: Any) -> None:
         self._listeners.add(listener)
 
-    def workflow(self, wanted: Workflow[Any, Any] | str | Any, module: str = "") -> Workflow[Any, Any]:
-        """Return the workflow itself, or the one with this name. ``module`` is the module that was recorded with an execution, if
-        any."""
+    def workflow(self, wanted: Workflow[Any, Any] | str | Any, module: str = "", version: int | None = None) -> Workflow[Any, Any]:
+        """Return the workflow itself, or the one with this name. ``module`` and ``version`` are those that were recorded with an
+        execution, if any."""
         if isinstance(wanted, Workflow):
             self.check_found(wanted)
             return wanted
-        last = self.workflows.get(wanted) if isinstance(wanted, str) else None
-        if last is None:
+        found = self.workflows.get(wanted) if isinstance(wanted, str) else None
+        if found is None:
             raise NotRegistered(_unknown("workflow", wanted, self.workflows))
-        own = self._of_modules[Workflow, last.name].get(module)
-        found: Workflow[Any, Any] = last if own is None or (own.is_named and last.is_named) else own
+        if len(self._of_modules[Workflow, found.name]) > 1:
+            versions = self.versions(found.name, module)
+            found = versions[version if version in versions else max(versions)]
         self._tell(found, module)
         return found
+
+    def versions(self, name: str, module: str = "") -> dict[int, Workflow[Any, Any]]:
+        """Return the versions of the workflow that has this name in ``module``, or else of the newest one with this name."""
+        registered: list[Workflow[Any, Any]] = list(self._of_modules.get((Workflow, name), {}).values())
+        own = {each.version: each for each in registered if each.module == module}
+        if name not in self.workflows or not registered:
+            return {}
+        meant = own[max(own)] if own else self.workflows[name]
+        found = {each.version: each for each in registered if _are_one(each, meant)}
+        return found | {version: each for version, each in own.items() if not _are_one(each, found[version])}
+
+    def for_new_run(self, name: str, module: str, version: int, input_json: bytes, *, newest: bool) -> tuple[str, int, bytes]:
+        """Return the module, version and input with which a run is recorded, so that it stays with the code that begins it.
+
+        It gets the newest version if ``newest`` is set or its own version is missing, provided that its input fits.
+        """
+        versions = self.versions(name, module)
+        if versions and version != max(versions) and (newest or version not in versions):
+            chosen = versions[max(versions)]
+            has_none = input_json == b"null" and not (version in versions and versions[version].takes_input)
+            with suppress(WorkflowError):
+                return chosen.module, chosen.version, chosen.checked_input(None if has_none else input_json, VALUE_BYTES_MAX)
+            if version in versions:
+                self._warn_once(
+                    "a new run of %r stays on version %s: its input does not fit version %s", name, version, max(versions)
+                )
+        return module, version, input_json
 
     def function(self, wanted: Function[..., Any] | str | Any, module: str = "") -> Function[..., Any]:
         """Return the function itself, or the one with this name. If ``module`` defines one, it is preferred."""
@@ -109,7 +145,7 @@ class Registry:
         last = self.functions.get(wanted) if isinstance(wanted, str) else None
         if last is None:
             raise NotRegistered(_unknown("function", wanted, self.functions))
-        found: Function[..., Any] = self._of_modules[Function, last.name].get(module, last)
+        found: Function[..., Any] = self._of_modules[Function, last.name].get((module, 0), last)
         self._tell(found, module)
         return found
 
@@ -117,7 +153,7 @@ class Registry:
         """Raise `NotRegistered` if a later definition in the same module has taken the name. After a crash, in another process, or
         when an execution comes back into memory, the code is found by its name alone, and that would be the later definition.
         """
-        found = self._of_modules.get((type(wanted), wanted.name), {}).get(wanted.module, wanted)
+        found = self._of_modules.get((type(wanted), wanted.name), {}).get(_place(wanted), wanted)
         if found is not wanted and _are_both_in_use(wanted, found):
             kind = type(wanted).__name__.lower()
             raise NotRegistered(
@@ -137,30 +173,42 @@ class Registry:
 
     def are_two(self, name: str, module: str, other: str) -> bool:
         """Whether both modules have registered a workflow of this name here, and these are two different workflows."""
-        of_modules = self._of_modules.get((Workflow, name), {})
+        of_modules = {each.module: each for each in self._of_modules.get((Workflow, name), {}).values()}
         one, two = of_modules.get(module), of_modules.get(other)
-        return one is not None and two is not None and one is not two and not (one.is_named and two.is_named)
+        return one is not None and two is not None and not _are_one(one, two)
 
     def _tell(self, found: Workflow[Any, Any] | Function[..., Any], module: str) -> None:
         """Warn once if the code that runs comes from another module than the one that was meant, or that may have been meant."""
         if module == found.module:
             return
-        others = [module] if module else self._of_modules[type(found), found.name]
-        for other in others:
-            kind = type(found).__name__.lower()
-            if (kind, found.name, other, found.module) not in self._told and not _is_same_module(other, found.module):
-                self._told.add((kind, found.name, other, found.module))
-                log.warning(
+        kind, (_, version) = type(found).__name__.lower(), _place(found)
+        registered = self._of_modules[type(found), found.name]
+        if module and len({number for _, number in registered}) > 1 and (module, version) not in registered:
+            return  # an old version may have moved to a module of its own
+        for other in [module] if module else [other for other, number in registered if number == version]:
+            if not _is_same_module(other, found.module):
+                self._warn_once(
                     "the code of the %s %r comes from the module %r, which registered it last, and not from %r. If these are two "
                     '%ss, import both modules and give each %s a name of its own: @durable.%s("…").',
-                    kind,
-                    found.name,
-                    found.module,
-                    other,
-                    kind,
-                    kind,
-                    kind,
-                )
+                    kind, found.name, found.module, other, kind, kind, kind,
+                )  # fmt: skip
+
+    def _warn_once(self, *message: object) -> None:
+        if message not in self._told:
+            self._told.add(message)
+            log.warning(*message)
+
+
+def _place(item: Workflow[Any, Any] | Function[..., Any]) -> tuple[str, int]:
+    """Return the module and the version of a definition. It replaces the one that has the same name and place."""
+    return item.module, item.version if isinstance(item, Workflow) else 0
+
+
+def _are_one(one: Workflow[Any, Any], other: Workflow[Any, Any]) -> bool:
+    """Whether two definitions with the same name are the same workflow, perhaps in different versions."""
+    if one.module == other.module or (one.is_named and other.is_named):
+        return True
+    return one.version != other.version and (one.spells_name or other.spells_name)
 
 
 def _are_both_in_use(one: Any, later: Any) -> bool:

@@ -7,6 +7,7 @@ was exported from somewhere else.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 from durable.errors import ReplayError
@@ -14,6 +15,7 @@ from durable.journal import forks
 from durable.journal.codec import VALUE_BYTES_MAX
 from durable.journal.entries import Command, Completion, Row, Start
 from durable.workflows.machine import WorkflowMachine
+from durable.workflows.registry import REGISTRY
 from durable.workflows.workflow_definition import Workflow
 
 
@@ -56,6 +58,23 @@ def replay(
         machine.close()
         raise divergence
     return machine
+
+
+def replay_registered(start: Start, rows: Sequence[Row], workflow_id: str, now_ms: int, value_bytes_max: int) -> WorkflowMachine:
+    """Like `replay`, with the version that the run has recorded. Raises `NotRegistered`.
+
+    If that version does not fit, and the same function was defined again with a higher version, the new one gets a try. This is
+    how an edit in a notebook's cell reaches an execution that has diverged.
+    """
+    own = REGISTRY.workflow(start.workflow, start.module, start.version)
+    try:
+        return replay(own, start, rows, workflow_id, now_ms, value_bytes_max)
+    except ReplayError:
+        newest = REGISTRY.workflow(start.workflow, own.module)
+        if newest is not own and (newest.module, newest.__qualname__) == (own.module, own.__qualname__):
+            with suppress(ReplayError):
+                return replay(newest, start, rows, workflow_id, now_ms, value_bytes_max)
+        raise
 
 
 def _divergence_of_origin(

@@ -37,7 +37,7 @@ class Workflow(Generic[I, O]):
     ) -> None:
         self.name = name
         self.version = version
-        """Recorded with each execution."""
+        """Recorded with each execution, which stays on this version for as long as it is registered."""
         self.keep_s: float | None = None
         """How long its finished executions are kept. None leaves that to `NodeConfig.keep`."""
         self.body = run
@@ -49,6 +49,8 @@ class Workflow(Generic[I, O]):
         self.__wrapped__ = run
         self.is_named = name != getattr(run, "__name__", None)
         """Whether its author chose a name other than the function's."""
+        self.spells_name = self.is_named
+        """Whether its decorator gives the name, even if that is the function's."""
         self._signature = Signature(run, 1, namespace)
         by_place = [each for each in self._signature.shape.parameters.values() if each.kind < each.KEYWORD_ONLY]
         has_any = bool(by_place) and by_place[0].kind is inspect.Parameter.VAR_POSITIONAL
@@ -69,7 +71,7 @@ class Workflow(Generic[I, O]):
 
     def recipe(self) -> Recipe:
         """Return what another process needs to make this workflow again."""
-        attributes = {"module": self.module, "keep_s": self.keep_s}
+        attributes = {"module": self.module, "keep_s": self.keep_s, "spells_name": self.spells_name}
         return Recipe(self.body, (self.name, self.version), self._signature.resolved(), attributes)
 
     @cached_property

@@ -128,7 +128,7 @@ class _Child:
                 case "leave":
                     await self._node.leave()
                 case "submit":
-                    definition = REGISTRY.workflow(order["workflow"])
+                    definition = REGISTRY.workflow(order["workflow"], version=order["version"])
                     given = definition.decode_input(order["input"].encode())
                     answer = (await self._node.submit(definition, given, order["workflow_id"])).workflow_id
                 case "result":

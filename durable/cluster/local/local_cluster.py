@@ -291,7 +291,7 @@ class LocalCluster(Observations):
             return await client.submit(workflow, input, workflow_id)
         definition = REGISTRY.workflow(workflow)
         given = definition.encode_input(input)
-        order = {"workflow": definition.name, "input": given.decode(), "workflow_id": workflow_id}
+        order = {"workflow": definition.name, "version": definition.version, "input": given.decode(), "workflow_id": workflow_id}
         return client.handle(await self._process(at).order("submit", **order))
 
     async def result(self, workflow_id: str, *, at: str) -> Any:

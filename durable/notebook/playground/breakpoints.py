@@ -23,6 +23,7 @@ from durable.runtime.runtime import NodeRuntime
 from durable.storage import open_store
 from durable.storage.log import LocalLog
 from durable.storage.node import NodeStorage, journal_prefix
+from durable.workflows.registry import REGISTRY
 
 
 class Breakpoint(NamedTuple):
@@ -63,11 +64,11 @@ class SteppedNode:
             self._opened[1].go_on(wanted)
         return self._opened
 
-    async def submit(self, workflow: str, input: tuple[Any, ...], workflow_id: str) -> None:
+    async def submit(self, workflow: str, version: int, input: tuple[Any, ...], workflow_id: str) -> None:
         runtime, log = await self._open()
         log.hold_after_next_batch()
         given = {"input": input[0]} if input else {}
-        await runtime.submit(workflow, workflow_id=workflow_id, **given)
+        await runtime.submit(REGISTRY.workflow(workflow, version=version), workflow_id=workflow_id, **given)
 
     async def send(self, workflow_id: str, channel: str, value: Any) -> None:
         runtime, log = await self._open()

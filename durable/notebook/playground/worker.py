@@ -102,7 +102,7 @@ class Worker(ChildProcess):
         """Start an execution, with an input if the workflow takes one. Returns when it is on the disk."""
         if len(input) > 1:
             raise TypeError(f"a workflow takes at most one input, and {len(input)} were given")
-        await self._request("submit", workflow.name, input, workflow_id)
+        await self._request("submit", workflow.name, workflow.version, input, workflow_id)
 
     async def run_until(self, *, times: int = 1, timeout: float | None = PATIENCE_S, **event: str) -> None:
         """Run until an event has happened `times` times in this process, and stand still. Nothing after it reaches the disk.

@@ -20,7 +20,7 @@ from durable.errors import NotRegistered, StoreError
 from durable.net.rpc.client_endpoint import LinksOnly
 from durable.net.rpc.endpoints import RpcServer
 from durable.net.rpc.frames import CARD, REQUEST
-from durable.runtime.sharing.host_choice import HostCard, better_host, heir_of
+from durable.runtime.sharing.host_choice import CALM_S, HostCard, better_host, heir_of
 
 if TYPE_CHECKING:
     from durable.ports import Link
@@ -78,8 +78,8 @@ class FolderHost(LinksOnly, RpcServer):
 
     async def _answer(self, request: Request[Any]) -> Any:
         try:
-            if isinstance(request, Submit) and not self._card.has(request.workflow, request.version):
-                self._check_code(request)
+            if isinstance(request, Submit) and (request.workflow, request.version) not in self._card.versions:
+                await self._check_code(request)
             return await super()._answer(request)
         except StoreError:
             if self._engine.closed or (self._engine.failure is not None and self.should_yield):
@@ -87,8 +87,12 @@ class FolderHost(LinksOnly, RpcServer):
                 await asyncio.Future()  # the end of the link cancels this
             raise
 
-    def _check_code(self, submit: Submit) -> None:
+    async def _check_code(self, submit: Submit) -> None:
         """Refuse a workflow that cannot run here. If it were accepted, it would stall silently."""
+        if self._card.has(submit.workflow, submit.version):
+            while submit.version is not None and self.should_yield:  # noqa: ASYNC110
+                await asyncio.sleep(CALM_S)  # the next host may have this very version; the end of the link cancels this
+            return
         self._engine.check_open()
         me = self._card = self._describe()  # its module may have been imported by now
         if not me.has(submit.workflow, submit.version):

@@ -12,6 +12,9 @@ has all the host's workflows, and submits one that the host lacks          a dep
 has all the host's workflows, and one that an execution waits for          the newer process that began it was restarted
 =========================================================================  ==================================================
 
+In the last two cases, an old version that the host lacks counts like a workflow, unless the guest's source has changed since
+it started: that version may have been retired.
+
 A host that was told to host yields only to a guest that was also told to. Two processes can never each be better than the
 other, so the folder never goes back and forth.
 """
@@ -41,7 +44,9 @@ class HostCard(msgspec.Struct, frozen=True, kw_only=True):
     told: bool = False
     """Whether it was opened with ``host=True``."""
     workflows: dict[str, int] = {}
-    """The version of each workflow that it has, by name."""
+    """The newest version of each workflow that it has, by name."""
+    versions: frozenset[tuple[str, int]] = frozenset()
+    """The name and number of every version that it has. An earlier release leaves this empty."""
     submits: tuple[str, ...] = ()
     """The names of the workflows that it has submitted as a guest."""
     awaits: tuple[str, ...] = ()
@@ -83,7 +88,10 @@ def better_host(mine: HostCard, newcomer: HostCard) -> bool:
     if not newcomer.covers(mine):
         return False
     needed = newcomer.workflows.keys() & (newcomer.submits + mine.awaits if mine.workflows else newcomer.workflows)
-    return bool(mine.older_files(newcomer)) or not all(mine.has(name, newcomer.workflows[name]) for name in needed)
+    if mine.older_files(newcomer) or not all(mine.has(name, newcomer.workflows[name]) for name in needed):
+        return True
+    has_more = bool(mine.versions) and mine.versions < newcomer.versions and not newcomer.changed
+    return has_more and any(name in needed for name, _ in newcomer.versions - mine.versions)
 
 
 def heir_of(mine: HostCard, guests: Iterable[HostCard]) -> HostCard | None:

@@ -14,7 +14,14 @@ from durable.runtime.sharing.host_choice import CALM_S, HostCard, better_host, h
 HOST = HostCard(id="host", began_ms=10, workflows={"sell": 1})
 GUEST = HostCard(id="guest", began_ms=20, workflows={"sell": 1})
 EDITED = {"changed": {"shop.py": 15}}
+ONLY_NEW = {"workflows": {"sell": 2}, "versions": frozenset({("sell", 2)})}
+BOTH = {"workflows": {"sell": 2}, "versions": frozenset({("sell", 1), ("sell", 2)})}
 CASES = {
+    "has an old version that nothing needs": (ONLY_NEW, BOTH, False),
+    "has an old version, and submits": (ONLY_NEW, BOTH | {"submits": ("sell",)}, True),
+    "has an old version that an execution waits for": (ONLY_NEW | {"awaits": ("sell",)}, BOTH, True),
+    "has a version that was retired since": (ONLY_NEW | {"awaits": ("sell",)}, BOTH | {"changed": {"shop.py": 25}}, False),
+    "lacks an old version": (BOTH | {"awaits": ("sell",)}, ONLY_NEW, False),
     "an equal": ({}, {}, False),
     "told": ({}, {"told": True}, True),
     "both told": ({"told": True}, {"told": True}, False),
@@ -43,6 +50,7 @@ NAMES, SMALL = st.sampled_from("ab"), st.integers(1, 3)
 CARDS = st.builds(
     HostCard, id=NAMES, began_ms=SMALL, told=st.booleans(), workflows=st.dictionaries(NAMES, SMALL),
     submits=st.tuples(NAMES), awaits=st.tuples(NAMES), changed=st.dictionaries(NAMES, SMALL),
+    versions=st.frozensets(st.tuples(NAMES, SMALL)),
 )  # fmt: skip
 
 

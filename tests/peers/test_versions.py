@@ -1,0 +1,226 @@
+"""Old executions stay on old code, and an operator can see when that code may go."""
+
+import asyncio
+import itertools
+from types import ModuleType
+
+import msgspec
+import pytest
+from support.deployments import until
+
+import durable
+from durable import Status
+from durable.testing import check_replay, run
+from durable.workflows.registry import REGISTRY
+
+NUMBERS = itertools.count()
+
+
+@pytest.fixture
+def name(monkeypatch):
+    """The name of a workflow that no other test has."""
+    monkeypatch.setattr(REGISTRY, "schedules", {})
+    return f"versioned-{next(NUMBERS)}"
+
+
+def define(name, version):
+    """Register a version whose journal no other version fits. It returns its number, fails, or continues as new."""
+
+    async def body(ctx) -> int:
+        ctx.state["version"] = version
+        match await ctx.receive(f"go-{version}"):
+            case "again":
+                ctx.continue_as_new()
+            case "fail":
+                raise LookupError("as told")
+        return version
+
+    body.__qualname__ = f"body_{version}"
+    return durable.workflow(name, version=version)(body)
+
+
+def retire(name, version):
+    """Leave the registry as a process without this version would have it."""
+    known = REGISTRY._of_modules[durable.Workflow, name]
+    known.pop(next(place for place in known if place[1] == version))
+    REGISTRY.workflows[name] = max(known.values(), key=lambda each: each.version)
+
+
+def module(name, source):
+    made = ModuleType(name)
+    exec("import durable\n" + source, vars(made))
+    return made
+
+
+def in_memory(work):
+    async def main():
+        async with durable.open("memory:", durable.NodeConfig(park_after=0.1)) as runtime, asyncio.timeout(10_000):
+            return await work(runtime)
+
+    return run(main())
+
+
+async def finish(handle, version):
+    await handle.send(f"go-{version}")
+    return await handle.result()
+
+
+def test_an_execution_stays_on_its_version_across_a_restart(deploy, name):
+    store = deploy()
+    define(name, 1)
+    ids = [store.client.submit(name).workflow_id for _ in range(2)]
+    until(lambda: all(store.client.handle(each).state() for each in ids))
+    define(name, 2)
+    store.restart()
+    old, looping, new = *map(store.client.handle, ids), store.client.submit(name)
+    old.send("go-1")
+    new.send("go-2")
+    looping.send("go-1", "again")
+    looping.send("go-2")
+    assert [(each.result(60), each.metadata().version) for each in (old, new, looping)] == [(1, 1), (2, 2), (2, 2)]
+
+
+@pytest.mark.parametrize("order", list(itertools.permutations([1, 2, 10])))
+def test_a_name_stands_for_the_highest_version_and_an_object_for_itself(name, order):
+    versions = {version: define(name, version) for version in order}
+
+    async def work(runtime):
+        assert await finish(await runtime.submit(name), 10) == 10
+        for version, workflow in versions.items():
+            assert await finish(await runtime.submit(workflow), version) == version
+
+    in_memory(work)
+
+
+def test_a_fork_a_retry_and_a_replay_keep_the_version_and_a_retry_from_the_start_moves_on(name):
+    first = define(name, 1)
+
+    async def work(runtime):
+        handle = await runtime.submit(first)
+        await handle.send("go-1", "fail")
+        second = define(name, 2)
+        with pytest.raises(durable.WorkflowFailed):
+            await handle.result()
+        assert await finish(await handle.fork(1), 1) == 1
+        journal = await runtime.export(handle.workflow_id)
+        assert check_replay(None, journal).operations == check_replay(name, journal).operations == 2
+        with pytest.raises(durable.NonDeterminismError):
+            check_replay(second, journal)
+        await handle.retry()
+        with pytest.raises(durable.WorkflowFailed, match="as told"):
+            await handle.result()
+        await handle.retry(from_start=True)
+        assert (await finish(handle, 2), (await handle.metadata()).version) == (2, 2)
+
+    in_memory(work)
+
+
+def test_a_retired_version_falls_back_on_the_newest_and_a_new_execution_records_that(name):
+    first = define(name, 1)
+
+    async def work(runtime):
+        delayed = await runtime.submit(first, delay=60)
+        await asyncio.sleep(1)
+        define(name, 2)
+        retire(name, 1)
+        assert await finish(delayed, 2) == 2
+        late = await runtime.submit(first)  # as a client with old code would
+        await asyncio.sleep(1)
+        define(name, 3)
+        assert await finish(late, 2) == 2
+
+    in_memory(work)
+
+
+def test_a_cell_that_runs_again_with_a_higher_version_rescues_a_diverged_execution(name):
+    def cell(version, step):
+        source = f"@durable.workflow({name!r}, version={version})\nasync def order(ctx):\n    {step}\n    await ctx.receive('go-1')"
+        return module("notebook", source + f"\n    return {version}").order
+
+    async def work(runtime):
+        handle = await runtime.submit(cell(1, "pass"))
+        await asyncio.sleep(1)
+        cell(1, "await ctx.sleep(1)")
+        with pytest.raises(durable.NonDeterminismError):
+            await finish(handle, 1)
+        cell(2, "ctx.patched('nap') and await ctx.sleep(1)")
+        await asyncio.sleep(1)
+        assert await handle.result() == 2
+
+    in_memory(work)
+
+
+def test_an_old_version_may_move_to_another_module_but_another_workflow_is_no_version(name, caplog):
+    name = name.replace("-", "_")
+    source = "@durable.workflow({}version={})\nasync def {}(ctx): pass"
+    shop = module("shop", source.format("", 2, name))
+    module("billing", source.format("", 1, name))
+    assert REGISTRY.workflow(name, "shop", 1) is getattr(shop, name)
+    legacy = module("legacy", source.format(f"{name!r}, ", 1, name))
+    assert REGISTRY.workflow(name, "shop", 1) is getattr(legacy, name)
+    assert REGISTRY.workflow(name, "legacy") is getattr(shop, name)
+    assert not REGISTRY.are_two(name, "shop", "legacy")
+    assert not caplog.records
+
+
+class Plan(msgspec.Struct):
+    months: int
+
+
+@pytest.mark.parametrize(("given", "result"), [(7, "1: 7"), (Plan(7), "2: 7")])
+def test_a_new_run_takes_the_newest_version_only_if_its_input_fits(name, given, result):
+    @durable.workflow(name)
+    async def first(ctx, months: int) -> str:
+        if not months:
+            ctx.continue_as_new(given)
+        return f"1: {months}"
+
+    @durable.workflow(name, version=2)
+    async def second(ctx, plan: Plan) -> str:
+        return f"2: {plan.months}"
+
+    async def work(runtime):
+        return await (await runtime.submit(first, 0)).result()
+
+    assert in_memory(work) == result
+
+
+def test_a_parent_replays_with_the_version_of_the_child_that_it_started_by_name(name):
+    def child(version, kind):
+        async def body(ctx):
+            return kind(version)
+
+        body.__annotations__["return"] = kind
+        durable.workflow(name, version=version)(body)
+
+    @durable.workflow(f"{name}-parent")
+    async def parent(ctx) -> list[str]:
+        results = []
+        for _ in range(3):
+            results.append(repr(await ctx.start(name)))
+            await ctx.receive("next")
+        return results
+
+    async def work(runtime):
+        child(1, int)
+        handle = await runtime.submit(parent)
+        for version, kind in (2, str), (3, float), (4, bool):
+            await asyncio.sleep(5)
+            child(version, kind)
+            await handle.send("next")
+        return await handle.result()
+
+    assert in_memory(work) == ["1", "'2'", "3.0"]
+
+
+def test_each_run_of_a_schedule_takes_the_newest_version(name):
+    define(name, 1)
+    durable.schedule(name, name, every=60, overlap="allow")
+
+    async def work(runtime):
+        await asyncio.sleep(61)
+        define(name, 2)
+        await asyncio.sleep(61)
+        return [(one.version, one.status) for one in await runtime.latest(workflow=name)]
+
+    assert in_memory(work) == [(2, Status.WAITING), (1, Status.WAITING)]
