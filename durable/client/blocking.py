@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, overload
 
 from durable.client.arguments import Since, check_id, refuse_keywords
 from durable.client.base import Client
-from durable.client.following import Entries, Heartbeat, Position, Recorded, States
+from durable.client.following import Entries, Heartbeat, Position, Recorded, States, StreamItem, StreamReader
 from durable.client.handle import WorkflowHandle
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals
 from durable.journal.codec import ANY, MISSING, ValueType
@@ -189,6 +189,14 @@ class BlockingHandle(Displayed, Generic[R]):
         yield from feed(recorded := self.rows_after())
         while not recorded.is_last:
             yield from feed(recorded := self.rows_after(recorded.position, None))
+
+    def stream(self, after: int = 0, *, type: Any = Any) -> Iterator[StreamItem]:
+        """Yield the values that the execution's functions emit. See `WorkflowHandle.stream`."""
+        return self._stream(StreamReader(self.workflow_id, after, type))
+
+    def _stream(self, reader: StreamReader) -> Iterator[StreamItem]:
+        while not reader.is_over:
+            yield from reader.feed(self._ask(lambda handle: handle._stream_page(reader.after, None)))
 
     def rows_after(self, position: Position | None = None, timeout: float | timedelta | None = 20.0) -> Recorded:
         """Wait for what the execution records next. See `WorkflowHandle.rows_after`."""

@@ -1,6 +1,7 @@
-"""The caller's side of following an execution: batches of rows come in, and states or journal entries come out.
+"""The caller's side of following an execution: batches of rows come in, and states, journal entries or emitted values come out.
 
-A pure core, shared by the async handle and the blocking one. The other side is `durable.runtime.watchers`.
+A pure core, shared by the async handle and the blocking one. The other side is `durable.runtime.watchers`, and
+`durable.runtime.streams`.
 """
 
 from __future__ import annotations
@@ -11,8 +12,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from durable.journal.codec import ANY
-from durable.journal.entries import CANCEL, INSTANT, OPEN, Command, EntryType, JournalEntry, Row, Start, Status
+from durable.client.arguments import check_number
+from durable.errors import WorkflowNotFound
+from durable.journal.codec import ANY, undeclared_type
+from durable.journal.entries import CANCEL, INSTANT, OPEN, Command, Emitted, EntryType, JournalEntry, Row, Start, Status
 from durable.journal.journal import cancel_entry, entry_of
 
 
@@ -56,6 +59,57 @@ class Heartbeat(NamedTuple):
     sequence_number: int
     name: str
     details: Any
+
+
+class StreamItem(NamedTuple):
+    """A value that a function has emitted with ``current_call().emit(value)``."""
+
+    position: int
+    """Its place in the execution's stream, counted from 1 without gaps. Pass it as ``after`` to resume."""
+    value: Any
+    name: str
+    """The function that emitted it."""
+    run: int
+    """How often the execution had continued as new, or had been retried from the start."""
+    sequence_number: int
+    """The call's place in the journal of that run."""
+    attempt: int
+    """Grows whenever the call's body begins again. Unlike `Call.attempt`, it also counts attempts that a crash interrupted."""
+    is_restart: bool
+    """True for the first value of a repeated attempt: the earlier values of this call come from attempts that did not finish."""
+
+
+class StreamPage(msgspec.Struct, frozen=True, array_like=True):
+    """Consecutive values of a stream."""
+
+    incarnation: bytes
+    first: int
+    """The position of the first value."""
+    values: list[Emitted]
+    is_last: bool
+    """Whether the execution has finished or diverged, and no value comes after these."""
+
+
+class StreamReader:
+    """Turns pages into items, and keeps the position. Raises `TypeError` or `ValueError` if ``after`` is not a position."""
+
+    def __init__(self, workflow_id: str, after: int, type: Any) -> None:
+        check_number("after", after, least=0)
+        self.after = after
+        self.is_over = False
+        self._workflow_id = workflow_id
+        self._type = undeclared_type(type)
+        self._incarnation: bytes | None = None
+
+    def feed(self, page: StreamPage | None) -> Iterator[StreamItem]:
+        if page is None:
+            return
+        if self._incarnation not in (None, page.incarnation):
+            raise WorkflowNotFound(f"{self._workflow_id!r} was purged while its stream was read, and the id has been used again")
+        self._incarnation, self.after, self.is_over = page.incarnation, page.first + len(page.values) - 1, page.is_last
+        for position, each in enumerate(page.values, page.first):
+            value = self._type.decode(each.value_json, f"value {position} in the stream of {self._workflow_id}")
+            yield StreamItem(position, value, each.name, each.run, each.sequence_number, each.attempt, each.is_restart)
 
 
 class States:

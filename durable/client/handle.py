@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 import msgspec
 
 from durable.client.arguments import check_id, check_name, check_number, check_text, checked_seconds
-from durable.client.following import Entries, Heartbeat, Position, Recorded, States
+from durable.client.following import Entries, Heartbeat, Position, Recorded, States, StreamItem, StreamPage, StreamReader
 from durable.client.requests import (
     Cancel,
     Fork,
@@ -29,6 +29,7 @@ from durable.client.requests import (
     RowsAfter,
     RowsBefore,
     SendMessage,
+    StreamAfter,
     Terminate,
     random_key,
 )
@@ -120,6 +121,21 @@ class WorkflowHandle(Displayed, Generic[R]):
             position, is_last = recorded.position, recorded.is_last
             for each in feed(recorded):
                 yield each
+
+    def stream(self, after: int = 0, *, type: Any = Any) -> AsyncGenerator[StreamItem, None]:
+        """Yield the values that the execution's functions emit, from behind the position ``after``, as values of ``type``.
+
+        It skips nothing, and ends when the execution has finished or diverged. Raises `WorkflowNotFound`.
+        """
+        return self._stream(StreamReader(self.workflow_id, after, type))
+
+    async def _stream(self, reader: StreamReader) -> AsyncGenerator[StreamItem, None]:
+        while not reader.is_over:
+            for item in reader.feed(await self._stream_page(reader.after, None)):
+                yield item
+
+    async def _stream_page(self, after: int, timeout_s: float | None) -> StreamPage | None:
+        return await self._client._desk.ask(StreamAfter(self.workflow_id, timeout_s, after))
 
     async def rows_after(self, position: Position | None = None, timeout: float | timedelta | None = 20.0) -> Recorded:
         """Wait until the rows, the heartbeats or the recorded status have moved past the ``position`` of an earlier answer.

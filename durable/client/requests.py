@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, get_args
 import msgspec
 from msgspec.structs import astuple, replace
 
-from durable.client.following import Position, Recorded
+from durable.client.following import Position, Recorded, StreamPage
 from durable.client.listing import Executions, Found, Mark, Purged, Totals, merge
 from durable.errors import DurableError
 from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
@@ -167,6 +167,12 @@ class RowsAfter(Wait[Recorded | None], frozen=True, tag="rows_after"):
     """Wait for anything that the execution records after a position. Without one, the answer starts at the run's first row."""
 
     position: Position | None
+
+
+class StreamAfter(Wait[StreamPage | None], frozen=True, tag="stream_after"):
+    """Wait for emitted values after a position, or for the end of the stream. A negative position counts back from the last."""
+
+    after: int
 
 
 class ReplyTo(Wait[bytes | None], frozen=True, tag="reply_to"):

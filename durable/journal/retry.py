@@ -10,8 +10,9 @@ A pure core: `next_delay_s` answers with a delay, or with None to give up.
 
 from __future__ import annotations
 
+import inspect
 import random
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
@@ -48,6 +49,9 @@ class RetryPolicy(Displayed):
     """Bounds the time from the first attempt to the start of the last."""
     no_retry: tuple[type[BaseException], ...] = ()
     """Exception types that reach the workflow at once."""
+    retry_if: Callable[[Any], object] | None = None
+    """Is given the exception of an attempt that the other settings would retry. If it returns a false value, the exception reaches
+    the workflow at once. A replay never calls it, because the journal holds what it decided."""
 
     def __post_init__(self) -> None:
         for name in ("initial_delay", "max_delay", "deadline"):
@@ -67,6 +71,12 @@ class RetryPolicy(Displayed):
                 raise ValueError(f"RetryPolicy: {message}")
         if not isinstance(self.no_retry, tuple) or not all(isinstance(kind, type) for kind in self.no_retry):
             raise TypeError(f"RetryPolicy: no_retry is a tuple of exception types, not {self.no_retry!r}")
+        test = self.retry_if
+        if test is not None and (not callable(test) or isinstance(test, type) or inspect.iscoroutinefunction(test)):
+            raise TypeError(
+                f"RetryPolicy: retry_if is {test!r}; it must be a function that is not async, such as "
+                "lambda error: isinstance(error, OSError)"
+            )
 
     if TYPE_CHECKING:  # the constructor accepts more types than the fields hold
 
@@ -80,6 +90,7 @@ class RetryPolicy(Displayed):
             jitter: float = ...,
             deadline: float | timedelta | None = ...,
             no_retry: tuple[type[BaseException], ...] = ...,
+            retry_if: Callable[[Any], object] | None = ...,
         ) -> None: ...
 
     def delay_s(self, failed_attempts: int, uniform: float = 0.5) -> float:
@@ -96,8 +107,11 @@ class RetryPolicy(Displayed):
         draw = random.Random(seed)
         return [self.delay_s(failed, draw.random()) for failed in range(1, n + 1)]
 
-    def next_delay_s(self, failed_attempts: int, elapsed_s: float, error: BaseException, seed: int | str) -> float | None:
-        """The delay before the next attempt, or None to give the error to the workflow."""
+    def next_delay_s(
+        self, failed_attempts: int, elapsed_s: float, error: BaseException, seed: int | str, may_retry: bool | None = None
+    ) -> float | None:
+        """The delay before the next attempt, or None to give the error to the workflow. ``may_retry`` is the answer of
+        ``retry_if``, if it has been asked already."""
         if isinstance(error, TryAgain):
             return error.after if self.deadline is None or elapsed_s + error.after <= self.deadline else None
         names = getattr(error, "error_types", ()) if isinstance(error, FunctionFailed) else ()
@@ -108,7 +122,9 @@ class RetryPolicy(Displayed):
         delay = self.delay_s(failed_attempts, random.Random(f"{seed}/{failed_attempts}").random())
         if self.deadline is not None and elapsed_s + delay > self.deadline:
             return None
-        return delay
+        if may_retry is None:
+            may_retry = self.retry_if is None or bool(self.retry_if(error))
+        return delay if may_retry else None
 
     def _rows(self) -> Iterable[tuple[str, str]]:
         yield "attempts", "no bound" if self.max_attempts is None else str(self.max_attempts)
@@ -118,6 +134,8 @@ class RetryPolicy(Displayed):
         yield "jitter", f"± {self.jitter:.0%}"
         yield "deadline", "none" if self.deadline is None else f"{self.deadline:g} s"
         yield "not retried", ", ".join(kind.__name__ for kind in self.no_retry) or "none"
+        if self.retry_if is not None:
+            yield "retried if", getattr(self.retry_if, "__name__", repr(self.retry_if))
 
 
 def class_name(kind: type[BaseException]) -> str:

@@ -35,13 +35,14 @@ _check_json = msgspec.json.Decoder(msgspec.Raw).decode
 
 
 def id_of(key: bytes) -> str:
-    """Return the workflow id that a key belongs to. It is empty for a partition's clock."""
+    """Return the workflow id that a key belongs to. It is empty for a partition's clock, and for an emitted value: a stream may be
+    long, and must not be loaded together with its execution."""
     table = key[2:3]
     if table == keys.TIMER:
         return keys.parse_timer(key)[1]
     if table == keys.PURGE:
         return key.rpartition(b"\0")[2].decode()
-    return "" if table == keys.CLOCK else keys.parse_id(key)
+    return "" if table in (keys.CLOCK, keys.STREAM) else keys.parse_id(key)
 
 
 def whole_tables(partitions: Iterable[int], *tables: bytes) -> tuple[list[bytes], list[bytes]]:

@@ -29,6 +29,8 @@ from durable.world import begin_later, monotonic_s
 
 LINGER_S = 10.0
 """How often to check whether an id at hand can be dropped."""
+_NOT_KEPT = (*keys.BY_TIME, keys.STREAM)
+"""The tables that a worker never reads."""
 
 
 class NotAtHand(ClusterError):
@@ -82,7 +84,7 @@ class RowCache:
         for write in committed:
             key = write[0]
             ids = self._partitions.get(key[1])
-            known = None if ids is None or key[2:3] in keys.BY_TIME else ids.get(columns.id_of(key))
+            known = None if ids is None or key[2:3] in _NOT_KEPT else ids.get(columns.id_of(key))
             if known is not None:
                 kept.append(write)
                 if write[1] is None:

@@ -20,7 +20,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from durable.client.arguments import NUMBER_MAX
-from durable.client.following import Position, Recorded
+from durable.client.following import Position, Recorded, StreamPage
 from durable.client.listing import Found, Purged, Totals
 from durable.client.requests import (
     A,
@@ -45,7 +45,8 @@ from durable.postgres.reconnecting import ReconnectingConnection
 from durable.postgres.request_queue import Asking, QueuedRequest, value_of
 from durable.postgres.row_cache import RowCache
 from durable.postgres.snapshot_reads import Reading
-from durable.runtime import inspection, purging, time_index, watchers
+from durable.postgres.stream_reads import head_row, value_rows
+from durable.runtime import inspection, purging, streams, time_index, watchers
 from durable.runtime.engine import Engine
 from durable.runtime.local_desk import LocalDesk
 from durable.runtime.time_slices import Slices
@@ -239,6 +240,15 @@ class PostgresDesk:
             if after is not None and after.edition != watchers.edition_of(reading, workflow_id, row):
                 return await look(None)
             return watchers.recorded(reading, workflow_id, row, after)
+
+        return await self._poll(look, timeout_s)
+
+    async def stream_after(self, workflow_id: str, timeout_s: float | None, after: int) -> StreamPage | None:
+        async def look() -> StreamPage | None:
+            row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may emit and then finish
+            rows = await head_row(self._line, head := keys.stream_head(workflow_id, row.incarnation))
+            rows += await value_rows(self._line, head, streams.wanted(after, Reading(rows).number_at(head) or 0))
+            return streams.page(Reading(rows), workflow_id, row, after)
 
         return await self._poll(look, timeout_s)
 

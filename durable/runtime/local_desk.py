@@ -19,7 +19,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from durable.client.following import Position, Recorded
+from durable.client.following import Position, Recorded, StreamPage
 from durable.client.listing import Found, Totals
 from durable.client.requests import A, Purge, Request, Search
 from durable.errors import (
@@ -55,6 +55,7 @@ from durable.runtime import (
     message_acceptance,
     purging,
     store_requirements,
+    streams,
     time_index,
     watchers,
 )
@@ -229,6 +230,9 @@ class LocalDesk:
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         storage = self._engine.storage
         return await self._follow(workflow_id, timeout_s, lambda row: watchers.recorded(storage, workflow_id, row, position))
+
+    async def stream_after(self, workflow_id: str, timeout_s: float | None, after: int) -> StreamPage | None:
+        return await self._follow(workflow_id, timeout_s, lambda row: streams.page(self._engine.storage, workflow_id, row, after))
 
     async def reply_to(self, workflow_id: str, timeout_s: float | None, key: str) -> bytes | None:
         def read(row: StatusRow) -> bytes | None:

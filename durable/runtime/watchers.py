@@ -23,7 +23,7 @@ ROWS_MAX, BYTES_MAX = 1_000, 1 << 20
 """An answer takes no further row once it has this many rows or bytes."""
 HEARTBEATS_MAX = 100
 """An answer has the heartbeats of at most this many calls, the latest ones."""
-_FOLLOWED = keys.JOURNAL, keys.STATUS, keys.HEARTBEAT, keys.REPLY
+_FOLLOWED = keys.JOURNAL, keys.STATUS, keys.HEARTBEAT, keys.REPLY, keys.STREAM_HEAD
 
 
 def recorded(storage: NodeStorage, workflow_id: str, row: StatusRow, after: Position | None) -> Recorded | None:

@@ -6,7 +6,7 @@
     app.mount("/durable", durable.ui.app(orders, allow=is_admin))     # or inside your own ASGI application
 
 The server renders plain HTML, and every button is a form. One small script keeps the page up to date; all else works without it.
-The page uses only the public methods of a runtime, so it is the same for a folder, a cluster and PostgreSQL.
+The page only asks a runtime, so it is the same for a folder, a cluster and PostgreSQL.
 
 ================  ==========================================================
 module            what it knows
@@ -19,6 +19,7 @@ module            what it knows
 `lists`           the lists of executions and of schedules
 `detail`          one execution, with its buttons
 `steps`           its steps, which are also its timeline
+`stream`          the last values that its functions have emitted
 ================  ==========================================================
 """
 

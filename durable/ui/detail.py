@@ -30,7 +30,7 @@ class ExecutionPage:
         self._plan = plan_of(one, visit.now_ms)
         self._steps = Steps(visit, one, journal, first)
 
-    def html(self, instead_of_steps: str = "") -> str:
+    def html(self, stream: Markup | None = None, instead_of_steps: str = "") -> str:
         one = self._one
         values = {"Input": one.input_json, "State": msgspec.json.encode(self._state or None).decode(), "Result": one.output_json}
         sections = [el("section", el("h2", name), value(json)) for name, json in values.items() if json and json != "null"]
@@ -41,6 +41,7 @@ class ExecutionPage:
             self._error() or self._now(),
             el("div.actions", *(self._for_finished() if one.status.finished else self._for_open()), id="actions"),
             el("div.values", *sections),
+            stream,
             el("p.warning", instead_of_steps) if instead_of_steps else self._steps.html(),
         )
 

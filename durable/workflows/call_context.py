@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
 from durable.errors import NotAllowedHere
-
-if TYPE_CHECKING:
-    pass
 
 
 class Call(msgspec.Struct, eq=False):
@@ -33,6 +30,11 @@ class Call(msgspec.Struct, eq=False):
     """Grows whenever the execution's partition gets a new owner. A service can use it to reject a former owner."""
     cancelled: bool = False
     """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
+    _emit: Callable[[Call, Any], Awaitable[None]] | None = None
+    _outlet: Any = None
+    """Its `durable.runtime.executors.outlet.Outlet`, from the first value that it emits."""
+    _heard_s: float | None = None
+    """When the body last showed that it is alive, by the event loop's clock. None until it has begun."""
 
     @property
     def idempotency_key(self) -> str:
@@ -46,6 +48,16 @@ class Call(msgspec.Struct, eq=False):
         """
         self._beat(self, details)
         self.last_heartbeat = details
+
+    def emit(self, value: Any) -> Awaitable[None]:
+        """Append a value to the execution's stream, which `WorkflowHandle.stream` reads. It counts as a sign of life too.
+
+        Values are recorded in the background, in order, and before the function's result. While the store is behind, this waits in
+        a thread or a process. An async function waits if it awaits the result; otherwise it gets `Overloaded` once 256 MB have
+        piled up. Raises `EncodingError` or `ValueTooLarge` for a value that cannot be recorded.
+        """
+        assert self._emit is not None
+        return self._emit(self, value)
 
 
 CURRENT_CALL: ContextVar[Call] = ContextVar("durable_call")

@@ -68,6 +68,8 @@ class Function(Generic[P, R_co]):
         self.executor = executor
         self.limits: tuple[Limit, ...] = ()
         """Its limits, in the order in which a call passes them."""
+        self.heartbeat_timeout: float | None = None
+        """The longest silence of an attempt, in seconds."""
         self.__doc__ = body.__doc__
         self.__name__ = getattr(body, "__name__", name)
         self.__wrapped__ = body
@@ -123,7 +125,8 @@ class Function(Generic[P, R_co]):
     def recipe(self) -> Recipe:
         """Return what another process needs to make this function again."""
         settings = (self.name, self.retry, self.timeout, self.once, self.executor)
-        return Recipe(self.body, settings, self._signature.resolved(), {"module": self.module, "limits": self.limits})
+        attributes = {name: getattr(self, name) for name in ("module", "limits", "heartbeat_timeout")}
+        return Recipe(self.body, settings, self._signature.resolved(), attributes)
 
     @cached_property
     def result_type(self) -> ValueType[Any]:

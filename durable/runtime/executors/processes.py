@@ -4,8 +4,8 @@ The child imports the function's module and finds the function by its registered
 script's ``__main__`` is sent by cloudpickle, if that is installed. Arguments and result travel as JSON, as in the journal.
 If the call is cancelled or times out, its process is killed, so the body never sees ``current_call().cancelled``.
 
-The child writes frames to a dedicated pipe: any number of heartbeats, which the node records as they arrive, and then one
-reply. Without a reply the call has failed, and its next attempt finds the last heartbeat.
+The child writes frames to a dedicated pipe: any number of heartbeats and emitted values, which the node records as they
+arrive, and then one reply. Without a reply the call has failed, and its next attempt finds the last heartbeat.
 
 A Ctrl-C or SIGTERM that is meant for the node does not reach the body. The child ends with the node, and a call that has no
 result by then runs again, here or elsewhere.
@@ -21,7 +21,7 @@ import io
 import os
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Generator
 from functools import partial
 from pathlib import Path
 from types import FunctionType, MethodType
@@ -30,12 +30,11 @@ from typing import Any, BinaryIO
 import msgspec
 
 from durable.errors import EncodingError, FunctionFailed, NotAllowedHere, OutcomeUnknown, ValueTooLarge
-from durable.journal import failures
 from durable.journal.codec import ANY, encode_value
-from durable.journal.entries import Failure
-from durable.journal.retry import class_name
+from durable.journal.retry import NO_RETRY, RetryPolicy
 from durable.os_compat import STOP_SIGNALS, Process, die_with_parent, inherited_pipe, read_pipe, start_python
 from durable.workflows.call_context import CURRENT_CALL, Call
+from durable.workflows.call_messages import CallOrder, CallReply
 from durable.workflows.definition import function as register
 from durable.workflows.function_definition import Function
 from durable.workflows.registry import REGISTRY
@@ -50,54 +49,32 @@ LAST_S = 1.0
 class _Order(msgspec.Struct):
     """Everything that the child needs to run one attempt."""
 
-    module: str
-    name: str
+    call: CallOrder
     body: bytes | None
-    """The pickled function, or None if the child can import it."""
+    """The pickled function and its `RetryPolicy.retry_if`, or None if the child can import them."""
     file: str
     """The function's source file, for tracebacks."""
-    arguments: bytes
     path: list[str]
     """The parent's ``sys.path``."""
-    address: tuple[str, bytes, int, int]
-    """The call's workflow id, incarnation, run and sequence number."""
-    attempt: int
-    epoch: int
-    last_heartbeat_json: bytes
     value_bytes_max: int
 
 
-class _Beat(msgspec.Struct, tag=True):
-    details_json: bytes
+class Progress(msgspec.Struct, array_like=True, tag=True):
+    """A sign of life from a body. The first one holds nothing, and says that the body begins."""
 
-
-class _Reply(msgspec.Struct, tag=True):
-    output_json: bytes | None = None
-    error: Failure | None = None
-    error_types: tuple[str, ...] = ()
-    """The names of the exception's class and its bases, for `RetryPolicy.no_retry`."""
+    heartbeat_json: bytes | None = None
+    emitted_json: bytes | None = None
 
 
 async def run_in_process(
-    function: Function[..., Any], arguments_json: bytes, call: Call, value_bytes_max: int, beat: Callable[[bytes], None]
-) -> bytes:
-    """Run the function, and return its result as JSON. ``beat`` receives the JSON of each heartbeat as it arrives.
+    function: Function[..., Any], call: CallOrder, value_bytes_max: int, hear: Callable[[Progress], Awaitable[None]]
+) -> CallReply:
+    """Run the function, and return how it ended. The pipe is not read while ``hear`` waits, which holds the body back.
 
-    Raises what the function raised, or `FunctionFailed` when its process died.
+    Raises `FunctionFailed` when its process died.
     """
-    order = _Order(
-        module=function.__module__,
-        name=function.name,
-        body=_pickled(function),
-        file=function.body.__code__.co_filename if isinstance(function.body, FunctionType) else "",
-        arguments=arguments_json,
-        path=[p or str(Path.cwd()) for p in sys.path],
-        address=(call.workflow_id, call._incarnation, call.run, call.sequence_number),
-        attempt=call.attempt,
-        epoch=call.epoch,
-        last_heartbeat_json=encode_value(call.last_heartbeat, "heartbeat", value_bytes_max),
-        value_bytes_max=value_bytes_max,
-    )
+    file = function.body.__code__.co_filename if isinstance(function.body, FunctionType) else ""
+    order = _Order(call, _pickled(function), file, [p or str(Path.cwd()) for p in sys.path], value_bytes_max)
     ours, theirs = os.pipe()
     try:
         process = await start_python(
@@ -112,7 +89,7 @@ async def run_in_process(
     finally:
         os.close(theirs)
     try:
-        reply = await _converse(process, msgspec.msgpack.encode(order), ours, beat)
+        reply = await _converse(process, msgspec.msgpack.encode(order), ours, hear)
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(process.wait(), LAST_S if reply is not None else None)
     finally:
@@ -129,18 +106,14 @@ async def run_in_process(
         raise FunctionFailed(
             "ProcessDied", f"the process of {function.name} ended with code {process.returncode} before it answered"
         )
-    if reply.error is not None:
-        error = failures.told(reply.error)
-        if isinstance(error, FunctionFailed):  # its `RetryPolicy` needs the original classes
-            vars(error)["error_types"] = reply.error_types  # without running its class's `__setattr__`
-        raise error
-    return reply.output_json or b"null"
+    return reply
 
 
-async def _converse(process: Process, order: bytes, ours: int, beat: Callable[[bytes], None]) -> _Reply | None:
+async def _converse(process: Process, order: bytes, ours: int, hear: Callable[[Progress], Awaitable[None]]) -> CallReply | None:
     """Send the child its order, and read its frames. Return its reply, or None if it ends without one."""
     heard, close = await read_pipe(ours)
-    ending = asyncio.create_task(_hang_up(process, close))
+    busy = asyncio.Lock()
+    ending = asyncio.create_task(_hang_up(process, busy, close))
     try:
         assert process.stdin is not None
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # it died before it had read the whole order
@@ -149,10 +122,11 @@ async def _converse(process: Process, order: bytes, ours: int, beat: Callable[[b
         process.stdin.close()
         while True:
             size = int.from_bytes(await heard.readexactly(LENGTH_BYTES))
-            frame: _Beat | _Reply = msgspec.msgpack.decode(await heard.readexactly(size), type=_Beat | _Reply)
-            if isinstance(frame, _Reply):
+            frame: Progress | CallReply = _read_frame(await heard.readexactly(size))
+            if isinstance(frame, CallReply):
                 return frame
-            beat(frame.details_json)
+            async with busy:
+                await hear(frame)
     except asyncio.IncompleteReadError:  # it has ended
         return None
     finally:
@@ -160,10 +134,20 @@ async def _converse(process: Process, order: bytes, ours: int, beat: Callable[[b
         close()
 
 
-async def _hang_up(process: Process, close: Callable[[], None]) -> None:
-    """Close the pipe soon after the child has ended. Processes that it forked could keep the pipe open for ever."""
+_read_frame = msgspec.msgpack.Decoder(Progress | CallReply).decode
+
+
+async def _hang_up(process: Process, busy: asyncio.Lock, close: Callable[[], None]) -> None:
+    """Close the pipe soon after the child has ended. Processes that it forked could keep the pipe open for ever.
+
+    While the reader is ``busy``, the pipe may still hold the reply.
+    """
     await process.wait()
-    await asyncio.sleep(LAST_S)
+    while True:
+        was_busy = busy.locked()
+        await asyncio.sleep(LAST_S)
+        if not (was_busy or busy.locked()):
+            break
     close()
 
 
@@ -207,12 +191,12 @@ def _pickled(function: Function[..., Any]) -> bytes | None:
             return super().reducer_override(value)
 
     pickled = io.BytesIO()
-    Pickler(pickled).dump(function.body)
+    Pickler(pickled).dump((function.body, function.retry.retry_if))
     return pickled.getvalue()
 
 
 def main(parent_id: int) -> None:
-    """Run in the child: read one order from standard input, and write heartbeats and one reply to its pipe."""
+    """Run in the child: read one order from standard input, and write its progress and one reply to its pipe."""
     die_with_parent(parent_id)
     for number in STOP_SIGNALS:
         signal.signal(number, _stay)  # not SIG_IGN, which the programs that the body starts would inherit
@@ -223,52 +207,73 @@ def main(parent_id: int) -> None:
     order = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=_Order)
     sys.path[:] = order.path
     with os.fdopen(theirs, "wb") as parent:
+        say, policy = partial(_say, parent), NO_RETRY
         try:
-            reply = _Reply(output_json=_call(order, partial(_say, parent)))
+            function = _find(order)
+            policy = function.retry
+            reply = CallReply(_call(function, order.call, order.value_bytes_max, say))
         except BaseException as error:
-            reply = _Reply(error=failures.record(error), error_types=tuple(class_name(kind) for kind in type(error).__mro__))
-        _say(parent, reply)
+            reply = CallReply.raised(error, policy)
+        say(reply)
 
 
 def _stay(number: int, frame: Any) -> None:
     """Ignore a signal. It was meant for the node, which decides when this process ends."""
 
 
-def _say(parent: BinaryIO, frame: _Beat | _Reply) -> None:
+def _say(parent: BinaryIO, frame: Progress | CallReply) -> None:
     data = msgspec.msgpack.encode(frame)
-    parent.write(len(data).to_bytes(LENGTH_BYTES) + data)  # one write, because several threads may send heartbeats
+    parent.write(len(data).to_bytes(LENGTH_BYTES) + data)  # one write, because several threads may report progress
     parent.flush()
 
 
-def _call(order: _Order, say: Callable[[_Beat], None]) -> bytes:
-    if order.body is not None:
-        import cloudpickle
+def _find(order: _Order) -> Function[..., Any]:
+    if order.body is None:
+        importlib.import_module(order.call.module)
+        return REGISTRY.function(order.call.name, order.call.module)
+    import cloudpickle
 
-        body = cloudpickle.loads(order.body)
-        if isinstance(body, FunctionType):  # cloudpickle drops the file's name, which errors show
-            body.__code__ = body.__code__.replace(co_filename=order.file)
-        # an exception is recorded by name, and its class is looked up here
-        vars(sys.modules["__main__"]).update(getattr(inspect.unwrap(body), "__globals__", {}))
-        function: Function[..., Any] = register(order.name, executor="process")(body)
-    else:
-        importlib.import_module(order.module)
-        function = REGISTRY.function(order.name, order.module)
-    args, kwargs = function.decode_arguments(order.arguments)
+    body, retry_if = cloudpickle.loads(order.body)
+    if isinstance(body, FunctionType):  # cloudpickle drops the file's name, which errors show
+        body.__code__ = body.__code__.replace(co_filename=order.file)
+    # an exception is recorded by name, and its class is looked up here
+    vars(sys.modules["__main__"]).update(getattr(inspect.unwrap(body), "__globals__", {}))
+    return register(order.call.name, executor="process", retry=RetryPolicy(retry_if=retry_if))(body)
 
+
+class _Sent:
+    """The result of ``emit`` in a process. The write to the pipe has done all the waiting."""
+
+    def __await__(self) -> Generator[Any, None, None]:
+        yield from ()
+
+
+def _call(function: Function[..., Any], order: CallOrder, value_bytes_max: int, say: Callable[[Progress], None]) -> bytes:
+    args, kwargs = function.decode_arguments(order.arguments_json)
     own_id = os.getpid()
 
-    def beat(_: Call, details: Any) -> None:
+    def encoded(verb: str, value: Any) -> bytes:
         if os.getpid() != own_id:
-            raise NotAllowedHere("heartbeat() is for the process of the function itself, not for those that it forks")
-        say(_Beat(encode_value(details, "heartbeat", order.value_bytes_max)))
+            raise NotAllowedHere(f"{verb}() is for the process of the function itself, not for those that it forks")
+        return encode_value(value, verb, value_bytes_max)
 
-    call = Call(*order.address, order.attempt, ANY.decode(order.last_heartbeat_json), beat, order.epoch)
-    CURRENT_CALL.set(call)
+    def beat(_: Call, details: Any) -> None:
+        say(Progress(heartbeat_json=encoded("heartbeat", details)))
+
+    def emit(_: Call, value: Any) -> _Sent:
+        say(Progress(emitted_json=encoded("emit", value)))
+        return _Sent()
+
+    at, last = order.address, ANY.decode(order.last_heartbeat_json)
+    CURRENT_CALL.set(
+        Call(at.workflow_id, at.incarnation, at.run, at.sequence_number, order.attempt, last, beat, order.epoch, _emit=emit)
+    )
+    say(Progress())
     result = function.body(*args, **kwargs)
     if inspect.isawaitable(result):
         result = asyncio.run(_wait(result))
     try:
-        return function.result_type.encode(result, f"{function.name}: result", order.value_bytes_max)
+        return function.result_type.encode(result, f"{function.name}: result", value_bytes_max)
     except BaseException as problem:
         raise unencodable(function.name, problem) from problem
 

@@ -11,6 +11,7 @@ raised, policy says wait  an `Attempt` row is written, and the next attempt wait
 raised `TryAgain`         the same, but the attempt is not counted
 raised, policy says stop  the exception is the call's result
 passed its timeout        as if it had raised `FunctionTimeout`; with ``once``, the call's result is `OutcomeUnknown`
+was silent for too long   the same: see ``heartbeat_timeout``
 nobody waits any more     it is cancelled (``current_call().cancelled`` in a thread) or killed (in a process)
 ended with its program    nothing is recorded, and the call runs again, as after a crash (`exit_detection`)
 raised while node closes  the same, unless the function is ``once`` or another attempt follows
@@ -28,7 +29,7 @@ import inspect
 import sys
 import threading
 from asyncio import events
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Any, Protocol, cast
 
@@ -37,13 +38,15 @@ import msgspec
 from durable.errors import EncodingError, FunctionFailed, FunctionTimeout, OutcomeUnknown, TryAgain, ValueTooLarge
 from durable.journal import failures
 from durable.journal.codec import ANY, SCALARS, encode_scalars, encode_value
-from durable.journal.entries import Attempt, Failure, Start
+from durable.journal.entries import Address, Attempt, Failure, Start
 from durable.os_compat import children_ended
 from durable.runtime.executors.django import recycle_async_connections
 from durable.runtime.executors.exit_detection import LAST_WORD_S, LIVES_ON_S, BodyTask, is_doubtful, sleeps_until, was_closed
-from durable.runtime.executors.processes import run_in_process, unencodable
+from durable.runtime.executors.outlet import Outlet
+from durable.runtime.executors.processes import Progress, run_in_process, unencodable
 from durable.runtime.executors.threads import ThreadPool
 from durable.workflows.call_context import CURRENT_CALL, Call
+from durable.workflows.call_messages import CallOrder, CallReply
 from durable.workflows.function_definition import Function
 from durable.workflows.observer import ObservedCall, Observers
 from durable.workflows.operation import CallWork, Operation, SideEffectWork
@@ -111,6 +114,10 @@ class RunningCall(msgspec.Struct, eq=False):
     stuck: bool = False
     """Whether the attempt was given up while its thread was still busy."""
     observed: ObservedCall | None = None
+    pulse: asyncio.TimerHandle | None = None
+    """The next check of the ``heartbeat_timeout``."""
+    reply: CallReply | None = None
+    """How the body has ended, if it ran in another process."""
 
     def body(self) -> Any:
         """Call the function with the recorded arguments."""
@@ -129,10 +136,11 @@ class RunningCall(msgspec.Struct, eq=False):
 
 
 class FunctionRunner:
-    """Runs the functions of one node, and reports to four callbacks.
+    """Runs the functions of one node, and reports to five callbacks.
 
-    ``answered`` receives each call's final result, ``failed`` each attempt that will be retried, and ``beat`` each
-    heartbeat. ``lost`` receives each attempt that was cancelled from outside, so that nobody knows how far it got.
+    ``answered`` receives each call's final result, ``failed`` each attempt that will be retried, ``beat`` each heartbeat,
+    and ``emitted`` each emitted value. ``lost`` receives each attempt that was cancelled from outside, so that nobody knows how far
+    it got.
     """
 
     def __init__(
@@ -143,6 +151,7 @@ class FunctionRunner:
         failed: Callable[[RunningCall, Attempt], None],
         beat: Callable[[Call, bytes], None],
         lost: Callable[[RunningCall], None],
+        emitted: Callable[[Outlet, bytes], None],
     ) -> None:
         self.threads = ThreadPool(max_threads)
         self._value_bytes_max = value_bytes_max
@@ -150,7 +159,9 @@ class FunctionRunner:
         self._failed = failed
         self._beat = beat
         self._lost = lost
-        self._on_heartbeat = self._heartbeat  # bound once, and not for every call
+        self._emitted = emitted
+        self._on_heartbeat, self._on_emit = self._heartbeat, self._emit  # bound once, and not for every call
+        self._making_outlet = threading.Lock()
         self.observers: Observers | None = None
         self.closing = False
         """Whether the node has begun to close."""
@@ -178,8 +189,9 @@ class FunctionRunner:
         attempt = 1 if last is None else last.attempt + 1
         beat = ANY.decode(heartbeat_json) if heartbeat_json else None
         call = Call(
-            execution.workflow_id, execution.incarnation, execution.run, number, attempt, beat, self._on_heartbeat, execution.epoch
-        )
+            execution.workflow_id, execution.incarnation, execution.run, number, attempt, beat, self._on_heartbeat, execution.epoch,
+            False, self._on_emit,
+        )  # fmt: skip
         running = execution.calls[number] = RunningCall(self, execution, operation, attempt, execution.now_ms(), call, watcher)
         context = contextvars.Context()  # empty: after a crash another process opens the node, with other variables
         work = operation.payload
@@ -201,6 +213,9 @@ class FunctionRunner:
                 self._run_thread(running, partial(function.body, *args, **kwargs), context)
             if work.timeout_s is not None and running.call is not None and running.timer is None:  # it has not ended already
                 running.timer = self._loop.call_later(work.timeout_s, self._expire, running, work.timeout_s)
+            if function.heartbeat_timeout is not None and running.call is not None:
+                call._heard_s = self._loop.time() if function.executor == "loop" else call._heard_s
+                self._check_pulse(running, function.heartbeat_timeout)
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # arguments that no longer fit, or no more threads
@@ -208,8 +223,15 @@ class FunctionRunner:
 
     def _start_process(self, running: RunningCall, function: Function[..., Any], context: contextvars.Context) -> None:
         call = cast(Call, running.call)
-        order = function, running.operation.input_json, call, self._value_bytes_max, partial(self._beat, call)
-        self._run_task(running, partial(run_in_process, *order), context)
+        body = partial(run_in_process, function, self.order_of(running), self._value_bytes_max, partial(self.hear, call))
+        self._run_task(running, partial(_replied, running, body), context)
+
+    def order_of(self, running: RunningCall) -> CallOrder:
+        """Return what another process needs to run this attempt."""
+        call, operation = cast(Call, running.call), running.operation
+        function, address = operation.payload.function, Address(call.workflow_id, call._incarnation, call.run, call.sequence_number)
+        beat_json = encode_value(call.last_heartbeat, "heartbeat", self._value_bytes_max)
+        return CallOrder(function.__module__, function.name, operation.input_json, address, call.attempt, call.epoch, beat_json)
 
     def _start_side_effect(self, running: RunningCall, work: SideEffectWork, context: contextvars.Context) -> None:
         if inspect.iscoroutinefunction(work.body):
@@ -231,7 +253,7 @@ class FunctionRunner:
             self._loop.call_soon(running.watcher.began)  # after the task's first step
 
     def _run_thread(self, running: RunningCall, body: Callable[[], Any], context: contextvars.Context) -> None:
-        context.run(CURRENT_CALL.set, cast(Call, running.call))
+        context.run(CURRENT_CALL.set, call := cast(Call, running.call))
 
         def done(result: Any, error: BaseException | None) -> None:
             if inspect.iscoroutine(result):  # `lambda: client.send(…)` where send is async
@@ -250,6 +272,7 @@ class FunctionRunner:
                 return None  # it was withdrawn while it waited for a thread
             if running.watcher is not None:
                 self._loop.call_soon_threadsafe(running.watcher.began)
+            call._heard_s = self._loop.time()
             children = children_ended()
             try:
                 return body()
@@ -272,6 +295,8 @@ class FunctionRunner:
             return
         if running.timer is not None:
             running.timer.cancel()
+        if running.pulse is not None:
+            running.pulse.cancel()
         running.begins = None  # its thread is free
         if self.closing:
             self._leave(running)
@@ -342,10 +367,13 @@ class FunctionRunner:
         first_started_ms = execution.first_started_ms.get(operation.sequence_number, running.started_ms)
         elapsed_s = (execution.now_ms() - first_started_ms) / 1000
         seed = f"{execution.incarnation.hex()}/{execution.run}/{operation.sequence_number}"
+        is_own = work.retry.retry_if is work.function.retry.retry_if  # ``ctx.call`` may have been given another policy
+        may_retry = running.reply.may_retry if running.reply is not None and is_own else None
         try:
-            return work.retry.next_delay_s(running.attempt, elapsed_s, error, seed), error
-        except Exception as problem:  # a class in ``no_retry`` may have a metaclass of its own
-            problem.__cause__ = error
+            return work.retry.next_delay_s(running.attempt, elapsed_s, error, seed, may_retry), error
+        except Exception as problem:  # from ``retry_if``, or from the metaclass of a class in ``no_retry``
+            if problem is not error:
+                problem.__cause__ = error
             return None, problem
 
     def _raised(self, running: RunningCall, error: BaseException) -> None:
@@ -373,16 +401,30 @@ class FunctionRunner:
             attempt = Attempt(number, 0, execution.first_started_ms[number], next_at_ms, failure, failed_at_ms)
         self._failed(running, attempt)
 
-    def _expire(self, running: RunningCall, timeout_s: float) -> None:
+    def _check_pulse(self, running: RunningCall, timeout_s: float) -> None:
+        """End an attempt that has been silent for ``timeout_s``. The wait for a thread or for a process to start does not count."""
+        call = cast(Call, running.call)
+        if call._outlet is not None and call._outlet.is_full:  # the store holds the body back
+            call._heard_s = self._loop.time()
+        heard_s = call._heard_s
+        left_s = timeout_s if heard_s is None else heard_s + timeout_s - self._loop.time()
+        if left_s > 0:
+            running.pulse = self._loop.call_later(max(left_s, 0.001), self._check_pulse, running, timeout_s)
+        else:
+            self._expire(running, timeout_s, "sent no heartbeat for")
+
+    def _expire(self, running: RunningCall, timeout_s: float, what: str = "took longer than") -> None:
         execution, operation = running.execution, running.operation
         if execution.calls.get(operation.sequence_number) is not running:
             return
-        error: Exception = FunctionTimeout(f"{operation.name} took longer than {timeout_s:g} s (attempt {running.attempt})")
+        error: Exception = FunctionTimeout(f"{operation.name} {what} {timeout_s:g} s (attempt {running.attempt})")
         if operation.payload.function.once:
             error = OutcomeUnknown(
-                f"{operation.name} took longer than {timeout_s:g} s. It may still happen, or have happened. It is declared "
+                f"{operation.name} {what} {timeout_s:g} s. It may still happen, or have happened. It is declared "
                 "once=True, so it is not run again."
             )
+        if running.timer is not None:
+            running.timer.cancel()
         self._stop(running)
         self._raised(running, error)
 
@@ -401,6 +443,10 @@ class FunctionRunner:
                 running.task.add_done_callback(lambda _: watcher.ended())
             else:
                 watcher.ended()
+        if running.pulse is not None:
+            running.pulse.cancel()
+        if running.call is not None and running.call._outlet is not None:
+            running.call._outlet.close()
         running.call = running.task = None
         if self.observers is not None:
             self.observers.tell("ended", running.observed, error)
@@ -454,14 +500,39 @@ class FunctionRunner:
     def close(self) -> None:
         self.threads.close()
 
-    # --- heartbeats
+    # --- heartbeats and emitted values
 
     def _heartbeat(self, call: Call, details: Any) -> None:
         data = encode_value(details, "heartbeat", self._value_bytes_max)
+        call._heard_s = self._loop.time()
         if events._get_running_loop() is self._loop:
             contextvars.Context().run(self._beat, call, data)  # now: the body may end before the next turn of the loop
         else:
             self._loop.call_soon_threadsafe(self._beat, call, data)
+
+    def _emit(self, call: Call, value: Any) -> Outlet:
+        return self._put(call, encode_value(value, "emit", self._value_bytes_max))
+
+    def _put(self, call: Call, value_json: bytes) -> Outlet:
+        call._heard_s = self._loop.time()
+        if call._outlet is None:
+            with self._making_outlet:  # a body may emit from several threads
+                call._outlet = call._outlet or Outlet(call, self._loop, self._emitted)
+        outlet: Outlet = call._outlet
+        return outlet.put(value_json)
+
+    async def hear(self, call: Call, progress: Progress) -> None:
+        """Handle the progress of a body in another process. Waits while the store is behind."""
+        call._heard_s = self._loop.time()
+        if progress.heartbeat_json is not None:
+            contextvars.Context().run(self._beat, call, progress.heartbeat_json)
+        if progress.emitted_json is not None:
+            await self._put(call, progress.emitted_json)
+
+
+async def _replied(running: RunningCall, body: Callable[[], Awaitable[CallReply]]) -> bytes:
+    running.reply = reply = await body()
+    return reply.result_json()
 
 
 def _is_once(running: RunningCall) -> bool:

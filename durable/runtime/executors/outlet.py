@@ -1,0 +1,101 @@
+"""`Outlet`: carries the values that one attempt emits to the event loop, and holds back a body that is faster than the store."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from asyncio import events
+from collections.abc import Callable, Generator
+from contextvars import Context
+from typing import Any
+
+from durable.errors import Overloaded
+from durable.workflows.call_context import Call
+
+WINDOW_BYTES = 1 << 20
+"""A body waits while more than this has been emitted and is not durable yet."""
+BACKLOG_BYTES_MAX = 256 << 20
+"""A body on the event loop waits only if it awaits. Beyond this backlog, it gets an error instead."""
+OVERHEAD_BYTES = 512
+"""What a value costs in memory until it is durable, besides its JSON."""
+
+
+class Outlet:
+    """``deliver(outlet, value_json)`` is called on the loop for each value, in order, and must lead to a call of `kept`.
+
+    Awaiting the outlet waits until the backlog is within `WINDOW_BYTES`.
+    """
+
+    def __init__(self, call: Call, loop: asyncio.AbstractEventLoop, deliver: Callable[[Outlet, bytes], None]) -> None:
+        self.call = call
+        self.attempt = 0
+        """The attempt that its values are recorded under; 0 before the first."""
+        self.is_fresh = True
+        """Whether the next value is the first since the body began."""
+        self._loop = loop
+        self._deliver = deliver
+        self._backlog = 0
+        """The bytes that were emitted and are not durable yet."""
+        self._closed = False
+        self._shrunk = threading.Condition()
+        self._shrunk_on_loop = asyncio.Event()
+
+    @property
+    def is_full(self) -> bool:
+        return self._backlog > WINDOW_BYTES
+
+    def put(self, value_json: bytes) -> Outlet:
+        """Send a value on its way. In a thread, wait for room first."""
+        on_loop = events._get_running_loop() is self._loop
+        with self._shrunk:
+            if not on_loop:
+                self.wait_blocking(WINDOW_BYTES)
+            if self._closed:
+                return self
+            if self._backlog > BACKLOG_BYTES_MAX:
+                raise Overloaded(
+                    f"{self._backlog >> 20} MB of emitted values are not recorded yet, and this one was not accepted. Write "
+                    "`await current_call().emit(value)`, which waits while the store is behind."
+                )
+            self._backlog += len(value_json) + OVERHEAD_BYTES
+        self._on_loop(self._deliver, self, value_json)
+        return self
+
+    def restart(self) -> None:
+        """The body runs again within the same attempt, as a transaction does after a conflict."""
+        self._on_loop(setattr, self, "is_fresh", True)
+
+    def _on_loop(self, action: Callable[..., None], *args: Any) -> None:
+        if events._get_running_loop() is self._loop:
+            Context().run(action, *args)  # now: the body may end before the next turn of the loop
+        else:
+            self._loop.call_soon_threadsafe(action, *args, context=Context())
+
+    def kept(self, size: int) -> None:
+        """A value of this many bytes is durable, or is no longer wanted."""
+        with self._shrunk:
+            self._backlog -= size + OVERHEAD_BYTES
+            self._shrunk.notify_all()
+        self._shrunk_on_loop.set()
+
+    def close(self) -> None:
+        """The attempt is over: let a waiting body go on, and discard what it emits from now on."""
+        self._closed = True
+        self.kept(0)
+
+    def wait_blocking(self, backlog: int = 0) -> None:
+        """Wait in a thread until at most this many bytes are not durable."""
+        with self._shrunk:
+            self._shrunk.wait_for(lambda: self._closed or self._backlog <= backlog)
+
+    async def wait(self, backlog: int = 0) -> None:
+        """The same for async code."""
+        if events._get_running_loop() is not self._loop:  # a thread has a loop of its own
+            self.wait_blocking(backlog)
+            return
+        while not self._closed and self._backlog > backlog:
+            self._shrunk_on_loop.clear()
+            await self._shrunk_on_loop.wait()
+
+    def __await__(self) -> Generator[Any, None, None]:
+        return self.wait(WINDOW_BYTES).__await__()

@@ -1,0 +1,74 @@
+"""The stream of an execution: the values that its functions emit, in one numbered sequence.
+
+Each value is a row, which goes into the partition's batch like any other write. So it is durable before the result of its call,
+and the next owner continues the numbering. The *head* row holds the last position. Another row for each call holds the last
+attempt that has emitted, by which a repeat is recognised even if a crash has left no other trace of that attempt.
+
+Values are only ever read by position. PostgreSQL can therefore keep them out of a worker's memory: see `durable.postgres.columns`.
+"""
+
+from __future__ import annotations
+
+from durable.client.following import StreamPage
+from durable.journal import keys
+from durable.journal.codec import pack
+from durable.journal.entries import OPEN, Emitted, StatusRow
+from durable.runtime.execution import Execution
+from durable.runtime.executors.outlet import Outlet
+from durable.runtime.state import NodeState
+from durable.runtime.watchers import BYTES_MAX, ROWS_MAX
+from durable.storage.node import NodeStorage
+
+
+class StreamWriter:
+    """Appends to the streams of one node's executions."""
+
+    def __init__(self, engine: NodeState) -> None:
+        self._engine = engine
+        self._heads: dict[Execution, int] = {}
+        """The last position of each stream, for as long as its row is not durable."""
+
+    def append(self, execution: Execution, outlet: Outlet, value_json: bytes) -> None:
+        call, batch = outlet.call, self._engine.batch(execution)
+        head = keys.stream_head(execution.workflow_id, execution.incarnation)
+        batch.cut()
+        is_restart = False
+        if outlet.is_fresh:
+            key, run = head + keys.number(call.sequence_number), keys.number(call.run)
+            stored = self._engine.storage.get(key) or b""  # an attempt begins only when the rows of the one before are durable
+            last = outlet.attempt or (int.from_bytes(stored[len(run) :], "big") if stored.startswith(run) else 0)
+            outlet.attempt, outlet.is_fresh, is_restart = max(call.attempt, last + 1), False, last > 0
+            batch.writes.append((key, run + keys.number(outlet.attempt)))
+        position = self._heads[execution] = (self._heads.get(execution) or self._engine.storage.number_at(head) or 0) + 1
+        name = execution.calls[call.sequence_number].operation.name
+        row = Emitted(value_json, name, call.run, call.sequence_number, outlet.attempt, is_restart)
+        batch.writes += (keys.stream_value(head, position), pack(row)), (head, keys.number(position, 8))
+        batch.effects.append((self._kept, execution, position, outlet, len(value_json)))
+
+    def _kept(self, execution: Execution, position: int, outlet: Outlet, size: int) -> None:
+        if self._heads.get(execution) == position:
+            del self._heads[execution]
+        outlet.kept(size)
+
+    def drop_partition(self, partition: int) -> None:
+        self._heads = {execution: last for execution, last in self._heads.items() if execution.partition != partition}
+
+
+def wanted(after: int, last: int) -> range:
+    """Return the positions that a page may hold. A negative ``after`` counts back from ``last``, the end of the stream."""
+    after = max(0, last + after) if after < 0 else after
+    return range(after + 1, min(last, after + ROWS_MAX) + 1)
+
+
+def page(storage: NodeStorage, workflow_id: str, row: StatusRow, after: int) -> StreamPage | None:
+    """Return the values after a position, or None if there are none yet and more may come."""
+    head = keys.stream_head(workflow_id, row.incarnation)
+    last, size = storage.number_at(head) or 0, 0
+    positions, values = wanted(after, last), list[Emitted]()
+    for position in positions:
+        if size >= BYTES_MAX or (value := storage.emitted(head, position)) is None:
+            break
+        values.append(value)
+        size += len(value.value_json)
+    is_last = row.status not in OPEN and positions.start + len(values) > last
+    return StreamPage(row.incarnation, positions.start, values, is_last) if values or is_last else None

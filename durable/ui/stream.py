@@ -1,0 +1,38 @@
+"""The end of an execution's stream: the values of each attempt together, and strings joined, as a model's tokens are read."""
+
+from __future__ import annotations
+
+from itertools import groupby
+
+import msgspec
+from markupsafe import Markup
+
+from durable.client.following import StreamPage
+from durable.journal.entries import Emitted
+from durable.ui.formatting import VALUE_CHARACTERS_MAX, brief
+from durable.ui.markup import el, join
+
+VALUES_MAX = 500
+"""The page shows this many values, the latest ones."""
+
+
+def stream_section(page: StreamPage | None) -> Markup | None:
+    if page is None or not page.values:
+        return None
+    by_attempt: dict[tuple[int, int, int], list[Emitted]] = {}
+    for each in page.values:
+        by_attempt.setdefault((each.run, each.sequence_number, each.attempt), []).append(each)
+    latest = {(run, number): attempt for run, number, attempt in by_attempt}
+    parts = []
+    for (run, number, attempt), values in by_attempt.items():
+        is_replaced = attempt != latest[run, number]
+        about = f" · step {number}" + f" · attempt {attempt:,}" * (attempt > 1 or is_replaced) + " · interrupted" * is_replaced
+        parts.append(join(el("h3", brief(values[0].name, 60), el("small", about)), el("pre", _text(values), tabindex=0)))
+    span = el("small", f" values {page.first:,} to {page.first + len(page.values) - 1:,}")
+    return el("section.stream", el("h2", "Stream", span), *parts, id="stream")
+
+
+def _text(values: list[Emitted]) -> str:
+    runs = groupby((each.value_json for each in values), key=lambda value_json: value_json.startswith(b'"'))
+    text = "\n".join("".join(map(msgspec.json.decode, run)) if is_text else b"\n".join(run).decode() for is_text, run in runs)
+    return text if len(text) <= VALUE_CHARACTERS_MAX else f"…{text[-VALUE_CHARACTERS_MAX:]}"

@@ -1,0 +1,55 @@
+"""What passes between an execution and a body that runs in another process: an order goes out, and a reply comes back."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Self
+
+import msgspec
+
+from durable.errors import FunctionFailed
+from durable.journal import failures
+from durable.journal.entries import Address, Failure
+from durable.journal.retry import RetryPolicy, class_name
+
+
+class CallOrder(msgspec.Struct, frozen=True, array_like=True):
+    """One attempt to run. The function is found by its module and name."""
+
+    module: str
+    name: str
+    arguments_json: bytes
+    address: Address
+    attempt: int
+    epoch: int
+    last_heartbeat_json: bytes
+
+
+class CallReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
+    """How an attempt has ended."""
+
+    output_json: bytes | None = None
+    error: Failure | None = None
+    error_types: tuple[str, ...] = ()
+    """The names of the exception's class and its bases, for `RetryPolicy.no_retry`."""
+    may_retry: bool | None = None
+    """The answer of the function's `RetryPolicy.retry_if`, or None if it gave none. It is asked where the body ran, because a part
+    of the exception may not survive the journey."""
+
+    @classmethod
+    def raised(cls, error: BaseException, policy: RetryPolicy) -> Self:
+        may_retry = None
+        if policy.retry_if is not None:
+            with suppress(Exception):  # the receiver then asks it again, and reports the problem
+                may_retry = bool(policy.retry_if(error))
+        names = getattr(error, "error_types", ()) if isinstance(error, FunctionFailed) else ()
+        return cls(None, failures.record(error), (*names, *map(class_name, type(error).__mro__)), may_retry)
+
+    def result_json(self) -> bytes:
+        """Return the result, or raise the error."""
+        if self.error is None:
+            return self.output_json or b"null"
+        error = failures.told(self.error)
+        if isinstance(error, FunctionFailed):  # its `RetryPolicy` needs the original classes
+            vars(error)["error_types"] = self.error_types  # without running its class's `__setattr__`
+        raise error
