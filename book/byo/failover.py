@@ -46,7 +46,7 @@ class Cluster(Replicated):
     def __init__(self, program: Program, kind: str, moment: int) -> None:
         super().__init__(program, (), moment)
         self.kind, self.moment = kind, moment  # what happens to the first owner, and after which of its events
-        self.holders: list[str] = []  # the nodes that have a copy, in the ring's order
+        self.holders: list[str] = []  # the nodes that have a replica, in the ring's order
         self.leading: set[str] = set()  # the nodes that take themselves for the first living holder
         self.heir = ""  # the last node to begin a takeover, or to finish one
         self.last_news = 0  # the tick at which the heir was last told to take over, or got something done

@@ -18,7 +18,7 @@ FIRST = Fault("take", "a", 0)
 
 
 class Replicated(Network):
-    """Nodes that keep copies of one log, and the rules for that log."""
+    """Nodes that keep replicas of one log, and the rules for that log."""
 
     def __init__(self, program: Program, faults: Iterable[Fault], seed: int) -> None:
         super().__init__(program, faults, seed)
@@ -118,7 +118,7 @@ def dead_owner_plots() -> Iterator[Plot]:
         yield Plot(handover(heir, dice.randrange(15, 55)), [*faults, random_fault(dice, "restart", other, 0)])
     # The dice do not find these. First, an old packet is the last that a follower hears from its owner.
     yield Plot(handover("c", 25), [Fault("cut", "ac", 4, 25), Fault("late", "ab", 5, 24), Fault("cut", "ab", 22, 25)])
-    # The owner's own disk is the only copy within reach.
+    # The owner's own disk is the only replica within reach.
     plan = [FIRST, Fault("restart", "a", 25), Fault("take", "c", 25)]
     yield Plot(plan, [Fault("cut", "ac", 4, 25), Fault("alone", "b", 25, FOR_EVER)])
 

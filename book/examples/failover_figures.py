@@ -82,7 +82,7 @@ def recorded(happen: Callable[[Replicas], Iterator[str]], shows: Callable[[Said 
 
 
 def only(*kinds: type) -> Callable[[Said | Told], bool]:
-    """Select these kinds of message and effect, unless they concern the roster's own log."""
+    """Select these kinds of message and effect, unless they concern the voter set's own log."""
 
     def shows(seen: Said | Told) -> bool:
         what = seen.message if isinstance(seen, Said) else seen.effect

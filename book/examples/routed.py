@@ -27,10 +27,10 @@ async def main() -> None:
         for order in ORDERS:
             await cluster.submit(process_order, order, workflow_id=order)
         for number, order in enumerate(ORDERS):
-            door = cluster.nodes[number % 3]
-            async with await cluster.client(door) as client:
+            contact = cluster.nodes[number % 3]
+            async with await cluster.client(contact) as client:
                 handle = client.handle(order)
-                await handle.send("approval", f"the clerk at {door}")
+                await handle.send("approval", f"the clerk at {contact}")
                 owner = (await handle.metadata()).owner
                 places = ", ".join(ring.get_nodes(order, count=3))
                 print(f"{order}: partition {partition_of(order)}, the ring says {places}")

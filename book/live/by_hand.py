@@ -1,4 +1,4 @@
-"""Figure 7: the reader is the network between three copies of a journal, and tries to have two entries committed in one place."""
+"""Figure 7: the reader is the network between three replicas of a journal, and tries to have two entries committed in one place."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from itertools import groupby
 
 from bookstitch.markup import Markup, tag
 from bookstitch.stage import Button, Figure, Goal
-from three_copies import ALONE, RING, Commit, Copies, Copying, Core
+from three_replicas import ALONE, RING, Commit, Copying, Core, ThreeReplicas
 
-SCHEMES: dict[str, tuple[Callable[[int], Copies], str]] = {
+SCHEMES: dict[str, tuple[Callable[[int], ThreeReplicas], str]] = {
     "Copy to all": (Copying, "An entry is committed once all live nodes have it."),
     "Two of three": (lambda seed: Copying(seed, majority=True), "Now an entry is committed once two of the three have it."),
     "The real core": (Core, "This is the code that runs in production."),
@@ -27,7 +27,7 @@ class ByHand(Figure):
 
     def _begin(self, scheme: str) -> None:
         make, words = SCHEMES[scheme]
-        self.scheme, self.copies = scheme, make(self.seed)
+        self.scheme, self.replicas = scheme, make(self.seed)
         self.entries = ""  # that have been written
         self.sides: set[bool] = set()  # of the cut, on which something has been written
         self.line = f"{words} {ALONE} owns the journal, and you are the network."
@@ -41,52 +41,52 @@ class ByHand(Figure):
         if what == "n":
             self._begin(self._next())
             return
-        owners, commits, kept = self.copies.owners(), list(self.copies.commits), self._kept()
+        owners, commits, kept = self.replicas.owners(), list(self.replicas.commits), self._kept()
         words = self._done(what)
-        news = [commit for commit in self.copies.commits if commit not in commits]
+        news = [commit for commit in self.replicas.commits if commit not in commits]
         self.line = self._news(owners, news, sorted(kept - self._kept())) or words
         self._look()
 
     def _done(self, what: str) -> str:
         """Do it, and say so."""
-        copies = self.copies
+        replicas = self.replicas
         match what:
             case "w":
                 return self._write(ALONE)
             case "o":
                 return self._write(self._other())
             case "c":
-                copies.toggle_cut()
-                return f"{ALONE} is cut off from the other two." if copies.is_cut else "The network is whole again."
+                replicas.toggle_cut()
+                return f"{ALONE} is cut off from the other two." if replicas.is_cut else "The network is whole again."
             case "a":
                 for _ in range(DELIVERIES_MAX):
-                    if not copies.wire():
-                        copies.wait()
-                    if not copies.wire() or self._twice():
+                    if not replicas.wire():
+                        replicas.wait()
+                    if not replicas.wire() or self._twice():
                         break
-                    copies.deliver()
+                    replicas.deliver()
                 return "Everything has arrived, and nobody has more to say."
-        letter = copies.wire()[0]
+        letter = replicas.wire()[0]
         if what == "d":
-            copies.deliver()
+            replicas.deliver()
             return f"{letter.target} has got “{letter.words}” from {letter.source}."
-        copies.lose()
+        replicas.lose()
         return f"Lost: “{letter.words}”, from {letter.source} to {letter.target}."
 
     def _write(self, name: str) -> str:
         entry = ENTRIES[len(self.entries)]
         self.entries += entry
-        self.copies.write(name, entry)
-        if self.copies.is_cut:
+        self.replicas.write(name, entry)
+        if self.replicas.is_cut:
             self.sides.add(name == ALONE)
-        return f"{name} writes {entry}. It is committed once enough copies have it."
+        return f"{name} writes {entry}. It is committed once enough replicas have it."
 
     def _look(self) -> None:
         """Notice what has been reached."""
-        copies = self.copies
-        if isinstance(copies, Core):
-            alike = len({tuple(copies.journal(name)) for name in RING}) == 1 == len(copies.owners())
-            reached = alike and len(self.sides) == 2 and not copies.is_cut
+        replicas = self.replicas
+        if isinstance(replicas, Core):
+            alike = len({tuple(replicas.journal(name)) for name in RING}) == 1 == len(replicas.owners())
+            reached = alike and len(self.sides) == 2 and not replicas.is_cut
         else:
             reached = bool(self._twice())
         if reached:
@@ -96,7 +96,7 @@ class ByHand(Figure):
 
     def _twice(self) -> list[Commit]:
         """Commits of one place that differ: the first two."""
-        for _, same in groupby(sorted(self.copies.commits), key=lambda commit: commit.place):
+        for _, same in groupby(sorted(self.replicas.commits), key=lambda commit: commit.place):
             first, *others = same
             if found := [other for other in others if other.entry != first.entry]:
                 return [first, found[0]]
@@ -104,7 +104,7 @@ class ByHand(Figure):
 
     def _other(self) -> str:
         """Who writes on the other side."""
-        return next((name for name in self.copies.owners() if name != ALONE), RING[1])
+        return next((name for name in self.replicas.owners() if name != ALONE), RING[1])
 
     def _next(self) -> str:
         names = list(SCHEMES)
@@ -112,7 +112,7 @@ class ByHand(Figure):
 
     def _kept(self) -> set[str]:
         """The entries that are in a journal."""
-        return {entry for name in RING for entry in self.copies.journal(name)}
+        return {entry for name in RING for entry in self.replicas.journal(name)}
 
     def _news(self, owners: list[str], commits: list[Commit], gone: list[str]) -> str:
         """Say what matters most: ``owners`` are those of before, the commits are new, and what is ``gone`` is in no journal now."""
@@ -120,10 +120,10 @@ class ByHand(Figure):
             one, two = twice
             return f"Entry {one.place} is committed twice: as {one.entry} by {one.node}, and as {two.entry} by {two.node}."
         if gone:
-            lost = [entry for entry in gone if any(commit.entry == entry for commit in self.copies.commits)]
+            lost = [entry for entry in gone if any(commit.entry == entry for commit in self.replicas.commits)]
             why = "That was committed!" if lost else "That was never committed, so nobody was told of it."
             return f"No journal has {' or '.join(lost or gone)} any more. {why}"
-        now = self.copies.owners()
+        now = self.replicas.owners()
         said = [f"{commit.node} commits {commit.entry} as entry {commit.place}." for commit in commits]
         for name in now:
             if name not in owners:
@@ -140,9 +140,9 @@ class ByHand(Figure):
         return True
 
     def buttons(self) -> list[Button]:
-        copies, cut, other, going = self.copies, self.copies.is_cut, self._other(), not self._twice()
-        owners, room, sent = copies.owners(), going and len(self.entries) < len(ENTRIES), going and bool(copies.wire())
-        waits = isinstance(copies, Core) and going and not sent
+        replicas, cut, other, going = self.replicas, self.replicas.is_cut, self._other(), not self._twice()
+        owners, room, sent = replicas.owners(), going and len(self.entries) < len(ENTRIES), going and bool(replicas.wire())
+        waits = isinstance(replicas, Core) and going and not sent
         return [
             Button("w", f"Write at {ALONE}", key="w", enabled=room and ALONE in owners),
             Button("o", f"Write at {other}", key="o", enabled=room and other in owners),
@@ -164,9 +164,9 @@ class ByHand(Figure):
             ),
             Goal(
                 "majority",
-                "Do it again where two of three copies must have each entry.",
+                "Do it again where two of three replicas must have each entry.",
                 majority in self.reached,
-                "Both entries had two copies. The copy in both majorities had forgotten whom it followed.",
+                "Both entries had two replicas. The replica in both majorities had forgotten whom it followed.",
             ),
             Goal(
                 "core",
@@ -180,7 +180,7 @@ class ByHand(Figure):
 
     def picture(self) -> str:
         schemes = [tag("span", name, class_="hand-scheme" + " hand-now" * (name == self.scheme)) for name in SCHEMES]
-        cut = tag("div", tag("span", "cut"), class_="hand-cut" + " hand-whole" * (not self.copies.is_cut))
+        cut = tag("div", tag("span", "cut"), class_="hand-cut" + " hand-whole" * (not self.replicas.is_cut))
         alone, *others = (self._node(name) for name in RING)
         return tag(
             "div",
@@ -191,19 +191,19 @@ class ByHand(Figure):
         )
 
     def _node(self, name: str) -> Markup:
-        copies = self.copies
-        safe, twice = {commit[:2] for commit in copies.commits}, {commit[:2] for commit in self._twice()}
+        replicas = self.replicas
+        safe, twice = {commit[:2] for commit in replicas.commits}, {commit[:2] for commit in self._twice()}
         cells = []
-        for place, entry in enumerate(copies.journal(name), 1):
+        for place, entry in enumerate(replicas.journal(name), 1):
             look = " hand-twice" if (place, entry) in twice else " hand-safe" if (place, entry) in safe else ""
             cells.append(tag("span", entry, class_=f"hand-entry{look}"))
-        owns = name in copies.owners()
-        words = ", ".join(filter(None, ["owner" if owns else "copy", copies.note(name)]))
+        owns = name in replicas.owners()
+        words = ", ".join(filter(None, ["owner" if owns else "replica", replicas.note(name)]))
         head = tag("div", tag("b", name), tag("small", words), class_="hand-name")
         return tag("div", head, tag("div", *cells, class_="hand-journal"), class_="hand-node" + " hand-owner" * owns)
 
     def _wire(self) -> Markup:
-        letters = self.copies.wire()
+        letters = self.replicas.wire()
         rows = [
             tag("li", f"{letter.source} → {letter.target} ", tag("b", letter.words), class_="hand-next" if not place else None)
             for place, letter in enumerate(letters[:LETTERS_SHOWN])
@@ -214,7 +214,7 @@ class ByHand(Figure):
 
     def _commits(self) -> Markup:
         rows = []
-        for place, same in groupby(sorted(self.copies.commits), key=lambda commit: commit.place):
+        for place, same in groupby(sorted(self.replicas.commits), key=lambda commit: commit.place):
             entries = sorted({commit.entry for commit in same})
             look = "hand-twice" if len(entries) > 1 else "hand-safe"
             rows.append(tag("span", f"{place}: {' and '.join(entries)}", class_=f"hand-entry {look}"))

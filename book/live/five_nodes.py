@@ -100,10 +100,10 @@ class FiveNodes(Figure):
         return [order for order, is_done in self.cluster.orders.items() if not is_done]
 
     def lacks_majority(self, order: str) -> bool:
-        """Whether too few copies can speak to each other."""
+        """Whether too few replicas can speak to each other."""
         if sum(bool(self.cluster.state(name)) for name in NAMES) < 2:
             return False
-        holders = list(self.cluster.copies(order))
+        holders = list(self.cluster.replicas(order))
         return 2 * sum(not self.cluster.state(name) for name in holders) <= len(holders)
 
     def stands_still(self, order: str) -> bool:
@@ -123,7 +123,7 @@ class FiveNodes(Figure):
                 "failover",
                 "Kill the node that runs an order, and see who finishes it.",
                 bool(moved),
-                "Another node had a copy of the journal, and carried on from there.",
+                "Another node had a replica of the journal, and carried on from there.",
             ),
             Goal(
                 "twice",
@@ -139,7 +139,7 @@ class FiveNodes(Figure):
             ),
             Goal(
                 "majority",
-                "Take two of the three copies of an unfinished order away.",
+                "Take two of the three replicas of an unfinished order away.",
                 self.had_no_majority,
                 "It waits, because nobody may decide alone. Nothing is lost: bring one of the two back.",
             ),
@@ -159,10 +159,10 @@ class FiveNodes(Figure):
             return self._told_done()
         owners = cluster.owners(order)
         if self.stands_still(order):
-            which = "Two of the three" if any(not cluster.state(name) for name in cluster.copies(order)) else "All three"
-            return f"{which} copies of {order} are out of reach. It waits, because nobody may decide alone."
+            which = "Two of the three" if any(not cluster.state(name) for name in cluster.replicas(order)) else "All three"
+            return f"{which} replicas of {order} are out of reach. It waits, because nobody may decide alone."
         if not owners:
-            rule = "After three seconds of silence the others give up on an owner, and the next node with a copy takes over."
+            rule = "After three seconds of silence the others give up on an owner, and the next node with a replica takes over."
             return f"Nobody runs {order}. {rule}"
         (epoch, owner), *others = owners
         if others:
@@ -175,7 +175,7 @@ class FiveNodes(Figure):
             case "cut off":
                 return f"{owner} is cut off. It still takes {order} for its own, and can commit nothing."
         if self.lacks_majority(order):
-            return f"{owner} reaches no other copy of {order}, and can commit nothing."
+            return f"{owner} reaches no other replica of {order}, and can commit nothing."
         return self._told_work(owner, epoch) + self._told_bystanders(owner)
 
     def _told_done(self) -> str:
@@ -201,9 +201,9 @@ class FiveNodes(Figure):
     def _told_bystanders(self, owner: str) -> str:
         """What the order has to do with nodes that are not well."""
         away = [name for name in NAMES if name != owner and self.cluster.state(name)]
-        if any(name in self.cluster.copies(self.order) for name in away):
-            return " Two of the three copies are enough."
-        return f" There is no copy on {' and '.join(away)}." if away else ""
+        if any(name in self.cluster.replicas(self.order) for name in away):
+            return " Two of the three replicas are enough."
+        return f" There is no replica on {' and '.join(away)}." if away else ""
 
     def picture(self) -> Markup:
         return self.drawing.made(self.order, self.chosen)

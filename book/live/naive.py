@@ -9,8 +9,8 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
-COPIES = 3
-MAJORITY = COPIES // 2 + 1
+REPLICAS = 3
+MAJORITY = REPLICAS // 2 + 1
 
 Epoch = tuple[int, str]
 NONE: Epoch = (0, "")
@@ -24,7 +24,7 @@ class CommittedTwice(Exception):
 class Node:
     journal: list[str] = field(default_factory=list)
     owns: bool = False
-    copies: list[str] = field(default_factory=list)
+    replicas: list[str] = field(default_factory=list)
     acks: dict[str, int] = field(default_factory=dict)
     # With epochs: the highest that it has promised to follow, whose log its journal is, and who has promised to follow it.
     promised: Epoch = NONE
@@ -57,14 +57,14 @@ class Run:
         """The first live node is the owner, and copies to the next ones."""
         for name, node in self.nodes.items():
             living = self.live(name)
-            owns, was_copied_to = name == living[0], node.copies
-            node.copies = living[:COPIES]
+            owns, was_copied_to = name == living[0], node.replicas
+            node.replicas = living[:REPLICAS]
             if owns and not node.owns:
                 source = max(living, key=self.length) if self.longest else self.random.choice(living)
                 node.journal, node.acks = list(self.nodes[source].journal), {}
                 self.seen.append(("owns", name, source, *node.journal))
             node.owns = owns
-            if owns and node.copies != was_copied_to:
+            if owns and node.replicas != was_copied_to:
                 self.copy(name)
 
     def length(self, name: str) -> int:
@@ -73,14 +73,14 @@ class Run:
     def copy(self, name: str) -> None:
         node = self.nodes[name]
         node.acks[name] = len(node.journal)
-        self.wire += [Said(name, other, "copy", list(node.journal), node.epoch) for other in node.copies if other != name]
+        self.wire += [Said(name, other, "copy", list(node.journal), node.epoch) for other in node.replicas if other != name]
         self.count(name)
 
     def count(self, name: str) -> None:
-        """Commit the entries that enough copies have, and check the law."""
+        """Commit the entries that enough replicas have, and check the invariant."""
         node = self.nodes[name]
-        need = MAJORITY if self.majority else len(node.copies)
-        have = sorted((node.acks.get(copy, 0) for copy in node.copies), reverse=True)
+        need = MAJORITY if self.majority else len(node.replicas)
+        have = sorted((node.acks.get(replica, 0) for replica in node.replicas), reverse=True)
         for place in range(have[need - 1] if len(have) >= need else 0):
             if place == len(self.committed):
                 self.committed.append(node.journal[place])
@@ -123,9 +123,9 @@ class Fenced(Run):
     """With epochs. A candidate first collects promises from two of the same three, which then refuse older epochs."""
 
     def __init__(self, seed: int) -> None:
-        super().__init__(seed, nodes=COPIES, majority=True)
+        super().__init__(seed, nodes=REPLICAS, majority=True)
         for node in self.nodes.values():
-            node.copies = list(self.nodes)
+            node.replicas = list(self.nodes)
 
     def look(self) -> None:
         """The first live node asks for promises, or copies if it is already the owner."""
@@ -142,7 +142,7 @@ class Fenced(Run):
         node = self.nodes[name]
         node.promised = node.promised[0] + 1, name
         node.promises = {name: (node.epoch, node.journal)}
-        self.wire += [Said(name, other, "prepare", [], node.promised) for other in node.copies if other != name]
+        self.wire += [Said(name, other, "prepare", [], node.promised) for other in node.replicas if other != name]
 
     def accepts(self, node: Node, epoch: Epoch) -> bool:
         """Nothing of an epoch below the promised one."""
@@ -194,9 +194,9 @@ def play(make: Callable[[int], Run], seed: int, steps: int = 200) -> tuple[Run, 
 
 
 SCHEMES: dict[str, Callable[[int], Run]] = {
-    "any journal; all live copies": Run,
-    "the longest; all live copies": partial(Run, longest=True),
-    "the longest; two of three copies": partial(Run, longest=True, majority=True),
+    "any journal; all live replicas": Run,
+    "the longest; all live replicas": partial(Run, longest=True),
+    "the longest; two of three replicas": partial(Run, longest=True, majority=True),
     "the longest; two of the same three": partial(Run, longest=True, majority=True, nodes=3),
     "epochs; two of the same three": Fenced,
 }

@@ -73,7 +73,7 @@ class Report(msgspec.Struct, frozen=True):
     """The version of the newest voter set that it knows."""
     owned: Sequence[Progress] = ()
     adrift: Sequence[int] = ()
-    """The partitions whose copies on this node are not kept up to date."""
+    """The partitions whose replicas on this node are not kept up to date."""
     no_majority: Sequence[int] = ()
     """The partitions for which it hears no majority of the replica set."""
     contacts: Mapping[NodeId, Contact] = {}
@@ -118,7 +118,7 @@ class NodeView(Displayed, msgspec.Struct, frozen=True):
 
     @property
     def voters(self) -> list[NodeId]:
-        """The names in the roster."""
+        """The names in the voter set."""
         return sorted(node for node, role in self.roles.items() if role not in (Role.LEARNER, Role.MEMBER))
 
     @property

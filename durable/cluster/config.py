@@ -18,7 +18,7 @@ CLUSTER_INSECURE        1: ``insecure``
 **Closed by default.** Anyone who can send a node a packet can take its cluster apart. So a node without a key listens only on the
 loopback address: `check_secured` refuses any other. ``insecure`` overrides that, at the price of a warning every minute.
 
-**Limits.** ``replicas``, ``partitions`` and ``virtual_nodes_per_node`` are fixed at a cluster's birth: a node with other
+**Limits.** ``replicas``, ``partitions`` and ``virtual_nodes_per_node`` are fixed when a cluster is founded: a node with other
 values is refused, and told which.
 """
 
@@ -88,15 +88,15 @@ class ClusterConfig:
     dead_timeout: float = 30.0
     """How long a dead member stays in the list. It stays a voter of the journal for longer."""
     virtual_nodes_per_node: int = 150
-    """Positions of a node on the ring. More spread the load better. Fixed at the cluster's birth."""
+    """Positions of a node on the ring. More spread the load better. Fixed when the cluster is founded."""
     rpc_timeout: float = 30.0
     """How long a caller waits for the cluster's answer, including all retries."""
     replicas: int = 3
-    """Copies of each partition's journal; a majority of them decides. Fixed at the cluster's birth."""
+    """How many replicas each partition has. A majority of them decides. Fixed when the cluster is founded."""
     partitions: int = PARTITIONS
-    """Slices of the hash space, each with one journal and one owner. Fixed at the cluster's birth."""
+    """Slices of the hash space, each with one journal and one owner. Fixed when the cluster is founded."""
     witness: bool = False
-    """Whether the node only votes and keeps copies, and runs nothing. It gives two working nodes their third vote."""
+    """Whether the node only votes and keeps replicas, and runs nothing. It gives two working nodes their third vote."""
 
     def __post_init__(self) -> None:
         put = object.__setattr__

@@ -4,13 +4,13 @@
 No majority has to agree, so there is an answer even when the cluster can do nothing else. `seen_by` is the part that one node can
 tell alone; the node's log is made of it.
 
-===========  =====================================================================================================
+===========  ===========================================================================================
 status       means
-===========  =====================================================================================================
-healthy      every partition has an owner, all of its copies keep up, and no node has a problem
+===========  ===========================================================================================
+healthy      every partition has an owner, all of its replicas keep up, and no node has a problem
 degraded     every partition accepts work, but something is wrong, and the next failure may be an outage
 unavailable  some partitions accept no work, or their owners didn't answer
-===========  =====================================================================================================
+===========  ===========================================================================================
 
 **Limits.** It is one look at one moment, from one machine. A node that this machine can't reach counts as missing.
 """
@@ -75,11 +75,11 @@ class Health(Displayed, msgspec.Struct, frozen=True):
     unowned: Sequence[int] = ()
     """The partitions without an owner that reaches a majority."""
     under_replicated: Sequence[int] = ()
-    """The partitions that have an owner, and fewer whole copies than wanted. A copy that lags is not whole."""
+    """The partitions that have an owner, and fewer whole replicas than wanted. A replica that lags is not whole."""
     lagging: Sequence[int] = ()
-    """The partitions with a copy whose node is alive and doesn't keep up."""
+    """The partitions with a replica whose node is alive and doesn't keep up."""
     lag_s: Mapping[NodeId, float] = {}
-    """For each node with such copies, the seconds since the worst of them last kept up."""
+    """For each node with such replicas, the seconds since the worst of them last kept up."""
 
     @property
     def ok(self) -> bool:
@@ -148,7 +148,7 @@ def _nobody(found: Survey, unowned: Sequence[int] = ()) -> Health:
 
 
 def _owned(views: Sequence[NodeView]) -> dict[int, Progress]:
-    """Return what the newest owner of each partition says, if it reaches a majority. An owner's hung disk is not a whole copy."""
+    """Return what the newest owner of each partition says, if it reaches a majority. A replica on a hung disk is not whole."""
     reports = [view.report for view in views if view.report]
     claims = [replace(one, whole=one.whole - 1) if report.hung_s else one for report in reports for one in report.owned]
     return {one.partition: one for one in sorted(claims, key=lambda one: one.epoch) if one.has_majority}
@@ -197,7 +197,7 @@ def _notes(views: Sequence[NodeView], newest: NodeView) -> Iterator[str]:
 
 
 def readiness(found: Survey) -> Health:
-    """Judge only the node that answered: it is healthy if it waits for nothing, and all of its copies are whole."""
+    """Judge only the node that answered: it is healthy if it waits for nothing, and all of its replicas are whole."""
     if not found.views:
         return _nobody(found)
     view = found.views[0]

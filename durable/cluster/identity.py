@@ -1,18 +1,18 @@
 """Checks which node a store belongs to, before its node contacts any other.
 
 **Why it exists.** The other nodes know a node by its name together with its disk. If the folder of ``node-a`` is started as
-``node-b``, its votes are lost, and its copies belong to no node. That happens easily: a host is renamed, a container gets a new
+``node-b``, its votes are lost, and its replicas belong to no node. That happens easily: a host is renamed, a container gets a new
 host name on its old volume, two volumes are swapped.
 
-=========================================  ==========================================================================
+=========================================  ===================================================================================
 the store                                  may be started
-=========================================  ==========================================================================
+=========================================  ===================================================================================
 holds nothing of a cluster                 under any name: `durable.open` made it, or its node has not joined yet
 belongs to a node, and has its name        under that name only
-belongs to a node, lacks its name (0.1.0)  under the name by which the newest roster, or a copy, knows the disk; if none
+belongs to a node, lacks its name (0.1.0)  under the name by which the newest voter set, or a replica, knows the disk; if none
                                            does, under any name
 belonged to a node that has left           under any name: other nodes hold all that it held
-=========================================  ==========================================================================
+=========================================  ===================================================================================
 
 **Limits.** A folder that was copied has the same name and the same disk id as the original. Only its peers can tell whether it is
 out of date.
@@ -92,10 +92,10 @@ def release(store: Store) -> None:
 
 
 def names_of(disks: Collection[bytes | None], core: Replication) -> list[NodeId]:
-    """Return the names under which the newest roster knows these disks; if it knows none, those in the newest copy that does."""
+    """Return the names of these disks in the newest voter set, or else in the newest replica that knows any of them."""
     voter_sets = [core.voter_set.voters] if core.voter_set is not None else []
-    copies = sorted((copy for copy in core.replicas.values() if copy.ready), key=lambda copy: -copy.generation)
-    for members in [*voter_sets, *(copy.members for copy in copies)]:
+    replicas = sorted((replica for replica in core.replicas.values() if replica.ready), key=lambda replica: -replica.generation)
+    for members in [*voter_sets, *(replica.members for replica in replicas)]:
         if names := [node for node, disk in members.items() if disk in disks]:
             return names
     return []

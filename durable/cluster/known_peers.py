@@ -6,15 +6,15 @@ have all left would wait for ever, or the cluster would come back as two halves 
 **How it works.** One row in the node's store holds the address of each member, and is rewritten when one changes. The node asks
 these addresses as well as its seeds.
 
-============================================  ==============================================
-a name that was heard of                      its address is
-============================================  ==============================================
-a member, alive, suspected, or found dead     kept, the newest
-stopped, and still on the roster              kept
-left for good                                 forgotten
-no longer a member, on the roster             kept: it is expected back
-neither                                       forgotten
-============================================  ==============================================
+=========================================  =========================
+a name that was heard of                   its address is
+=========================================  =========================
+a member, alive, suspected, or found dead  kept, the newest
+stopped, and still in the voter set        kept
+left for good                              forgotten
+no longer a member, in the voter set       kept: it is expected back
+neither                                    forgotten
+=========================================  =========================
 
 **Limits.** `REMEMBERED_MAX` addresses, those of voters first.
 """
@@ -52,7 +52,7 @@ class Remembered:
         return list(dict.fromkeys((*seeds, *self._at.values())))[: max(len(seeds), SEEDS_MAX)]
 
     def update(self, members: Iterable[Member], voters: Collection[NodeId]) -> None:
-        """Take note of new members or a new roster. ``voters`` is empty if no roster is known."""
+        """Take note of new members or a new voter set. ``voters`` is empty if no voter set is known."""
         at = {node: address for node, address in self._at.items() if node in voters or not voters}
         for member in members:
             if member.status is MemberStatus.LEFT and member.node_id not in voters:

@@ -4,14 +4,14 @@
 `Engine`, the same as on a single node, runs exactly those, and waits for the log. The `RemoteDesk` answers requests about any
 execution: locally if this node owns it, otherwise through its owner.
 
-==================  ==================================================================================================
-what happens        what follows
-==================  ==================================================================================================
-a partition won     the engine adopts it: replays what was unfinished, arms its timers, carries its envelopes
-a partition lost    the engine drops it at once, and discards late results of its functions
-a roster decided    its voters that seem alive are put on the ring
-an envelope leaves  it goes to the owner of its receiver's partition, until somebody has it durably
-==================  ==================================================================================================
+===================  =========================================================================================
+what happens         what follows
+===================  =========================================================================================
+a partition won      the engine adopts it: replays what was unfinished, arms its timers, carries its envelopes
+a partition lost     the engine drops it at once, and discards late results of its functions
+a voter set decided  its voters that seem alive are put on the ring
+an envelope leaves   it goes to the owner of its receiver's partition, until somebody has it durably
+===================  =========================================================================================
 
 **Limits.** There are always 256 partitions, because a store's keys are laid out for that number. ``value_bytes_max`` is bounded by
 what a link can carry.
@@ -93,7 +93,7 @@ class Host:
     """
 
     ran_alone: bool
-    """Whether the store was used without a cluster. Such a node ignores other clusters, whose copies would overwrite its rows."""
+    """Whether the store was used without a cluster. Such a node ignores other clusters, whose replicas would overwrite its rows."""
     owned_now: dict[int, int]
     """The partitions that the engine runs, each with the counter of its epoch."""
     streams: list[EventStream[dict[int, int]]]
@@ -121,7 +121,7 @@ class Host:
     desk: RemoteDesk
     """Answers this process's own requests, here or through ``calls``."""
     on_voter_set: Callable[[], None]
-    """Called when a new roster is known."""
+    """Called when a new voter set is known."""
     on_failed: Callable[[BaseException], None]
     """Called when the disk has failed, and the node has to end."""
 
@@ -367,23 +367,23 @@ class Host:
 
     @property
     def cluster_id(self) -> bytes:
-        """The random id that the cluster got when it was founded; empty until this node has a roster."""
+        """The random id that the cluster got when it was founded; empty until this node has a voter set."""
         return self.core.voter_set.cluster_id if self.core.voter_set is not None else b""
 
     @property
     def voters(self) -> Collection[NodeId]:
-        """The names in the roster; empty until there is one."""
+        """The names in the voter set; empty until there is one."""
         return self.core.voter_set.voters if self.core.voter_set is not None else ()
 
     def on_ring(self, live: dict[NodeId, None]) -> dict[NodeId, None]:
-        """Return the live voters that may own, or else the live witnesses. Without a roster, return all live members."""
+        """Return the live voters that may own, or else the live witnesses. Without a voter set, return all live members."""
         voters = {node: None for node in live if node in (self.voters or live)}
         return {node: None for node in voters if node not in self.core.shared.witnesses} or voters
 
     def standing(self, members: Iterable[Member]) -> tuple[dict[NodeId, Role], Copies]:
-        """Return the role of every member and voter, and the counts of this node's own copies."""
+        """Return the role of every member and voter, and the counts of this node's own replicas."""
         named = dict.fromkeys([*(one.node_id for one in members), *self.voters])
-        owned, complete, lacking = self.core.copies
+        owned, complete, lacking = self.core.replica_counts
         if self.core.voter_set is None:
             lacking = self.core.tuning.partitions  # any of them may turn out to be its share
         lagging = len(lag.adrift(self.core, asyncio.get_running_loop().time()))
@@ -395,7 +395,7 @@ class Host:
         return voter_set is not None and voter_set.version > 1 and list(voter_set.voters) == [self._me]
 
     def report(self) -> Report:
-        """Return what this node knows of its copies and its peers."""
+        """Return what this node knows of its replicas and its peers."""
         core, now = self.core, asyncio.get_running_loop().time()
         everybody = {node: self.peer_reports.contact(node) for node in core.shared.live if node != self._me}
         contacts = {node: one for node, one in everybody.items() if one.unreadable or core.role(node) is not Role.MEMBER}
@@ -426,7 +426,7 @@ class Host:
     # The end
 
     async def leave(self, within_s: float | None) -> None:
-        """Leave the roster (`Departures.leave`). If that succeeds, the folder is free for a node of another name."""
+        """Leave the voter set (`Departures.leave`). If that succeeds, the folder is free for a node of another name."""
         if await self.departures.leave(within_s):
             log.info("%s has left the cluster: other nodes hold all that it held", self._me)
             with suppress(StoreError):  # then the folder keeps its name

@@ -7,7 +7,7 @@ while no journal reaches it, its clock is an hour fast, or its disk is last nigh
 each gossip interval after that. After a start, every frame has one until the peer has a stamp of the new life (`stale_disk`). Older
 nodes skip the field, and send none.
 
-**Clocks.** A pulse that is delayed makes its sender's clock look slow, never fast. So each node measures only how far the other is
+**Clocks.** A report that is delayed makes its sender's clock look slow, never fast. So each node measures only how far the other is
 *ahead*, and tells it. A slow network or a paused process can't cause a false alarm.
 """
 
@@ -64,16 +64,16 @@ class _Peer:
     """Why its last frame could not be read; empty if it could."""
     due_at: float = 0.0
     link: Link | None = None
-    """The link that carried our last pulse."""
+    """The link that carried our last report."""
 
 
 class PeerReports:
-    """The pulses of one node.
+    """The reports of one node.
 
     Args:
         core, stamps, clock: the node's own.
         link_to: returns the open link to a member, if there is one.
-        set_back: called with the peer whose stamp proves that this disk was set back, and the version of that peer's roster. It
+        set_back: called with the peer whose stamp proves that this disk was set back, and the version of that peer's voter set. It
             raises to stop the node.
     """
 
@@ -97,7 +97,7 @@ class PeerReports:
         """When the first and the last frame arrived, of the latest run of frames without a gap of ``_late_s``."""
 
     def due(self, to: NodeId, synced_mark: int) -> bytes:
-        """Return the pulse for the next frame to a peer; empty if none is due."""
+        """Return the report for the next frame to a peer; empty if none is due."""
         shared, peer, link = self._core.shared, self._peer(to), self._link_to(to)
         is_urgent = peer.report is not None and not self.stamps.is_of_this_life(peer.report.your_stamp) and self._core.voter
         if link is not None and link is peer.link and shared.now < peer.due_at and not is_urgent:
@@ -115,14 +115,14 @@ class PeerReports:
         return msgspec.msgpack.encode(report)
 
     def heard(self, now: float, sender: NodeId, hello: Hello) -> None:
-        """Take note of a frame, and of its pulse if it has one. Raises `ProtocolError`, `StoreError`."""
+        """Take note of a frame, and of its report if it has one. Raises `ProtocolError`, `StoreError`."""
         peer = self._peer(sender)
         peer.heard_at, peer.unreadable = now, ""
         if now - self._heard_at > self._late_s:
             self._heard_since = now
         self._heard_at = now
         if not hello.report:
-            peer.version = peer.version or OLDER  # a newer node's first frame has a pulse
+            peer.version = peer.version or OLDER  # a newer node's first frame has a report
             return
         try:
             report = _decode(hello.report)

@@ -4,11 +4,11 @@
 writes. A person has to decide to continue with what remains. `recover` carries out that decision, and reports which
 partitions may be missing data.
 
-**How it works.** The surviving folders are read, never written. For each partition the most advanced copy is used, chosen
+**How it works.** The surviving folders are read, never written. For each partition the most advanced replica is used, chosen
 by the same rule as in an election (R2):
 
 ===========================================  ===============================================================================
-if a copy                                    then
+if a replica                                 then
 ===========================================  ===============================================================================
 is incomplete, or has a hole                 it is skipped
 has the newest generation                    it beats older ones; ties go to the highest ``log_epoch``, then the longest log
@@ -65,14 +65,14 @@ class Recovered:
     folder: Path
     executions: int
     unsure: tuple[int, ...]
-    """The partitions with too few surviving copies to rule out data loss."""
+    """The partitions with too few surviving replicas to rule out data loss."""
     missing: tuple[int, ...]
-    """The partitions with no surviving copy."""
+    """The partitions with no surviving replica."""
 
 
 @dataclass(frozen=True, slots=True)
-class Copy:
-    """A complete copy of one partition, on the disk that the cluster knows as ``store_id``."""
+class StoredReplica:
+    """A complete replica of one partition, on the disk that the cluster knows as ``store_id``."""
 
     store_id: bytes | None
     reader: Reader
@@ -91,36 +91,36 @@ class Copy:
 
     @property
     def leads_to(self) -> int:
-        """The newest generation that this copy knows of."""
+        """The newest generation that this replica knows of."""
         closings = [decode_closing_entry(entry).version for _, entry in self.entries if is_closing_entry(entry)]
         return max(self.state.generation, self.state.next_generation, *closings)
 
 
-def copies_in(reader: Reader, store_id: bytes | None, loaded: Loaded) -> dict[int, Copy]:
-    """The complete copies in a store, by partition: fully transferred, and without a hole in the log."""
+def replicas_in(reader: Reader, store_id: bytes | None, loaded: Loaded) -> dict[int, StoredReplica]:
+    """The complete replicas in a store, by partition: fully transferred, and without a hole in the log."""
     found = {}
     for number, state in loaded.states.items():
         applied, entries = loaded.applied.get(number, 0), loaded.logs.get(number, ())
         unbroken = [index for index, _ in entries] == list(range(state.base + 1, state.base + 1 + len(entries)))
         if number != VOTER_SET_PARTITION and state.ready and unbroken and state.base <= applied <= state.base + len(entries):
-            found[number] = Copy(store_id, reader, state, applied, entries)
+            found[number] = StoredReplica(store_id, reader, state, applied, entries)
     return found
 
 
-def furthest(copies: Iterable[Copy]) -> Copy:
-    """The most advanced copy."""
-    return max(copies, key=lambda copy: copy.rank)
+def furthest(replicas: Iterable[StoredReplica]) -> StoredReplica:
+    """The most advanced replica."""
+    return max(replicas, key=lambda replica: replica.rank)
 
 
-def is_sure(copies: Collection[Copy]) -> bool:
-    """Whether the most advanced copy is certain to hold every committed entry.
+def is_sure(replicas: Collection[StoredReplica]) -> bool:
+    """Whether the most advanced replica is certain to hold every committed entry.
 
-    It is if a majority of its members' copies are present, and none shows that the partition has moved.
+    It is if a majority of its members' replicas are present, and none shows that the partition has moved.
     """
-    best = furthest(copies).state
-    voting = {copy.store_id for copy in copies if copy.state.generation == best.generation}
+    best = furthest(replicas).state
+    voting = {replica.store_id for replica in replicas if replica.state.generation == best.generation}
     voting.intersection_update(best.members.values())
-    return 2 * len(voting) > len(best.members) and max(copy.leads_to for copy in copies) == best.generation
+    return 2 * len(voting) > len(best.members) and max(replica.leads_to for replica in replicas) == best.generation
 
 
 class _Folder:
@@ -143,14 +143,14 @@ class _Folder:
                     "`durable node --bootstrap` founds a cluster with it. Nothing was touched."
                 )
             self.cluster_id = loaded.voter_set.cluster_id
-            self.copies = copies_in(self.reader, distrusted(path) or self.reader.get(keys.STORE_ID), loaded)
+            self.replicas = replicas_in(self.reader, distrusted(path) or self.reader.get(keys.STORE_ID), loaded)
         except BaseException:
             self.reader.close()
             raise
 
 
 def recover(folders: Sequence[str | Path], to: str | Path, keyring: Keyring | None = None) -> Recovered:
-    """Build a store at ``to`` from the most advanced copy of each partition in the ``folders`` of a cluster's nodes.
+    """Build a store at ``to`` from the most advanced replica of each partition in the ``folders`` of a cluster's nodes.
 
     Every folder may be named in any form that `open_store` accepts. The nodes must have stopped.
 
@@ -187,11 +187,11 @@ def _are_of_one_cluster(folders: Sequence[_Folder]) -> None:
 
 def _recover(folders: Sequence[_Folder], target: Path, engine: str, keyring: Keyring | None) -> Recovered:
     numbers = range(keys.PARTITIONS)
-    copies = {number: [one.copies[number] for one in folders if number in one.copies] for number in numbers}
+    replicas = {number: [one.replicas[number] for one in folders if number in one.replicas] for number in numbers}
     aside = target.with_name(f".{target.name}.recovering")
     if aside.exists():
         raise StoreError(f"{aside} was left by an interrupted recovery. Nothing was touched. Delete it, and try again.")
-    best = {number: furthest(found) for number, found in copies.items() if found}
+    best = {number: furthest(found) for number, found in replicas.items() if found}
     try:
         executions = _fill(f"{engine}:{aside}", best, keyring)
         aside.rename(target)
@@ -199,17 +199,17 @@ def _recover(folders: Sequence[_Folder], target: Path, engine: str, keyring: Key
         shutil.rmtree(aside, ignore_errors=True)
         raise
     sync_names(target.parent)
-    unsure = tuple([number for number in best if not is_sure(copies[number])])
+    unsure = tuple([number for number in best if not is_sure(replicas[number])])
     return Recovered(target, executions, unsure, tuple([number for number in numbers if number not in best]))
 
 
-def _fill(url: str, copies: Mapping[int, Copy], keyring: Keyring | None) -> int:
-    """Write these copies to a new store, and return how many executions it has."""
+def _fill(url: str, replicas: Mapping[int, StoredReplica], keyring: Keyring | None) -> int:
+    """Write these replicas to a new store, and return how many executions it has."""
     store = open_store(url)
     try:
         storage = NodeStorage.make(store, keyring)
-        for partition, copy in copies.items():
-            for batch in writes_of(partition, copy):
+        for partition, replica in replicas.items():
+            for batch in writes_of(partition, replica):
                 storage.store.write(batch)
         store.sync()
         return sum(1 for _ in storage.statuses())
@@ -217,17 +217,17 @@ def _fill(url: str, copies: Mapping[int, Copy], keyring: Keyring | None) -> int:
         store.close()
 
 
-def writes_of(partition: int, copy: Copy) -> Iterator[Batch]:
-    """Yield the copy's applied rows, and then the writes of its unapplied entries."""
+def writes_of(partition: int, replica: StoredReplica) -> Iterator[Batch]:
+    """Yield the replica's applied rows, and then the writes of its unapplied entries."""
     batch: list[Write] = []
     size = 0
-    for key, value in copy.reader.scan(partition.to_bytes(2, "big")):
+    for key, value in replica.reader.scan(partition.to_bytes(2, "big")):
         batch.append((key, value))
         size += len(key) + len(value)
         if size > BATCH_BYTES:
             yield batch
             batch, size = [], 0
     yield batch
-    for index, entry in copy.entries:
-        if index > copy.applied and not is_closing_entry(entry):
+    for index, entry in replica.entries:
+        if index > replica.applied and not is_closing_entry(entry):
             yield decode_entry(entry)

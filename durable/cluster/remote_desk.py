@@ -74,10 +74,10 @@ class RemoteDesk(ByName):
         address_of: returns a node's address, or None if it is unknown.
         entropy: supplies a key for each message that has none.
         local: this node's own desk; None for a client.
-        copy: returns how an execution ended, if the local copy can tell; None for a client.
+        copy: returns how an execution ended, if the local replica can tell; None for a client.
         owners: returns the owner of each partition, as far as this node knows; None for a client.
         rpc_timeout_s: how long to keep retrying a request.
-        replicas: the number of copies of a partition, used for `NoQuorum` if no node supplies the details.
+        replicas: how many replicas a partition has, used for `NoQuorum` if no node supplies the details.
         refresh: awaited before a retry if no node could be reached, to update the list of members.
     """
 

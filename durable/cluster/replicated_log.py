@@ -7,12 +7,12 @@ and no network. This is where its effects become writes, fsyncs and frames.
 **How it works.** The core is told of all appends, frames and timers in one turn of the event loop. At the end of the turn, its
 effects are carried out together: one batch for the store, one frame for each peer, one fsync. Safety depends on this order:
 
-====  ===================================================================================================================
-1     rows are written, in the order of the effects
-2     messages that need no fsync are sent: an owner's Append is on its way while its own disk works
-3     one fsync covers everything that was written before it began
-4     promises and acknowledgements are sent, and the core is told that its own copy counts
-====  ===================================================================================================================
+=  ==============================================================================================
+1  rows are written, in the order of the effects
+2  messages that need no fsync are sent: an owner's Append is on its way while its own disk works
+3  one fsync covers everything that was written before it began
+4  promises and acknowledgements are sent, and the core is told that its own replica counts
+=  ==============================================================================================
 
 An append is done when it is committed *and* applied here, so whoever waited for it can read it.
 
@@ -92,7 +92,7 @@ class ReplicatedLog:
         syncer: makes writes to the store durable.
         post: sends a frame to a member; may lose it. False: it is not taken now.
         owner: is told what is owned.
-        pulses: adds a pulse to some frames, and reads those of the peers.
+        peer_reports: adds a report to some frames, and reads those of the peers.
     """
 
     def __init__(
@@ -323,7 +323,7 @@ class ReplicatedLog:
         said: list[tuple[Hello, list[Message], list[NodeId]]] = []
         for to, mine in messages.items():
             hello = self._with_report(plain, to)
-            if said and said[-1][0] is hello and said[-1][1] == mine:  # an owner says the same to all its copies
+            if said and said[-1][0] is hello and said[-1][1] == mine:  # an owner says the same to all its followers
                 said[-1][2].append(to)
             else:
                 said.append((hello, mine, [to]))

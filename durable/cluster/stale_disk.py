@@ -9,7 +9,8 @@ the node before it says anything else on a link (`durable.cluster.peer_reports`)
 of it, was set back.
 
 A peer replaces the stamp of one life by that of another only after the node has checked it. Otherwise a restored node would wipe
-out the evidence by speaking first. For the same reason, a peer ignores the stamps of a new disk until the roster names that disk.
+out the evidence by speaking first. For the same reason, a peer ignores the stamps of a new disk until the voter set names that
+disk.
 
 **Limits.** It takes a peer that heard the node after the backup was made, and a peer's stamp can be a gossip interval old. Until
 such a peer is up, the folder is believed. Each life leaves one row of some 30 bytes.

@@ -52,13 +52,13 @@ class SimDisk:
         self.failing_syncs = 0
         """How many of the next syncs will fail."""
         self.on_write: Callable[[Batch], object] | None = None
-        """Called before each batch takes effect, so that laws can inspect it."""
+        """Called before each batch takes effect, so that invariants can inspect it."""
         self.torn = 0
         """How many times a loss has cut through the middle of a batch."""
         self.lost_batches = 0
         """How many unsynced batches have been lost."""
         self.wiped = InMemoryStore.open()
-        """The rows that were durable when the disk was wiped, for laws to inspect."""
+        """The rows that were durable when the disk was wiped, for invariants to inspect."""
         self._random = random
         self._rows = InMemoryStore.open()
         self._unsynced: list[tuple[int, list[Write]]] = []  # each batch's size in bytes, and the writes that undo it
@@ -87,7 +87,7 @@ class SimDisk:
         self._rows = InMemoryStore.open()
 
     def get(self, key: bytes) -> bytes | None:
-        """Read a key, whether or not it is durable. For use by laws."""
+        """Read a key, whether or not it is durable. For use by invariants."""
         return self._rows.get(key)
 
     def scan(self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:

@@ -6,7 +6,7 @@ At the end `Storm.heal` repairs everything: it restores the network and the disk
 asked to leave. It also restarts a node that was asked to leave but could not hand over in time.
 
 **What may be lost.** Faults that lose synced data (a wiped disk, a failing fsync) are limited to `losses_max` machines,
-because a cluster with three copies only promises to survive the loss of one. For the same reason, no disk is lost unless at
+because a cluster with three replicas only promises to survive the loss of one. For the same reason, no disk is lost unless at
 least three voters are staying, and after a loss no node may leave if fewer than three would remain.
 """
 
@@ -37,7 +37,7 @@ CALL_BACK_S = 40.0
 RUNNING_MIN = 3
 """No node is asked to leave unless more than this many are running."""
 
-COPIES = 3
+REPLICAS = 3
 
 
 @dataclass(frozen=True)
@@ -83,7 +83,7 @@ class Storm:
         """The machines that may have lost synced data."""
         self._kinds = FAULTS if kinds is None else kinds
         self._company = company or (lambda world, name: self.others(name)[:2])
-        self._born = self.grown = 0
+        self._founders = self.grown = 0
         """How many machines there were at the start, and how many the storm has added."""
         self._calm = world.network.faults
         """The network's behaviour before the storm."""
@@ -99,7 +99,7 @@ class Storm:
 
     def begin(self) -> None:
         """Schedule the faults, which then happen as the world runs. Call this once the first nodes are running."""
-        self._born = len(self.world.machines)
+        self._founders = len(self.world.machines)
         for _ in range(self.count):
             self.world.queue.at(self.world.now + self.seconds * self.random.random(), self._strike)
 
@@ -140,13 +140,13 @@ class Storm:
     def _call_back(self) -> None:
         """Restart the nodes that left while they were still needed, as their operators would be told to do.
 
-        Such a node is still a voter, or has a copy of a partition that has no owner.
+        Such a node is still a voter, or has a replica of a partition that has no owner.
         """
         hosts, needed = self._hosts(), {*self._voters()}
         owned = {partition for host in hosts for partition in host.owned_now}
         for host in hosts:
             needed.update(
-                *(copy.members for number, copy in host.core.replicas.items() if number not in {*owned, VOTER_SET_PARTITION})
+                *(replica.members for number, replica in host.core.replicas.items() if number not in {*owned, VOTER_SET_PARTITION})
             )
         for name in [name for name in self.left if name in needed and not self.world.machines[name].running]:
             del self.left[name]
@@ -156,7 +156,7 @@ class Storm:
         return [host for host in (getattr(process.node, "_host", None) for process in self.world.running()) if host is not None]
 
     def _voters(self) -> Collection[NodeId]:
-        """The voters in the newest roster that any running node knows, if there is one."""
+        """The voters in the newest voter set that any running node knows, if there is one."""
         voter_sets = [host.core.voter_set for host in self._hosts() if host.core.voter_set is not None]
         return max(voter_sets, key=lambda voter_set: voter_set.version).voters if voter_sets else ()
 
@@ -221,7 +221,7 @@ class Storm:
         return len({*map(str, voters)} - self.left.keys() - {*gone})
 
     def may_lose(self, name: str) -> bool:
-        if (name not in self.lost and len(self.lost) >= self.losses_max) or self.stay() < COPIES:
+        if (name not in self.lost and len(self.lost) >= self.losses_max) or self.stay() < REPLICAS:
             return False
         self.lost[name] = None
         return True
@@ -364,7 +364,7 @@ def _grow(storm: Storm) -> Undo | None:
     if storm.grown >= GROW_MAX:
         return None
     storm.grown += 1
-    storm.world.start(f"node-{storm._born + storm.grown}")
+    storm.world.start(f"node-{storm._founders + storm.grown}")
     return lambda: None
 
 
@@ -373,7 +373,7 @@ def _shrink(storm: Storm) -> Undo | None:
     if len(running) <= RUNNING_MIN:
         return None
     name = storm.random.choice(running)
-    if storm.lost and storm.stay(name) < COPIES:
+    if storm.lost and storm.stay(name) < REPLICAS:
         return None
     storm.left[name] = None
     storm.world.leave(name)

@@ -1,20 +1,21 @@
-"""Laws: the invariants of a simulated world, checked after every step of every process and again once it has healed.
+"""The invariants of a simulated world, checked after every step of every process and again once it has healed.
 
-**How it works.** A `Law` watches a world. `Law.stepped` checks safety: it inspects the process that has just run, and fails
-at once on a violation. `Law.missing` checks liveness: it reports anything that must hold eventually, after the faults have
-ended, but does not hold yet. To check something else, such as the workflows' journals, write a law and add it to the list.
+**How it works.** Each invariant is a `Law`, which watches a world. `Law.stepped` checks safety: it inspects the process that has
+just run, and fails at once on a violation. `Law.missing` checks liveness: it reports anything that must hold eventually, after the
+faults have ended, but does not hold yet. To check something else, such as the workflows' journals, write another and add it to the
+list.
 
-====================  ===================================================================================
-law of membership     says
-====================  ===================================================================================
-own word              nobody believes a boot number or incarnation that the member itself has not reached
-only upwards          within one process's list, a member's claim never decreases
-one of a name         a list holds each name once, including its holder's own
-packets fit           no datagram exceeds the size limit
-the truth in the end  everybody believes exactly the running nodes to be alive, in their current life
-====================  ===================================================================================
+=======================  ===================================================================================
+invariant of membership  says
+=======================  ===================================================================================
+own word                 nobody believes a boot number or incarnation that the member itself has not reached
+only upwards             within one process's list, a member's claim never decreases
+one of a name            a list holds each name once, including its holder's own
+packets fit              no datagram exceeds the size limit
+the truth in the end     everybody believes exactly the running nodes to be alive, in their current life
+=======================  ===================================================================================
 
-One more law applies to every world: no exception goes uncaught.
+One more invariant applies to every world: no exception goes uncaught.
 
 **Limits.** "Only upwards" can fail once a tombstone is evicted, but no run here has that many members.
 """
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 
 
 class LawBroken(AssertionError):
-    """A law does not hold. ``law`` is its name; the message has the seed, the moment and the facts."""
+    """An invariant does not hold. ``law`` is its name; the message has the seed, the moment and the facts."""
 
     def __init__(self, law: str, world: SimWorld, *facts: object) -> None:
         self.law = law
@@ -73,7 +74,7 @@ class NothingUnhandled(Law):
 
 
 class Membership(Law):
-    """The laws of membership, on nodes that have ``members()``."""
+    """The invariants of membership, on nodes that have ``members()``."""
 
     def __init__(self, world: SimWorld) -> None:
         super().__init__(world)
@@ -145,7 +146,7 @@ class Membership(Law):
 
 LOOK_S = 0.1
 Invariants = Sequence[Law]
-"""The laws that a world must obey."""
+"""The invariants that a world must obey."""
 
 
 def missing(laws: Invariants) -> str | None:

@@ -108,7 +108,7 @@ class SimWorld:
         """The generator for choosing faults. The network and each disk have their own."""
         self.machines: dict[str, Machine] = {}
         self.watchers: list[Watcher] = []
-        """The laws and other observers, which are told whenever a process starts or runs."""
+        """The invariants and other observers, which are told whenever a process starts or runs."""
         self.notes: list[Note] = []
         """The trace."""
         self.errors: list[str] = []

@@ -33,8 +33,8 @@ def goals(played: Stage) -> dict[str, bool]:
     return {goal["name"]: goal["reached"] for goal in played.shown()["goals"]}
 
 
-def copies(played: Stage) -> Any:
-    return played.figure.copies  # type: ignore[attr-defined]
+def replicas(played: Stage) -> Any:
+    return played.figure.replicas  # type: ignore[attr-defined]
 
 
 @pytest.mark.parametrize("name", TRAILS)
@@ -52,12 +52,12 @@ def test_the_words_of_the_chapter_are_true() -> None:
     links = dict(re.findall(r"\{play\}`([^<]*) <by-hand\?([^>]*)>`", chapter))
     said = {words: Stage(HAND, 1, parse_qs(moment)["do"][0]).figure.said() for words, moment in links.items()}
     assert said == {
-        "two copies of three": "Entry 1 is committed twice: as A by node-2, and as B by node-1.",
+        "two replicas of three": "Entry 1 is committed twice: as A by node-2, and as B by node-1.",
         "the same steps": "No journal has A any more. That was never committed, so nobody was told of it.",
     }
     recorded = Stage(HAND, 1, "0c.0w.0o.0a")
-    assert recorded.figure.said() == said["two copies of three"]
-    assert {name: copies(recorded).journal(name) for name in ("node-1", "node-2", "node-3")} == {
+    assert recorded.figure.said() == said["two replicas of three"]
+    assert {name: replicas(recorded).journal(name) for name in ("node-1", "node-2", "node-3")} == {
         "node-1": ["B"],
         "node-2": ["A"],
         "node-3": ["B"],
@@ -66,12 +66,12 @@ def test_the_words_of_the_chapter_are_true() -> None:
 
 def test_a_lost_message_is_lost_and_the_core_asks_again() -> None:
     copying = Stage(HAND, 1, "0w.0l.0a")
-    assert (copies(copying).journal("node-1"), copies(copying).journal("node-3")) == ([], ["A"])
-    assert not copies(copying).commits
+    assert (replicas(copying).journal("node-1"), replicas(copying).journal("node-3")) == ([], ["A"])
+    assert not replicas(copying).commits
     core = Stage(HAND, 1, "0n.0n.0w.0l.0l")
-    assert not copies(core).commits
+    assert not replicas(core).commits
     core.do("a")
-    assert {commit[:2] for commit in copies(core).commits} == {(1, "A")}
+    assert {commit[:2] for commit in replicas(core).commits} == {(1, "A")}
 
 
 @pytest.mark.parametrize(("scheme", "breaks"), [("0", True), ("0n", True), ("0n.0n", False)])
@@ -85,7 +85,7 @@ def test_in_storms_copying_commits_twice_and_the_core_never_does(scheme: str, br
             assert len(shown["html"]) < 30_000
             ElementTree.fromstring(shown["html"])
         entries = defaultdict(set)
-        for commit in copies(played).commits:
+        for commit in replicas(played).commits:
             entries[commit.place].add(commit.entry)
         busy += bool(entries)
         broken += any(len(found) > 1 for found in entries.values())

@@ -1,4 +1,4 @@
-"""The schemes of chapter 6: the obvious ones break their law, and only because the network is cut; with epochs it holds."""
+"""The schemes of chapter 6: the obvious ones break their invariant, and only because the network is cut; with epochs it holds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Five nodes, three copies of everything, clients that do not stop, and one fault after another. Then: what was lost?
+"""Five nodes, three replicas of everything, clients that do not stop, and one fault after another. Then: what was lost?
 
 ``python -m chaos --minutes 30 --seed 1 --store mixed`` runs it (behind the kills of one node, `chaos.kill`).
 
@@ -48,13 +48,13 @@ STORES = {
 }
 FINISH_S = 120.0
 WHOLE_S = 60.0
-"""How long the copies may take to be complete on every node, after all else has come to rest."""
+"""How long the replicas may take to be complete on every node, after all else has come to rest."""
 SETTLE_S = 3.0
 
 
 @dataclass
 class Stage:
-    """A cluster under load. ``sets`` is where each partition must have a copy at the end; empty: it is not asked."""
+    """A cluster under load. ``sets`` is where each partition must have a replica at the end; empty: it is not asked."""
 
     cluster: Any
     clients: dict[str, Any]
@@ -87,7 +87,7 @@ async def run(
         await stage.cluster.wait_converged(FINISH_S)  # only now: on a busy machine, the load keeps causing suspicions
         await load.read_again(stage.clients)
         stage.sets = await whole_sets(stage.cluster, WHOLE_S)
-        await asyncio.sleep(SETTLE_S)  # the last commits reach every copy with the next digest
+        await asyncio.sleep(SETTLE_S)  # the last commits reach every replica with the next heartbeat
         report.owed = owed(seconds, kinds, faults.hits, faults.partials)
 
     return await perform(report, play)

@@ -7,7 +7,7 @@
 that body again and reported the result. Then the old owner comes back and its body returns another value. With the epoch check it
 cannot commit that value, and reports its successor's. Without the check it reports its own.
 
-The load alone is not enough. A fault may find no body at work, and a later election may overwrite the copies that disagreed.
+The load alone is not enough. A fault may find no body at work, and a later election may overwrite the replicas that disagreed.
 
 **Limits.** Of the safety rules, only R1 is broken here. The mutations of the model and of the simulator show that each of the
 others is needed.

@@ -19,7 +19,7 @@ grow, shrink    one more node, and later one leaves
 Each kind comes once before any comes twice; one that cannot be done beside what lasts waits until that is taken back. The seed
 decides kinds, times and dice; what the machine makes of them it does not.
 
-**Limits.** A disk is wiped only when nobody lacks a copy: two of three that are gone are a loss that nothing can prevent. A node
+**Limits.** A disk is wiped only when nobody lacks a replica: two of three that are gone are a loss that nothing can prevent. A node
 whose leave took too long is still a voter, and is started again, as its last words advise. Never more than two nodes are down at
 once, except when all restart.
 

@@ -1,18 +1,18 @@
 """After the last fault: is anything lost, done twice, or different from what somebody was told?
 
-Held against each other are four witnesses: what clients were told (`chaos.load`), the copies of every partition in the stores of
+Held against each other are four witnesses: what clients were told (`chaos.load`), the replicas of every partition in the stores of
 all nodes, the journals in them, and the side-effect file, which the bodies wrote.
 
-===============  ======================================================================================================
-between          must hold
-===============  ======================================================================================================
-copies           the committed entries of every two copies are equal; at the same applied index, so is every row
-roster, copies   every partition has a complete copy on each node of its replica set
-clients, rows    each accepted execution is there, once, COMPLETED, with the result that every client was told
-rows, bodies     each recorded result of a call is the value that one run of its body drew, and no other
-bodies, faults   no body ran twice in one epoch of one process, and none more often than faults hit it, plus one
-rows             nothing is left over: no message on its way, no timer, no work
-===============  ======================================================================================================
+==============  =================================================================================================
+between         must hold
+==============  =================================================================================================
+replicas        the committed entries of every two replicas are equal; at the same applied index, so is every row
+replica sets    every partition has a complete replica on each node of its replica set
+clients, rows   each accepted execution is there, once, COMPLETED, with the result that every client was told
+rows, bodies    each recorded result of a call is the value that one run of its body drew, and no other
+bodies, faults  no body ran twice in one epoch of one process, and none more often than faults hit it, plus one
+rows            nothing is left over: no message on its way, no timer, no work
+==============  =================================================================================================
 
 Everything here is a function from what was read to a list of losses, in words, so that a test can plant each of them. Those that
 show broken safety are `Contradiction`s.
@@ -51,7 +51,7 @@ STEPS = {
 
 
 @dataclass(frozen=True)
-class Copy:
+class StoredReplica:
     """What one node has of one partition. ``log`` holds the entries that are still there, by index; those up to ``applied`` are
     committed.
     """
@@ -66,7 +66,7 @@ class Copy:
 
 @dataclass
 class Journals:
-    """All executions of a cluster, from the furthest copy of each partition."""
+    """All executions of a cluster, from the furthest replica of each partition."""
 
     statuses: dict[str, StatusRow] = field(default_factory=dict)
     completions: dict[str, bytes | None] = field(default_factory=dict)
@@ -77,7 +77,7 @@ class Journals:
 
 
 class Rows:
-    """The rows of one copy, as a `Reader`."""
+    """The rows of one replica, as a `Reader`."""
 
     def __init__(self, rows: Mapping[bytes, bytes]) -> None:
         self._rows = rows
@@ -90,8 +90,8 @@ class Rows:
         return iter([(key, self._rows[key]) for key in self._keys if key.startswith(prefix) and key >= (start or prefix)])
 
 
-def read_copies(node: str, url: str) -> list[Copy]:
-    """Every partition that the store of a stopped node holds a complete copy of, as a member of its replica set."""
+def read_replicas(node: str, url: str) -> list[StoredReplica]:
+    """Every partition that the store of a stopped node holds a complete replica of, as a member of its replica set."""
     from durable.cluster.replication import disk_rows as rows
     from durable.storage import open_store
 
@@ -99,7 +99,7 @@ def read_copies(node: str, url: str) -> list[Copy]:
     try:
         loaded = rows.Loaded(store.scan(rows.PREFIX))
         return [
-            Copy(
+            StoredReplica(
                 node=node,
                 partition=partition,
                 generation=state.generation,
@@ -125,47 +125,47 @@ def read_effects(path: Path) -> list[Effect]:
     return effects
 
 
-# --- copies
+# --- replicas
 
 
-def newest(copies: Iterable[Copy]) -> dict[int, list[Copy]]:
-    """The copies of each partition that are of its newest generation, the furthest first."""
-    found: dict[int, list[Copy]] = {}
-    for copy in copies:
-        found.setdefault(copy.partition, []).append(copy)
+def newest(replicas: Iterable[StoredReplica]) -> dict[int, list[StoredReplica]]:
+    """The replicas of each partition that are of its newest generation, the furthest first."""
+    found: dict[int, list[StoredReplica]] = {}
+    for replica in replicas:
+        found.setdefault(replica.partition, []).append(replica)
     return {
         partition: sorted(
-            (copy for copy in of if copy.generation == max(one.generation for one in of)), key=lambda one: -one.applied
+            (replica for replica in of if replica.generation == max(one.generation for one in of)), key=lambda one: -one.applied
         )
         for partition, of in sorted(found.items())
     }
 
 
-def copies_agree(copies: Iterable[Copy]) -> list[str]:
-    """Losses between the copies of each partition."""
+def replicas_agree(replicas: Iterable[StoredReplica]) -> list[str]:
+    """Losses between the replicas of each partition."""
     losses: list[str] = []
-    for of in newest(copies).values():
+    for of in newest(replicas).values():
         for place, one in enumerate(of):
             for other in of[place + 1 :]:
                 losses += _differences(one, other)
     return losses
 
 
-def copies_are_whole(copies: Iterable[Copy], sets: Mapping[int, Sequence[str]]) -> list[str]:
-    """What lacks a copy: by ``sets``, each partition must have a complete one on every node of its replica set."""
-    found = newest(copies)
+def replicas_are_whole(replicas: Iterable[StoredReplica], sets: Mapping[int, Sequence[str]]) -> list[str]:
+    """What lacks a replica: by ``sets``, each partition must have a complete one on every node of its replica set."""
+    found = newest(replicas)
     losses = []
     for partition, members in sets.items():
-        there = {copy.node for copy in found.get(partition, [])}
+        there = {replica.node for replica in found.get(partition, [])}
         lacking = [node for node in members if node not in there]
         if not there:
-            losses.append(f"partition {partition} has no copy on any node")
+            losses.append(f"partition {partition} has no replica on any node")
         elif lacking:
-            losses.append(f"partition {partition} has no copy on {', '.join(lacking)}, only on {', '.join(sorted(there))}")
+            losses.append(f"partition {partition} has no replica on {', '.join(lacking)}, only on {', '.join(sorted(there))}")
     return losses
 
 
-def _differences(one: Copy, other: Copy) -> list[str]:
+def _differences(one: StoredReplica, other: StoredReplica) -> list[str]:
     where = f"partition {one.partition}: {one.node} and {other.node}"
     until = min(one.applied, other.applied)
     losses: list[str] = [
@@ -186,10 +186,10 @@ def _differences(one: Copy, other: Copy) -> list[str]:
     return losses
 
 
-def journals(copies: Iterable[Copy]) -> Journals:
-    """What the furthest copy of each partition says."""
+def journals(replicas: Iterable[StoredReplica]) -> Journals:
+    """What the furthest replica of each partition says."""
     found = Journals()
-    for partition, of in newest(copies).items():
+    for partition, of in newest(replicas).items():
         reader: Reader = Rows(of[0].rows)  # type: ignore[assignment]
         storage = NodeStorage(reader)
         for workflow_id, status in storage.statuses():

@@ -39,7 +39,7 @@ class Report:
     refusals: Counter[str] = field(default_factory=Counter)
     bodies: int = 0
     bodies_again: int = 0
-    copies: int = 0
+    replicas: int = 0
     longest_gap_s: float = 0.0
     longest_wait_s: float = 0.0
     failovers: list[Failover] = field(default_factory=list)
@@ -65,7 +65,7 @@ class Report:
                 f"{len(self.contradictions)} of them contradictions",
                 f"  faults: {sum(self.faults.values())} ({faults or '-'})",
                 f"  clients: {self.operations} operations, {self.unknown} with an unknown end; tried again after: {answers or '-'}",
-                f"  bodies: {self.bodies} runs, {self.bodies_again} of them again, as faults allow; {self.copies} copies of "
+                f"  bodies: {self.bodies} runs, {self.bodies_again} of them again, as faults allow; {self.replicas} replicas of "
                 "partitions compared",
                 f"  longest time without any answer to anybody {self.longest_gap_s:.2f} s; longest wait of a submit, without the "
                 f"time of faults, {self.longest_wait_s:.2f} s",
@@ -119,14 +119,14 @@ def take_down(
     urls: Mapping[str, str],
     sets: Mapping[int, tuple[str, ...]],
 ) -> None:
-    """Read what the stopped nodes left, judge it, and count. ``sets`` says which copies there must be."""
-    copies = [copy for node, url in urls.items() if Path(url.partition(":")[2]).exists() for copy in judge.read_copies(node, url)]
+    """Read what the stopped nodes left, judge it, and count. ``sets`` says which replicas there must be."""
+    replicas = [one for node, url in urls.items() if Path(url.partition(":")[2]).exists() for one in judge.read_replicas(node, url)]
     effects = judge.read_effects(effects_file)
-    found = judge.journals(copies)
+    found = judge.journals(replicas)
     explained, report.bodies_again = judge.runs_are_explained(effects, faults.hits)
     report.losses += load.losses
-    report.losses += judge.copies_agree(copies)
-    report.losses += judge.copies_are_whole(copies, sets)
+    report.losses += judge.replicas_agree(replicas)
+    report.losses += judge.replicas_are_whole(replicas, sets)
     report.losses += judge.told_is_recorded(load.told, found)
     report.losses += judge.recorded_was_run(found, effects)
     report.losses += explained
@@ -136,7 +136,7 @@ def take_down(
     report.completed = sum(1 for told in load.told.values() if told.finished_at)
     report.operations, report.unknown = len(operations), sum(not one.known for one in operations)
     report.faults, report.refusals = Counter(hit.kind for hit in faults.hits), load.refusals
-    report.bodies, report.copies = len(effects), len(copies)
+    report.bodies, report.replicas = len(effects), len(replicas)
     report.longest_gap_s = load.longest_gap_s
     report.failovers, report.partials = faults.failovers, faults.partials
     report.longest_wait_s = judge.longest_wait_s(operations, faults.hits)

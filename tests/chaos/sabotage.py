@@ -1,7 +1,7 @@
 """Switch the epoch check off for chosen nodes of a chaos run, to show that the harness would notice. `durable` knows nothing of it.
 
 The variable names a folder. While a file in it bears a node's name, that node is *exempt*: it ignores all news of a successor,
-never gives up for lack of answers, and has its entries accepted by copies that have promised a later epoch. Two owners then
+never gives up for lack of answers, and has its entries accepted by replicas that have promised a later epoch. Two owners then
 commit side by side.
 
 Only the node under a fault is exempt. If all were, one false suspicion would leave an owner that blocks every later election.

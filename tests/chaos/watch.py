@@ -1,10 +1,10 @@
 """What is seen while a fault lasts: how long others take to own what a lost node owned, and what becomes of a partial cut.
 
-==================  ===================================================================================================
-`replica_sets`      who keeps which partition, by the roster that the cluster has decided
-`Failover`          one lost node: the seconds until all of its partitions had a new epoch
-`PartialCut`        an owner cut off from the others of a replica set: was it believed alive, and was it replaced?
-==================  ===================================================================================================
+==============  ==============================================================================================
+`replica_sets`  who keeps which partition, by the voter set that the cluster has decided
+`Failover`      one lost node: the seconds until all of its partitions had a new epoch
+`PartialCut`    an owner cut off from the others of a replica set: was it believed alive, and was it replaced?
+==============  ==============================================================================================
 
 **Limits.** All of it is read from the reports of nodes: a measured time includes that of the report.
 
@@ -96,7 +96,7 @@ def sets_of(voters: Iterable[str]) -> dict[int, tuple[str, ...]]:
 
 
 async def voters_of(cluster: Any, node: str) -> tuple[str, ...]:
-    """Who votes, by the newest roster that this node knows."""
+    """Who votes, by the newest voter set that this node knows."""
     view = await cluster.view(node)
     return tuple(sorted(str(name) for name, role in view.roles.items() if role in (Role.VOTER, Role.NEW_DISK)))
 
@@ -107,16 +107,16 @@ async def replica_sets(cluster: Any, node: str) -> dict[int, tuple[str, ...]]:
 
 
 async def whole_sets(cluster: Any, patience_s: float) -> dict[int, tuple[str, ...]]:
-    """The replica sets, when all that run are the voters, say so, and lack no copy; after ``patience_s``, as they are."""
+    """The replica sets, when all that run are the voters, say so, and lack no replica; after ``patience_s``, as they are."""
     with suppress(TimeoutError):
         await until_whole(cluster, patience_s)
     return sets_of(cluster.running)
 
 
 async def until_whole(cluster: Any, patience_s: float) -> None:
-    """Return when all that run are the voters, say so, and lack no copy. Raises `TimeoutError`.
+    """Return when all that run are the voters, say so, and lack no replica. Raises `TimeoutError`.
 
-    No node tells of copies that it got: so this asks, again and again.
+    No node tells of replicas that it got: so this asks, again and again.
     """
     async with asyncio.timeout(patience_s):
         while not await _is_whole(cluster):

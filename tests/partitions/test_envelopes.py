@@ -139,7 +139,7 @@ def test_an_overtaken_node_refuses_nothing_in_the_name_of_the_owner() -> None:
         cluster.move(THERE, "b", told=False)  # a still believes that it has the receiver's partition, where there is none
         await cluster.nodes["b"].desk.submit("letters-takes", 1, b"3", RECEIVER)
         stale = cluster.nodes["a"]
-        cluster.hide(RECEIVER)  # and its copy is behind: it has not seen the receiver
+        cluster.hide(RECEIVER)  # and its replica is behind: it has not seen the receiver
         await stale.desk.submit("letters-sends", 1, b"3", SENDER)
         with pytest.raises(NotOwner):
             await stale.desk.post(letter(7))

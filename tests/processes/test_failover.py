@@ -73,7 +73,7 @@ class Bench:
         await self.cluster.wait_until(lambda: self.cluster.owner(workflow_id) not in (None, node))
 
     async def let_back(self, node: str) -> None:
-        """Wait until it is a voter with its new disk in every partition. One that it owns shows that the roster has let it in;
+        """Wait until it is a voter with its new disk in every partition. One that it owns shows that the voter set has let it in;
         the partitions follow one by one, and one that has not followed yet still counts the vote of the lost disk.
         """
         await self.cluster.wait_until(lambda: node in {str(owner) for owner, _ in self.cluster.owners().values()})
@@ -173,14 +173,14 @@ def test_an_owner_that_stood_still_and_goes_on_commits_nothing(tmp_path: Path) -
                 await asyncio.sleep(0.01)
         await bench.cluster.wait_converged()
         assert late[0].value != result[1], "what the zombie drew is not the result"
-        one_door = await bench.cluster.client(zombie)
+        one_contact = await bench.cluster.client(zombie)
         try:
-            assert await result_of(one_door, "w") == result, "it tells what the others tell"
-            assert (await one_door.handle("w").metadata()).epoch > first_epoch, "whoever has it now was promised it anew"
-            (third,) = [entry for entry in await one_door.handle("w").journal() if entry.sequence_number == 1]
+            assert await result_of(one_contact, "w") == result, "it tells what the others tell"
+            assert (await one_contact.handle("w").metadata()).epoch > first_epoch, "whoever has it now was promised it anew"
+            (third,) = [entry for entry in await one_contact.handle("w").journal() if entry.sequence_number == 1]
             assert third.output_json == str(result[1])
         finally:
-            await one_door.close()
+            await one_contact.close()
         assert len([one for one in bench.lines("w", 2) if one.word == "began"]) == 1
 
     on_cluster(3, body, tmp_path)
@@ -266,7 +266,7 @@ def test_a_node_with_an_empty_disk_does_not_vote_until_it_is_let_back(tmp_path: 
         await bench.cluster.restart("node-2")
         await accepted(client, "failover-quick", 7, "new0")
         assert await result_of(client, "new0") == 49 and await result_of(client, "old") == 16
-        # Now it is let back, gets its copies, and holds a majority together with one other.
+        # Now it is let back, gets its replicas, and holds a majority together with one other.
         await bench.let_back("node-3")
         await bench.cluster.kill("node-1")
         await accepted(client, "failover-quick", 8, "newer")
@@ -278,25 +278,25 @@ def test_a_node_with_an_empty_disk_does_not_vote_until_it_is_let_back(tmp_path: 
 @pytest.mark.slow
 def test_every_node_takes_what_belongs_to_another_and_answers_for_it(tmp_path: Path) -> None:
     async def body(bench: Bench, client: Any) -> None:
-        doors = {node: await bench.cluster.client(node) for node in bench.cluster.nodes}
+        contacts = {node: await bench.cluster.client(node) for node in bench.cluster.nodes}
         try:
-            for number, (node, door) in enumerate(doors.items()):
+            for number, (node, contact) in enumerate(contacts.items()):
                 for each in range(6):
-                    await accepted(door, "failover-quick", number, f"{node}-{each}")
-            for node, door in doors.items():
-                other = doors[next(name for name in doors if name != node)]
-                number = list(doors).index(node)
+                    await accepted(contact, "failover-quick", number, f"{node}-{each}")
+            for node, contact in contacts.items():
+                other = contacts[next(name for name in contacts if name != node)]
+                number = list(contacts).index(node)
                 for each in range(6):
                     assert await result_of(other, f"{node}-{each}") == number * number
-                    assert await door.handle(f"{node}-{each}").status() is Status.COMPLETED
+                    assert await contact.handle(f"{node}-{each}").status() is Status.COMPLETED
             with pytest.raises(errors.WorkflowNotFound):
-                await doors["node-1"].handle("nobody").status()
+                await contacts["node-1"].handle("nobody").status()
             with pytest.raises(errors.WorkflowAlreadyExists):
-                await doors["node-2"].submit("failover-quick", 99, workflow_id="node-1-0")
-            same = await doors["node-2"].submit("failover-quick", 0, workflow_id="node-1-0")
+                await contacts["node-2"].submit("failover-quick", 99, workflow_id="node-1-0")
+            same = await contacts["node-2"].submit("failover-quick", 0, workflow_id="node-1-0")
             assert await same.result(timeout=PATIENCE_S) == 0
         finally:
-            await asyncio.gather(*(door.close() for door in doors.values()))
+            await asyncio.gather(*(contact.close() for contact in contacts.values()))
         ran = {line.process for line in (line for each in range(6) for line in bench.lines(f"node-1-{each}"))}
         assert len(ran) > 1, "what one node was given, several ran"
 

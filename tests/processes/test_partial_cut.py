@@ -1,6 +1,6 @@
 """The hard case of a partition's owner: its replicas do not hear it, and everybody holds it alive, because others do.
 
-Membership is no help then, and would do nothing for ever. What its replicas lack are its digests: two of three are a majority,
+Membership is no help then, and would do nothing for ever. What its replicas lack are its heartbeats: two of three are a majority,
 and give the partition a new owner. The old one has no quorum, and resigns.
 """
 
@@ -17,7 +17,7 @@ from durable.journal.keys import partition_of
 
 QUICK = 5
 SETTINGS = {"gossip_interval": 0.3, "suspect_timeout": 10.0, "rpc_timeout": 6.0}
-"""Digests are missed after a second; nobody who is only slow is called dead within the test."""
+"""Heartbeats are missed after a second; nobody who is only slow is called dead within the test."""
 
 
 def ids_beside(workflow_id: str, count: int) -> list[str]:
@@ -61,8 +61,8 @@ def test_an_owner_that_its_replicas_lost_and_others_see_is_replaced_and_its_work
 
 
 async def same_from_every_node(bench: Bench, workflow_id: str, result: Any) -> None:
-    doors = [await bench.cluster.client(node) for node in bench.cluster.nodes]
+    contacts = [await bench.cluster.client(node) for node in bench.cluster.nodes]
     try:
-        assert [await result_of(door, workflow_id) for door in doors] == [result] * len(doors)
+        assert [await result_of(contact, workflow_id) for contact in contacts] == [result] * len(contacts)
     finally:
-        await asyncio.gather(*(door.close() for door in doors))
+        await asyncio.gather(*(contact.close() for contact in contacts))

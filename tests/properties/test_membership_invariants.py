@@ -1,4 +1,4 @@
-"""Whatever the network and the processes do: the laws of `durable.sim.invariants` hold, and when it ends, the
+"""Whatever the network and the processes do: the invariants of `durable.sim.invariants` hold, and when it ends, the
 truth is believed.
 
 Hypothesis chooses the faults and shrinks what breaks to a few steps; the world's seed decides the rest.
@@ -27,7 +27,7 @@ ANY = st.sampled_from(NAMES)
 
 
 class Members(RuleBasedStateMachine):
-    """Five nodes, and everything that may happen to them. The laws look at each step of each."""
+    """Five nodes, and everything that may happen to them. The invariants look at each step of each."""
 
     @initialize(seed=st.integers(0, 10_000), loss=st.sampled_from([0.0, 0.05, 0.3]))
     def start(self, seed: int, loss: float) -> None:

@@ -1,4 +1,4 @@
-"""The laws of replay, over random workflows: any interleaving that happened once happens again, from any half of it."""
+"""The invariants of replay, over random workflows: any interleaving that happened once happens again, from any half of it."""
 
 from __future__ import annotations
 

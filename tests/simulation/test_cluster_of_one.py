@@ -117,7 +117,7 @@ def test_what_was_confirmed_is_there_after_a_loss_of_power_though_its_rows_were_
 
 
 def test_the_core_of_one_says_nothing_and_commits_at_the_end_of_its_fsync(monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = Cluster("a").born("a")
+    cluster = Cluster("a").founded("a")
     cluster.run(1)
     said: list[object] = []
     monkeypatch.setattr(cluster, "carry", lambda *frame: said.append(frame))

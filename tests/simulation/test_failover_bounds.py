@@ -136,7 +136,7 @@ class Run:
         world.start_converged(NODES)
         assert world.run_until(lambda: len(self.owners()) == FEW, PATIENCE_S)
         self.victim = self.dice.choice(sorted({owner for owner, _ in self.owners().values()}))
-        self.door = self.dice.choice([name for name in world.machines if name != self.victim])
+        self.contact = self.dice.choice([name for name in world.machines if name != self.victim])
         self.owned = {partition: epoch for partition, (owner, epoch) in self.owners().items() if owner == self.victim}
         self.ids = [self.id_of(f"work-{number}") for number in range(3)]
 
@@ -154,13 +154,13 @@ class Run:
         while True:
             try:
                 async with asyncio.timeout(self.again_s):
-                    return await (await self.world.node(self.door).submit(three, steps, workflow_id=workflow_id)).result()
+                    return await (await self.world.node(self.contact).submit(three, steps, workflow_id=workflow_id)).result()
             except (DurableError, TimeoutError):
                 await asyncio.sleep(0.05)
 
     def until_functions_run(self) -> list[asyncio.Task[list[int]]]:
         """Until the second function of a workflow runs, and a bit: there, or while it is recorded."""
-        asked = [self.world.spawn(self.door, self.answer(workflow_id, 3)) for workflow_id in self.ids]
+        asked = [self.world.spawn(self.contact, self.answer(workflow_id, 3)) for workflow_id in self.ids]
         assert self.world.run_until(lambda: (self.ids[0], 1) in self.bodies.drawn, PATIENCE_S)
         self.world.run(self.dice.uniform(0.0, BODY_S + 0.005))
         return asked
@@ -174,7 +174,7 @@ class Run:
 
     def timed(self) -> Took:
         """From now on. What does not happen takes for ever."""
-        began, new = self.world.now, self.world.spawn(self.door, self.answer(self.id_of("new"), 1))
+        began, new = self.world.now, self.world.spawn(self.contact, self.answer(self.id_of("new"), 1))
         goals = (self.fenced, self.resumed, new.done)
         reached: dict[int, float] = {}
 

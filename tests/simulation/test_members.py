@@ -21,7 +21,7 @@ Made = tuple[SimWorld, Beliefs, Callable[[float], bool]]
 
 @pytest.fixture
 def make() -> Iterator[Callable[..., Made]]:
-    """A world with members that know each other, held to the laws; what they come to believe; whether they agree within a time."""
+    """A world whose members know each other, with its invariants, their beliefs, and a way to wait until they agree."""
     worlds: list[SimWorld] = []
 
     def made(seed: int, count: int = 5, faults: Faults | None = None, **options: object) -> Made:
@@ -189,7 +189,7 @@ def test_machines_whose_clocks_run_apart_are_no_worse_members(make: Callable[...
 
 
 def test_the_invariants_speak_of_a_member_that_is_believed_dead_and_runs(make: Callable[..., Made]) -> None:
-    """The law itself is held to something: in the middle of a partition it is not satisfied, and says with what."""
+    """The invariant itself is held to something: in the middle of a partition it is not satisfied, and says with what."""
     world, _, agree = make(8)
     invariants = [Membership(world)]
     world.partition([["node-1"], NAMES[1:]])

@@ -1,8 +1,8 @@
 """The tests of the tests: a rule of the core is broken on purpose, and what watches over it must notice within a few seeds.
 
-==========================  ==================================================================================
+==========================  ============================================================
 broken                      noticed by
-==========================  ==================================================================================
+==========================  ============================================================
 the order without boots     a restart has to answer for what was said of its former life
 another's word for a death  one that was cut off buries the living
 no refutation               loss buries the living
@@ -10,8 +10,8 @@ no calls to the dead        two halves that buried each other never meet
 one rumour, one ride        the last member hears of it late, or never
 one order of probes         a crash is noticed late
 acks not believed           the load of an idle member
-another's incarnation       a law of `durable.sim.invariants`
-==========================  ==================================================================================
+another's incarnation       an invariant of `durable.sim.invariants`
+==========================  ============================================================
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ ALIVE, SUSPECT, DEAD, LEFT = MemberStatus
 
 
 def world_of(seed: int, count: int) -> tuple[SimWorld, list[Law]]:
-    """Whole nodes that know each other, and the law of membership over them."""
+    """Whole nodes that know each other, and the invariant of membership over them."""
     world = SimWorld(seed)
     invariants: list[Law] = [Membership(world)]
     world.start_converged(count)

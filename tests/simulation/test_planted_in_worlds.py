@@ -1,6 +1,6 @@
-"""The tests of the tests, in whole worlds: a rule is broken in a node that is otherwise the one of production, and a law says so.
+"""The tests of the tests, in whole worlds: one rule is broken in a production node, and an invariant must notice.
 
-Each rule of the protocol is broken once, and each of the shell's; the laws are those of every world.
+Each rule of the protocol is broken once, and each of the shell's; the invariants are those of every world.
 `tests/support/planted_bugs.py` has the bugs, `tests/support/aimed_faults.py` the faults that strike where a broken rule shows.
 
 Longer: ``python tests/simulation/sweep_aimed.py "two logs" --planted "the longest log wins"``.
@@ -28,7 +28,7 @@ FOUND: dict[str, tuple[str, int, tuple[str, ...]]] = {
     "letters early": (STORM, 4, ("sent after committed",)),
     "bodies early": (STORM, 1, ("executed after committed",)),
     "reads unconfirmed": ("stale owner", 12, ("the story adds up",)),
-    "one copy is enough": (STORM, 1, ("answered means committed", "sent after committed")),
+    "one replica is enough": (STORM, 1, ("answered means committed", "sent after committed")),
     "on a log of another epoch": ("old tail", 20, (*LOST, "a prefix of its owner's")),
     "an owner of the past": ("overlap", 3, LOST),
     "promises forgotten": ("overlap", 8, LOST),
@@ -37,11 +37,11 @@ FOUND: dict[str, tuple[str, int, tuple[str, ...]]] = {
     "a piece is enough": ("half a log", 15, LOST),
     "epochs resumed": ("back at once", 2, ("one owner an epoch",)),
     "disks known by name": ("empty voter", 3, LOST),
-    "appended behind a seal": ("lone seal", 2, ("nothing behind a seal",)),
-    "moved before the seal": ("lone seal", 3, LOST),
-    "a roster decided alone": ("lone roster", 4, LOST),
+    "appended to a closed log": ("lone close", 2, ("nothing behind a seal",)),
+    "moved before the log is closed": ("lone close", 3, LOST),
+    "a voter set decided alone": ("lone voter", 4, LOST),
 }
-"""What is played; so many seeds to find it in, several times as many as one takes on average; and the laws that find it."""
+"""What is played; so many seeds to find it in, several times as many as one takes on average; and the invariants that find it."""
 
 
 def played(what: str, seed: int) -> Played:

@@ -1,6 +1,6 @@
-"""The tests of the tests, law by law: those that `test_planted_in_worlds` does not come to are each broken by a bug of their own.
+"""The tests of the tests: each invariant that `test_planted_in_worlds` does not reach is broken by a bug of its own.
 
-`tests/support/planted_violations.py` has the bugs. A bug breaks the law that it is named by before it breaks any other.
+`tests/support/planted_violations.py` has the bugs. A bug breaks the invariant that it is named by before it breaks any other.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def witnessed(seed: int) -> Played:
 
 
 def burnt(seed: int) -> Played:
-    """The only voter is lost with its disk when it has filled a newcomer, which is none yet: that has the last copies."""
+    """The only voter is lost with its disk when it has filled a newcomer, which is none yet: that has the last replicas."""
     with SimWorld(seed, make_node=make_runner, seeds=["node-1"]) as world:
         journals = Journals(world, partitions_in(world))
         broken = None
@@ -60,11 +60,11 @@ def burnt(seed: int) -> Played:
             world.start("node-2")
             world.run(0.1)
             core = world.node("node-2")._host.core
-            assert world.run_until(lambda: core.copies[1] == partitions_in(world), 30.0) and not core.voter
+            assert world.run_until(lambda: core.replica_counts[1] == partitions_in(world), 30.0) and not core.voter
             world.crash("node-1")
             world.wipe("node-1")
             world.run(200.0)
-            assert core.copies[1] == partitions_in(world)
+            assert core.replica_counts[1] == partitions_in(world)
         except LawBroken as error:
             broken = str(error)
         return Played(seed, world.now, Counter({"crash": 1, "wiped disk": 1}), broken=broken)

@@ -1,9 +1,9 @@
 """The protocol's proof by trying: random worlds over the very core of production, and a bug planted for each rule.
 
 What is committed stays, and is in every later owner's log; an epoch has one owner; a promise that was safe is kept; logs are
-prefixes of their owner's; nothing follows a seal in its generation; a generation begins with one base; rows are what the
-committed entries make. `tests/support/replica_world.py` holds the laws, `tests/support/replica_mutations.py` the broken rules, and
-`tests/support/replica_scenarios.py` worlds in which the rare ones show.
+prefixes of their owner's; nothing follows a closing entry in its generation; a generation begins with one base; rows are what the
+committed entries make. `tests/support/replica_world.py` holds the invariants, `tests/support/replica_mutations.py` the broken
+rules, and `tests/support/replica_scenarios.py` worlds in which the rare ones show.
 
 Longer: ``python tests/simulation/sweep_replication.py moving --seeds 10000``.
 """
@@ -35,7 +35,7 @@ CAUGHT_WITHIN = {
     "resume": ("half_a_log", 40),  # 25
     "amnesia": ("crashing", 100),  # 14
     "forgiven": ("distrusting", 100),  # 11
-    "sealopen": ("moving", 30),  # 46
+    "neverclosed": ("moving", 30),  # 46
     "earlyinstall": ("moving", 20),  # 91
 }
 
@@ -73,7 +73,7 @@ def test_with_the_rules_whole_no_plot_breaks_an_invariant(plot: str) -> None:
 
 @pytest.mark.parametrize("mutation", CAUGHT_WITHIN)
 def test_each_rule_is_needed(mutation: str) -> None:
-    """With the rule switched off, a law is broken within so many seeds: the laws look where they must."""
+    """With the rule switched off, an invariant is broken within so many seeds: the invariants look where they must."""
     kind, seeds = CAUGHT_WITHIN[mutation]
     for seed in range(seeds):
         try:

@@ -1,35 +1,35 @@
 """Faults that look before they strike: the few steps in which a broken rule shows, played with whole nodes.
 
 **Why it exists.** A fault at a moment that is drawn meets the moment that matters once in hundreds of seeds. These watch the
-world, and strike when it comes: between a promise and its arrival, in the middle of a log that is sent in pieces, on the seal
-of a generation that nobody has copied yet. They are faults like the others, so a storm can draw them among the others.
+world, and strike when it comes: between a promise and its arrival, in the middle of a log that is sent in pieces, on the closing
+entry of a generation that nobody has copied yet. They are faults like the others, so a storm can draw them among the others.
 
 **How it works.** A plot is a generator over an `Aim`. It does something to the world, and yields a condition and how long to
 wait for it; it goes on with whether that came to hold, looked at after each step of any process. Which partition, and which way
 where there are two, is drawn from the seed. When it ends, for whatever reason, all that it did is taken back.
 
-===============  ================================================================  =========================================
-plot             what happens                                                      shows without
-===============  ================================================================  =========================================
-overlap          the owner stops with work waiting; a copy promises a candidate,   R1: nothing older is accepted, and what
-                 who stops before it hears so; the copy crashes, perhaps; the      was promised is kept
-                 owner goes on, then the candidate
-two logs         an owner alone writes on; the others elect another, which is      R2: the newest epoch's log wins, not the
-                 cut off as soon as it has committed; the first is back            longest
-old tail         an owner alone writes on, and dies; the others elect another,     R3: entries only on top of their own
-                 which goes on writing when the first is back                      epoch's log
-half a log       a copy that lags is sent the log in pieces by a new owner, which  R3: a log is swapped in whole
-                 dies in the middle of it; the owner before is back
-back at once     an owner dies with appends under way, and is started at once      R6: no epoch is continued
-empty voter      one of the two that hold what is committed loses its disk, and    R7: a disk that lost everything does not
-                 the other is away: what is left is one that lags                  vote
-lone seal        a node joins; the owner of a partition that moves is cut off      R8: the next generation begins when the
-                 from its copies just before it seals                              seal is committed
-stale owner      the owner is cut off; another is elected, and accepts a workflow  R10: an answer is given when a majority
-                 that the first one is asked for then                              has confirmed the epoch
-lone roster      a node joins; who decides so is cut off when it has written it,   R8: a roster is decided by a majority of
-                 the node dies, and another joins                                  the one before
-===============  ================================================================  =========================================
+============  ===================================================================  ===========================================
+plot          what happens                                                         shows without
+============  ===================================================================  ===========================================
+overlap       the owner stops with work waiting; a replica promises a candidate,   R1: nothing older is accepted, and what
+              who stops before it hears so; the replica crashes, perhaps; the      was promised is kept
+              owner goes on, then the candidate
+two logs      an owner alone writes on; the others elect another, which is         R2: the newest epoch's log wins, not the
+              cut off as soon as it has committed; the first is back               longest
+old tail      an owner alone writes on, and dies; the others elect another,        R3: entries only on top of their own
+              which goes on writing when the first is back                         epoch's log
+half a log    a replica that lags is sent the log in pieces by a new owner, which  R3: a log is swapped in whole
+              dies in the middle of it; the owner before is back
+back at once  an owner dies with appends under way, and is started at once         R6: no epoch is continued
+empty voter   one of the two that hold what is committed loses its disk, and       R7: a disk that lost everything does not
+              the other is away: what is left is one that lags                     vote
+lone close    a node joins; the owner of a partition that moves is cut off         R8: the next generation begins when the
+              from its replicas just before it closes                              closing entry is committed
+stale owner   the owner is cut off; another is elected, and accepts a workflow     R10: an answer is given when a majority
+              that the first one is asked for then                                 has confirmed the epoch
+lone voter    a node joins; who decides so is cut off when it has written it,      R8: a voter set is decided by a majority of
+              the node dies, and another joins                                     the one before
+============  ===================================================================  ===========================================
 
 Longer: ``python tests/simulation/sweep_aimed.py "two logs" --seeds 500``.
 """
@@ -49,7 +49,7 @@ from durable.journal.keys import partition_of
 from durable.sim.faults import FAULTS, Fault, Storm, Undo
 from durable.sim.trials import workloads
 from durable.sim.trials.clients import Clients
-from durable.sim.trials.seed_runner import Played, Scene, copies, play, workflows_too
+from durable.sim.trials.seed_runner import Played, Scene, followers_of, play, workflows_too
 from durable.sim.trials.workloads import SHORT_PIECE_BYTES, steps, tuning_of
 from durable.sim.world import SimWorld
 
@@ -71,7 +71,7 @@ LASTS_S = 120.0
 
 
 class Aim:
-    """One plot under way, on a partition of three copies that are all up: ``owner`` owns it, ``others`` follow."""
+    """One plot under way, on a partition of three replicas that are all up: ``owner`` owns it, ``others`` follow."""
 
     def __init__(self, storm: Storm, name: str, plot: Plot, partition: int, owner: str) -> None:
         self.storm, self.world, self.random = storm, storm.world, storm.random
@@ -132,7 +132,7 @@ class Aim:
     # What plots look at
 
     def replica(self, name: str) -> Replica | None:
-        """The copy there, if its node runs."""
+        """The replica there, if its node runs."""
         process = self.world.machine(name).process
         host = getattr(process.node, "_host", None) if process is not None and process.running else None
         return None if host is None else host.core.replicas.get(self.partition)
@@ -295,12 +295,12 @@ def half_a_log(aim: Aim) -> Course:
     away = aim.part(behind, owner)
 
     def in_the_middle() -> bool:
-        new, copy = aim.replica(source), aim.replica(behind)
-        if new is None or new.owner is None or new.owner.epoch <= before or copy is None:
+        new, follower = aim.replica(source), aim.replica(behind)
+        if new is None or new.owner is None or new.owner.epoch <= before or follower is None:
             return False
-        if copy.transfer is not None:
-            return copy.transfer.kind is Kind.SYNC and copy.transfer.bytes > 0
-        return copy.adopted(new.owner.epoch)
+        if follower.transfer is not None:
+            return follower.transfer.kind is Kind.SYNC and follower.transfer.bytes > 0
+        return follower.adopted(new.owner.epoch)
 
     if not (yield in_the_middle, ELECTION_S):
         return
@@ -359,7 +359,7 @@ def lone_closing_entry(aim: Aim) -> Course:
     FAULTS["grow"].begin(aim.storm)
 
     def about_to_close() -> bool:
-        """Any partition that is to move, by its owner's roster, and whose copies are made."""
+        """Any partition that is to move, by its owner's voter set, and whose replicas are made."""
         for process in aim.world.running():
             host = getattr(process.node, "_host", None)
             if process.paused or host is None or host.core.voter_set is None or host.core.voter_set.version <= version:
@@ -367,7 +367,7 @@ def lone_closing_entry(aim: Aim) -> Course:
             for partition in host.owned_now:
                 replica, goal = host.core.replicas[partition], host.core._voters.sets[partition]
                 owner = replica.owner
-                if owner is not None and replica.members != goal and process.name in goal and owner.copies_made(goal):
+                if owner is not None and replica.members != goal and process.name in goal and owner.replicas_made(goal):
                     aim.partition, aim.owner, aim.core = partition, process.name, host.core
                     aim.others = [str(other) for other in replica.order if other != process.name]
                     return len(aim.others) == 2
@@ -390,7 +390,7 @@ def lone_voter_set(aim: Aim) -> Course:
     deciding: list[str] = []
 
     def has_closed() -> bool:
-        """Somebody has written the next roster, and nobody else has it yet."""
+        """Somebody has written the next voter set, and nobody else has it yet."""
         for process in aim.world.running():
             host = getattr(process.node, "_host", None)
             log = None if process.paused or host is None else host.core.replicas.get(VOTER_SET_PARTITION)
@@ -436,7 +436,7 @@ def stale_owner(aim: Aim) -> Course:
 
 
 def aimed(name: str, plot: Plot) -> Callable[[Storm], Undo | None]:
-    """As a fault: on a partition that is drawn among those whose copies are all up."""
+    """As a fault: on a partition that is drawn among those whose replicas are all up."""
 
     def begin(storm: Storm) -> Undo | None:
         up = set(storm.running())
@@ -460,9 +460,9 @@ PLOTS: dict[str, Plot] = {
     "half a log": half_a_log,
     "back at once": back_at_once,
     "empty voter": empty_voter,
-    "lone seal": lone_closing_entry,
+    "lone close": lone_closing_entry,
     "stale owner": stale_owner,
-    "lone roster": lone_voter_set,
+    "lone voter": lone_voter_set,
 }
 AIMED = {name: Fault(2, aimed(name, plot), LASTS_S, LASTS_S) for name, plot in PLOTS.items()}
 
@@ -482,10 +482,10 @@ def make_world(seed: int) -> SimWorld:
 
 def scene(name: str) -> Scene:
     """This plot, and nothing else."""
-    return Scene(make_world, workflows_too, copies, {name: AIMED[name]})
+    return Scene(make_world, workflows_too, followers_of, {name: AIMED[name]})
 
 
-MIXED = Scene(make_world, workflows_too, copies, FAULTS | AIMED)
+MIXED = Scene(make_world, workflows_too, followers_of, FAULTS | AIMED)
 """They among all other faults."""
 
 

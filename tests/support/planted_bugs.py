@@ -8,7 +8,7 @@ answered early     whoever waits for an append is told at once
 letters early      a letter leaves before its sender's step is committed
 bodies early       a function begins before the row of its call is committed
 reads unconfirmed  an owner answers without asking whether it still is one
-the others         rules of the core, see `replicamutations`
+the others         rules of the core, see `replica_mutations`
 =================  ==================================================================================================
 """
 
@@ -50,7 +50,7 @@ class EveryPartition:
 
 def a_rule_of_the_core(rule: str) -> Callable[[pytest.MonkeyPatch], None]:
     def plant(patch: pytest.MonkeyPatch) -> None:
-        patch.setattr(WatchedReplica, "apply", Replica.apply)  # the laws are the world's
+        patch.setattr(WatchedReplica, "apply", Replica.apply)  # the invariants are the world's
         patch.setattr(replica_mutations, "P", EveryPartition())
         patch.setattr(Replication, "replica_class", replica_mutations.BROKEN[rule])
 
@@ -157,7 +157,7 @@ def disks_by_name(patch: pytest.MonkeyPatch) -> None:
 
 
 def voter_sets_alone(patch: pytest.MonkeyPatch) -> None:
-    """Whoever owns the roster decides it alone."""
+    """Whoever owns the voter set decides it alone."""
 
     def copies_needed(self: Replica) -> int:
         return 1 if self.partition == VOTER_SET_PARTITION else self.quorum()
@@ -171,8 +171,8 @@ PLANTED: dict[str, Callable[[pytest.MonkeyPatch], None]] = {
     "letters early": early(is_letter),
     "bodies early": early(is_later_call),
     "reads unconfirmed": reads_unconfirmed,
-    "one copy is enough": a_rule_of_the_core("oneack"),
-    "appended behind a seal": a_rule_of_the_core("sealopen"),
+    "one replica is enough": a_rule_of_the_core("oneack"),
+    "appended to a closed log": a_rule_of_the_core("neverclosed"),
     "the own log wins": a_rule_of_the_core("norecover"),
     "on a log of another epoch": a_rule_of_the_core("nosync"),
     "an owner of the past": a_rule_of_the_core("zombie"),
@@ -181,6 +181,6 @@ PLANTED: dict[str, Callable[[pytest.MonkeyPatch], None]] = {
     "a piece is enough": a_rule_of_the_core("piece"),
     "epochs resumed": epochs_resumed,
     "disks known by name": disks_by_name,
-    "moved before the seal": a_rule_of_the_core("earlyinstall"),
-    "a roster decided alone": voter_sets_alone,
+    "moved before the log is closed": a_rule_of_the_core("earlyinstall"),
+    "a voter set decided alone": voter_sets_alone,
 }

@@ -1,19 +1,19 @@
-"""Bugs to plant in nodes that are otherwise those of production, one for each law that no broken rule of the protocol is found by.
+"""Bugs to plant in production nodes: one for each invariant that no broken rule of the protocol violates.
 
-=======================  ================================================================================================
-law                      what is broken
-=======================  ================================================================================================
-nothing twice            a function that has returned is called once more, as if its answer had been lost in the node
-one result               the second function of a workflow is recorded with an answer that it did not give
-the story adds up        a message that is sent again under its key is taken again, while its receiver runs
-the same, of pauses      a pause is answered, and the execution runs on
-the same, of cancels     a cancel is answered, and the execution ends by itself
-equal replicas           a copy leaves the time of its partition out of what it applies
-a witness owns nothing   a witness takes itself for a voter like others
-others have what goes    a copy of which no owner has spoken for long is deleted, and nobody is asked
-a promise never falls    a copy that nobody needs any more forgets what it has promised, too
-what is done stays so    an execution ends with what it was given, and then with its result
-=======================  ================================================================================================
+======================  ============================================================================================
+invariant               what is broken
+======================  ============================================================================================
+nothing twice           a function that has returned is called once more, as if its answer had been lost in the node
+one result              the second function of a workflow is recorded with an answer that it did not give
+the story adds up       a message that is sent again under its key is taken again, while its receiver runs
+the same, of pauses     a pause is answered, and the execution runs on
+the same, of cancels    a cancel is answered, and the execution ends by itself
+equal replicas          a replica leaves the time of its partition out of what it applies
+a witness owns nothing  a witness takes itself for a voter like others
+others have what goes   a replica of which no owner has spoken for long is deleted, and nobody is asked
+a promise never falls   a replica that nobody needs any more forgets what it has promised, too
+what is done stays so   an execution ends with what it was given, and then with its result
+======================  ============================================================================================
 
 Each takes a pytest.MonkeyPatch.
 """
@@ -165,4 +165,4 @@ PLANTED: dict[str, Callable[[pytest.MonkeyPatch], None]] = {
     "a promise never falls": promises_dropped,
     "what is done stays so": ended_twice,
 }
-"""By the law that finds it, and the part of it that does."""
+"""By the invariant that finds it, and the part of it that does."""

@@ -1,7 +1,7 @@
 """Replication cores on a well-behaved network, in virtual time: what should happen, and how soon.
 
 A message takes a millisecond, an fsync two, and membership notices a death after a second. Cuts are set by the test. Where
-`replicaworld` looks for what must never happen, this shows what does.
+`replica_world` looks for what must never happen, this shows what does.
 """
 
 from __future__ import annotations
@@ -179,7 +179,7 @@ class Cluster:
     def all_owned(self) -> bool:
         return len(self.owners()) == self.tuning.partitions
 
-    def born(self, *names: str) -> Cluster:
+    def founded(self, *names: str) -> Cluster:
         self.found_cluster(*names)
         self.run(10, until=self.all_owned)
         return self
@@ -190,7 +190,7 @@ class Cluster:
 
 
 def cluster_with_data(*names: str, **tuning: object) -> Cluster:
-    cluster = Cluster(*names, **tuning).born(*names)  # type: ignore[arg-type]
+    cluster = Cluster(*names, **tuning).founded(*names)  # type: ignore[arg-type]
     cluster.run(1)
     write(cluster, b"1")
     cluster.run(2)
@@ -203,7 +203,7 @@ def write(cluster: Cluster, value: bytes) -> None:
 
 
 def settle(cluster: Cluster, version: int) -> None:
-    """Until the roster has that version, and every partition is where it says."""
+    """Until the voter set has that version, and every partition is where it says."""
 
     def done() -> bool:
         there = cluster.version() == version and cluster.all_owned()

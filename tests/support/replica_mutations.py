@@ -1,22 +1,22 @@
 """The rules of replication, each switched off: what a test of the tests breaks on purpose.
 
-===============  =====  ============================================================================================
-mutation         rule   what goes wrong
-===============  =====  ============================================================================================
-zombie           R1     an owner of the past is still followed
-forgetpromise    R1     a promise does not survive a crash
-nofsync          R1/R4  promises and acknowledgements leave before they are on stable storage
-longest          R2     the longest log wins, whoever's it is
-norecover        R2     whoever campaigns keeps its own log
-nosync           R3     entries are appended to a log that is not their epoch's
-piece            R3     a log is swapped in before it is all there
-oneack           R4     one copy is enough
-resume           R6     after a restart an owner goes on
-amnesia          R7     a disk that lost everything votes as before
-forgiven         R7     a disk that lost something after a failed fsync votes again when its process is started anew
-sealopen         R8     entries are appended behind a seal
-earlyinstall     R8     the next generation begins before the seal is committed
-===============  =====  ============================================================================================
+=============  =====  ============================================================================================
+mutation       rule   what goes wrong
+=============  =====  ============================================================================================
+zombie         R1     an owner of the past is still followed
+forgetpromise  R1     a promise does not survive a crash
+nofsync        R1/R4  promises and acknowledgements leave before they are on stable storage
+longest        R2     the longest log wins, whoever's it is
+norecover      R2     whoever campaigns keeps its own log
+nosync         R3     entries are appended to a log that is not their epoch's
+piece          R3     a log is swapped in before it is all there
+oneack         R4     one replica is enough
+resume         R6     after a restart an owner goes on
+amnesia        R7     a disk that lost everything votes as before
+forgiven       R7     a disk that lost something after a failed fsync votes again when its process is started anew
+neverclosed    R8     entries are appended behind a closing entry
+earlyinstall   R8     the next generation begins before the closing entry is committed
+=============  =====  ============================================================================================
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ BROKEN: dict[str, type[WatchedReplica]] = {
     "oneack": OneAck,
     "nosync": NoSync,
     "piece": PieceByPiece,
-    "sealopen": NeverClosed,
+    "neverclosed": NeverClosed,
     "earlyinstall": EarlyInstall,
 }
 

@@ -1,18 +1,18 @@
 """Worlds with a plot: the few steps in which a broken rule shows, with everything around them left to chance.
 
 A random schedule meets them once in hundreds of seeds. Here three nodes in random parts play one of these, on the very core of
-production, and then go on at random. With the rules whole, no law is broken however often they are played.
+production, and then go on at random. With the rules whole, no invariant is broken however often they are played.
 
-=============  =========================================================  ===================================================
-plot           what happens                                               shows without
-=============  =========================================================  ===================================================
-overlap        a copy promises a candidate, crashes perhaps, and hears    R1: what was promised is kept, on stable storage,
-               the old owner again before its promise arrives             and nothing older accepted
-two_logs       an owner that is cut off writes on alone; the others       R2: the newest epoch's log, not the longest
-               elect another, which commits less, and is then cut off
-half_a_log     a copy that lags is sent the log in pieces, and its        R3: a log is swapped in whole
-               source stops in the middle
-=============  =========================================================  ===================================================
+==========  ==========================================================  =================================================
+plot        what happens                                                shows without
+==========  ==========================================================  =================================================
+overlap     a replica promises a candidate, crashes perhaps, and hears  R1: what was promised is kept, on stable storage,
+            the old owner again before its promise arrives              and nothing older accepted
+two_logs    an owner that is cut off writes on alone; the others        R2: the newest epoch's log, not the longest
+            elect another, which commits less, and is then cut off
+half_a_log  a replica that lags is sent the log in pieces, and its      R3: a log is swapped in whole
+            source stops in the middle
+==========  ==========================================================  =================================================
 """
 
 from __future__ import annotations
@@ -75,46 +75,46 @@ class PlottedWorld(ReplicaWorld):
 
     # The plots
 
-    def overlap(self, owner: Node, candidate: Node, copy: Node) -> None:
+    def overlap(self, owner: Node, candidate: Node, replica: Node) -> None:
         random = self.random
         self.append(owner, random.randrange(3))
         self.pump(12)
         self.part(owner, candidate)
-        self.cuts.add((copy.name, candidate.name))
+        self.cuts.add((replica.name, candidate.name))
         assert candidate.core is not None
         candidate.core.replicas[P].election.campaign()
         self.take(candidate)
         crashes = random.random() < 0.6
-        self.slow = copy if crashes and random.random() < 0.5 else None
+        self.slow = replica if crashes and random.random() < 0.5 else None
         self.pump(random.randrange(2, 8), sync=0.4)
-        if crashes and copy.core is not None:
-            self.stop(copy)
-            self.restart(copy)
+        if crashes and replica.core is not None:
+            self.stop(replica)
+            self.restart(replica)
         self.slow = None
         self.append(owner, random.randrange(1, 3))
         self.pump(10)
-        self.cuts.discard((copy.name, candidate.name))
+        self.cuts.discard((replica.name, candidate.name))
         self.pump(20)
         self.cuts.clear()
 
-    def two_logs(self, owner: Node, other: Node, copy: Node) -> None:
+    def two_logs(self, owner: Node, other: Node, replica: Node) -> None:
         random = self.random
         self.append(owner, random.randrange(2))
         self.pump(12)
-        self.part(owner, other, copy)
+        self.part(owner, other, replica)
         self.append(owner, random.randrange(2, 5))
         self.pump(4)
         self.lead(other)
         self.append(other, 1)
         self.pump(15)
         self.cuts.clear()
-        self.part(other, owner, copy)
-        self.lead(copy if random.random() < 0.6 else owner)
+        self.part(other, owner, replica)
+        self.lead(replica if random.random() < 0.6 else owner)
         self.cuts.clear()
 
-    def half_a_log(self, owner: Node, source: Node, copy: Node) -> None:
+    def half_a_log(self, owner: Node, source: Node, replica: Node) -> None:
         random = self.random
-        self.part(copy, owner, source)
+        self.part(replica, owner, source)
         self.append(owner, random.randrange(3, 8))
         self.pump(25)
         self.cuts.clear()
@@ -126,7 +126,7 @@ class PlottedWorld(ReplicaWorld):
         if source.core is not None:
             self.stop(source)
         self.cuts.clear()
-        self.lead(copy)
+        self.lead(replica)
 
 
 PLOTS: dict[str, dict[str, Any]] = {

@@ -1,7 +1,7 @@
-"""A world for the replication core: nodes with disks that forget, a network that loses, doubles and reorders, and the laws.
+"""A world for the replication core: nodes with disks that forget, a network that loses, doubles and reorders, and the invariants.
 
 One seed is one run. Every step delivers a message, crashes or restarts a node, syncs a disk, lets time pass, appends, or begins
-a candidacy out of turn. After each step the laws are checked on the very objects that production drives.
+a candidacy out of turn. After each step the invariants are checked on the very objects that production drives.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from durable.errors import NoQuorum, NotOwner
 from durable.sim.experiments.replica_shell import Disk, ReplicaShell, put
 
 P = 0
-"""The one partition that these worlds have, beside the roster's."""
+"""The one partition that these worlds have, beside the voter set's."""
 
 
 class Violation(AssertionError):
-    """A law was broken."""
+    """An invariant was broken."""
 
 
 class Invariants:
@@ -137,7 +137,7 @@ class Invariants:
 
 
 class WatchedReplica(Replica):
-    """Tells the laws what an owner commits, at that instant."""
+    """Tells the invariants what an owner commits, at that instant."""
 
     __slots__ = ()
 
@@ -157,7 +157,7 @@ class WatchedReplication(Replication):
 
 
 class Node(ReplicaShell):
-    """A station whose disk can fail."""
+    """A shell whose disk can fail."""
 
     def __init__(self, name: NodeId) -> None:
         super().__init__(name, Disk(name.encode()))
@@ -178,7 +178,7 @@ class Node(ReplicaShell):
 
 
 class ReplicaWorld:
-    """Nodes ``n0 .. n(count-1)``; the first ``voters`` of them are in roster 1."""
+    """Nodes ``n0 .. n(count-1)``; the first ``voters`` of them are in voter set 1."""
 
     core_class: type[WatchedReplication] = WatchedReplication
 
@@ -241,7 +241,7 @@ class ReplicaWorld:
     def start(self, node: Node) -> None:
         core = node.boot(self.core_class, invariants=self.invariants, tuning=self.tuning, random=self.random, now=self.now)
         node.rounds = {}
-        if self.change:  # rosters fall from the sky: nobody plans any
+        if self.change:  # voter sets fall from the sky: nobody plans any
             core._voters.planner.ask = lambda change: None  # type: ignore[method-assign]
         for other in self.names:
             core.seen(self.now, other, True)
@@ -272,7 +272,7 @@ class ReplicaWorld:
         self.take(node)
 
     def take(self, node: Node) -> None:
-        """Carry out the effects of a turn, as a shell does, and look at the laws."""
+        """Carry out the effects of a turn, as a shell does, and look at the invariants."""
         core = node.core
         assert core is not None
         for effect in node.carry_out(piece_bytes=200):
@@ -398,7 +398,7 @@ class ReplicaWorld:
             core.seen(self.now, self.names[random.randrange(len(self.names))], random.random() < 0.8)
 
     def change_voter_set(self, node: Node, core: Replication) -> None:
-        """The roster's own log is one law of its own; here its decisions fall from the sky, so that partitions move often."""
+        """The voter set's own log is checked separately; here its decisions fall from the sky, so that partitions move often."""
         random = self.random
         if random.random() < 0.25:
             last = self.voter_sets[-1]
@@ -432,6 +432,6 @@ KINDS: dict[str, dict[str, Any]] = {
     "truncating": {"tail": 0, "crash": 0.03},
     "moving": {"count": 5, "change": 0.1, "steps": 800},
     "distrusting": {"count": 5, "change": 0.1, "steps": 800, "crash": 0.03, "distrust": 0.2},
-    "roster": {"count": 5, "wishes": 0.08, "steps": 1200, "loss": 0.05, "crash": 0.004},
+    "voters": {"count": 5, "wishes": 0.08, "steps": 1200, "loss": 0.05, "crash": 0.004},
 }
 """Worlds by what they are hard on."""

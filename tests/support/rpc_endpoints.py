@@ -1,4 +1,4 @@
-"""Stations for tests of what travels between nodes: a transport with both ends of RPC on it, and a desk that does as it is told."""
+"""For tests of RPC: a node that is only a transport with a client and a server, and a desk that follows a script."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class ScriptedDesk:
 
 
 class RpcNode:
-    """One node's edge: what arrives goes to the client or the server in it."""
+    """A transport with both ends of RPC. Each frame goes to the client or to the server."""
 
     def __init__(self, desk: Any, owners: Callable[[], list[Ownership]] | None = None, copy: Any = None) -> None:
         self.transport = FaultyTransport(SocketTransport(LOOPBACK))

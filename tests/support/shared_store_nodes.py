@@ -125,7 +125,7 @@ class SharedStoreCluster:
         return partition
 
     def hide(self, workflow_id: str) -> None:
-        """Node a's copy is behind: it does not have this execution's rows until `show`."""
+        """Node a's replica is behind: it does not have this execution's rows until `show`."""
         engine, behind = self.nodes["a"].engine, InMemoryStore.open()
         partition = keys.number(keys.partition_of(workflow_id), 2)
         behind.write([row for row in self.store.scan(b"") if not row[0].startswith(partition)])

@@ -1,4 +1,4 @@
-"""Towns: several nodes over real sockets, each with an engine and a share of the partitions, on one store in memory.
+"""Several nodes over real sockets, each with an engine and a share of the partitions, on one store in memory.
 
 The one store stands for a journal that is replicated to all of them: a partition that is given to another node is recovered there
 from what was durable. Who owns what is decided by the test (`SocketCluster.give`), and nowhere else.
@@ -33,7 +33,7 @@ from support.rpc_endpoints import RpcNode
 
 
 class SocketNode:
-    """One node: an engine, its desk, and the desk of the whole town."""
+    """One node: an engine, its desk, and the desk of the whole cluster."""
 
     def __init__(self, cluster: SocketCluster, name: str, rpc_timeout_s: float) -> None:
         self.name = NodeId(name)
@@ -148,7 +148,7 @@ async def socket_cluster(*names: str, rpc_timeout_s: float = 10.0) -> AsyncItera
 def in_socket_cluster(
     *names: str, patience_s: float = 30.0, **how: Any
 ) -> Callable[[Callable[[SocketCluster], Awaitable[None]]], Callable[[], None]]:
-    """A test that is given a town."""
+    """A test that is given a `SocketCluster`."""
 
     def decorate(test: Callable[[SocketCluster], Awaitable[None]]) -> Callable[[], None]:
         async def run() -> None:

@@ -17,7 +17,7 @@ metadata: {name: durable}
 spec:
   serviceName: durable
   replicas: 3
-  podManagementPolicy: Parallel  # a cluster is born only when all of its seeds are up
+  podManagementPolicy: Parallel  # a cluster is founded only when all of its seeds are up
   selector:
     matchLabels: {app: durable}
   template:
@@ -51,7 +51,7 @@ spec:
             - {name: CLUSTER_SEED_NODES, value: "durable-0.durable:7800,durable-1.durable:7800,durable-2.durable:7800"}
           volumeMounts:
             - {name: data, mountPath: /data}
-          # A rolling update moves on when this node's copies have caught up.
+          # A rolling update moves on when this node's replicas have caught up.
           readinessProbe:
             exec:
               command: [durable, health, --local, --timeout, "3"]

@@ -268,8 +268,8 @@ class LocalCluster(Observations):
 
     async def client(self, node: str | None = None) -> ClusterClient:
         """Return a new client, which the caller must close. Its seeds are all nodes, or only ``node``."""
-        doors = self.running if node is None else (self._process(node).node_id,)
-        addresses = [str(self._processes[name].address) for name in doors]
+        contacts = self.running if node is None else (self._process(node).node_id,)
+        addresses = [str(self._processes[name].address) for name in contacts]
         given = {name: self._fields[name] for name in ("secret_key", "cluster_name", "rpc_timeout") if name in self._fields}
         client = ClusterClient(addresses, **given)
         await client.open()

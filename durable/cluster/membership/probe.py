@@ -71,8 +71,8 @@ class Probe:
 class Relay:
     """A probe on behalf of another member: where to send the outcome, and with which sequence number."""
 
-    asker: NodeAddress
-    asker_id: NodeId
+    requester: NodeAddress
+    requester_id: NodeId
     sequence: int
 
 
@@ -138,7 +138,7 @@ class Prober:
         """Record the answer to our own probe, or forward the answer to a relayed one."""
         relay = self._relays.pop(ack.sequence, None)
         if relay is not None:
-            self._outbox.send(relay.asker, relay.asker_id, Ack(relay.sequence))
+            self._outbox.send(relay.requester, relay.requester_id, Ack(relay.sequence))
         elif self._probe is not None and self._probe.sequence == ack.sequence and not self._probe.answered:
             self._probe.answered = True
             self._health.record(Evidence.PROBE_ANSWERED)
@@ -187,7 +187,7 @@ class Prober:
         """Send a Nack if the target has still not answered."""
         relay = self._relays.get(sequence)
         if relay is not None:
-            self._outbox.send(relay.asker, relay.asker_id, Nack(relay.sequence))
+            self._outbox.send(relay.requester, relay.requester_id, Nack(relay.sequence))
 
     def on_relay_end(self, now: float, sequence: Any) -> None:
         """Forget a relayed probe that has expired."""

@@ -2,22 +2,22 @@
 
 The protocol is Viewstamped Replication on durable state. If you know Raft, you know most of it under other names:
 
-===========================  ==============================================================================
+===========================  =======================================================================
 here                         in Raft
-===========================  ==============================================================================
+===========================  =======================================================================
 partition, replica set       a Raft group, and its servers
 owner                        leader; it is *in office* once the log that it inherited is committed
-replica, copy                one server's log and state machine
+replica                      one server's log and state machine
 epoch                        a term, paired with the name of its candidate
 PreVote, Prepare, Promise    pre-vote, RequestVote, a granted vote
 Append, Ack                  AppendEntries and its reply
-Digest                       the heartbeat, one for all the groups that a node leads
+Heartbeat                    the heartbeat, but one for all the groups that a node leads
 Fetch, Piece, SnapshotPiece  catching up and InstallSnapshot, both driven by the follower
 Confirm                      ReadIndex
 HandOver                     leadership transfer (TimeoutNow)
-generation, seal             a group's configuration, and the entry that replaces it
-roster                       the configuration of the whole cluster, itself kept in a replicated log
-===========================  ==============================================================================
+generation, closing entry    a group's configuration, and the entry that replaces it
+voter set                    the configuration of the whole cluster, itself kept in a replicated log
+===========================  =======================================================================
 
 There are two main differences. A candidate with a stale log can win, and then fetches the best log among its voters. And
 entries carry no term: a follower adopts the new owner's log as a whole before it accepts any of its entries.

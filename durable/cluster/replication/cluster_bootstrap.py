@@ -1,23 +1,23 @@
-"""How a cluster is born: once, by all of its founders, or not at all.
+"""How a cluster is founded: once, by all of its founders, or not at all.
 
 **Why it exists.** Nodes that start with empty disks cannot know whether a cluster already exists. If a subset could found
 one, the two halves of a split network would found two. So *every* node on the seed list must be present, be empty, and have
 been given the same list.
 
-===================  =============================================================================================================
+===================  ========================================================================================================
 step                 what happens
-===================  =============================================================================================================
+===================  ========================================================================================================
 1. Proposal          the founder whose name sorts first sends it to the others, every gossip interval
 2. Accepted          each founder that is empty and has the same seeds makes its answer durable and sends it; from then on it
-                     joins no other first roster
-3. the cluster's id  once all have accepted, the first founder generates the id and makes roster 1 durable
-4. RosterNews        the others learn the roster, and become members of the partitions that it assigns to them
-===================  =============================================================================================================
+                     joins no other first voter set
+3. the cluster's id  once all have accepted, the first founder generates the id and makes voter set 1 durable
+4. VoterSetNews      the others learn the voter set, and become members of the partitions that it assigns to them
+===================  ========================================================================================================
 
-A node that already knows a roster answers with it, which ends the attempt. A node that gets no answer waits, unless an
+A node that already knows a voter set answers with it, which ends the attempt. A node that gets no answer waits, unless an
 operator tells it to ``bootstrap``. A node without seeds becomes a cluster of one at once.
 
-**Limits.** A founder that loses its disk between steps 2 and 4 blocks the birth until an operator steps in.
+**Limits.** A founder that loses its disk between steps 2 and 4 blocks the founding until an operator steps in.
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ class ClusterBootstrap:
         self._mark = 0
         """The mark of the write that stores ``_promised``."""
         self.decided: VoterSet | None = None
-        """The first roster, if this node has created it."""
+        """The first voter set, if this node has created it."""
 
     @property
     def founders(self) -> tuple[NodeId, ...]:
-        """The nodes that are to form the first roster."""
+        """The nodes that are to form the first voter set."""
         return self._wanted.founders if self._wanted is not None else ()
 
     def want(self, seeds: tuple[str, ...], founders: tuple[NodeId, ...]) -> None:
@@ -87,7 +87,7 @@ class ClusterBootstrap:
             self.settle(self._mark)
 
     def settle(self, synced_mark: int) -> None:
-        """Create the first roster if all founders have accepted and this node's own acceptance is durable."""
+        """Create the first voter set if all founders have accepted and this node's own acceptance is durable."""
         proposal, shared = self._wanted, self._shared
         if proposal is None or self._promised != proposal or shared.me != proposal.founders[0] or synced_mark < self._mark:
             return
@@ -97,7 +97,7 @@ class ClusterBootstrap:
             self.decided = self.first_voter_set({node: self._accepted[node][1] for node in proposal.founders})
 
     def first_voter_set(self, voters: Members) -> VoterSet:
-        """Roster 1, with an id that no other cluster has."""
+        """Voter set 1, with an id that no other cluster has."""
         shared = self._shared
         cluster_id = shared.random.getrandbits(128).to_bytes(16, "big")
         accepted = self._accepted or {shared.me: (self._witness, shared.store_id)}

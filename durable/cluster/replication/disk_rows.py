@@ -9,7 +9,7 @@ table  key after ``0xffff R``  value
 ``a``  partition               the applied index, written in the same batch as the rows that it covers
 ``l``  partition, index        a log entry
 ``s``  partition               `ReplicaState`: the generation, the promised epoch and the log's epoch
-``r``  (nothing)               `VoterSet`: the newest decided roster that this node knows
+``r``  (nothing)               `VoterSet`: the newest decided voter set that this node knows
 ``f``  (nothing)               the `Proposal` to found a cluster that this node has accepted
 =====  ======================  =======================================================================
 
@@ -34,7 +34,7 @@ from durable.ports import Batch, Write
 
 PREFIX: Final = NODE + b"R"
 VOTER_SET_PARTITION: Final = 0xFFFE
-"""The number of the roster's own partition."""
+"""The number of the voter set's own partition."""
 
 FOUND_KEY: Final = PREFIX + b"f"
 
@@ -57,7 +57,7 @@ class ReplicaState(Struct, frozen=True, array_like=True):
 
 
 class ClosingEntry(Struct, frozen=True):
-    """The last entry of a generation, which names the next (Raft's configuration entry). The roster's log holds only seals."""
+    """The last entry of a generation, which names the next (Raft's configuration entry). The voter set's log holds no others."""
 
     version: int
     members: Members
@@ -141,9 +141,9 @@ def applied_index(get: Callable[[bytes], bytes | None], partition: int) -> int:
 def snapshot_index(get: Callable[[bytes], bytes | None], partition: int, generation: int, epoch: Epoch) -> int | None:
     """R8. Return the index for a snapshot of this generation and epoch, or None if such a snapshot may no longer be sent.
 
-    A receiver whose snapshot covered a committed seal would never see the seal, and could append after it. So a replica
-    sends no snapshot for a generation that it has left. If it has applied the seal but not yet recorded the move, the
-    snapshot ends just before the seal.
+    A receiver whose snapshot covered a committed closing entry would never see that entry, and could append after it. So a replica
+    sends no snapshot for a generation that it has left. If it has applied the closing entry but not yet recorded the move, the
+    snapshot ends just before it.
     """
     row = get(state_key(partition))
     state = ReplicaState() if row is None else _state.decode(row)

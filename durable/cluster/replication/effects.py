@@ -1,13 +1,13 @@
 """Effects: the replication core's instructions, like etcd's ``Ready``. A shell carries them out in order and decides nothing.
 
-===============  =================================================================================================================
+===============  =========================================================================================================
 effect           the shell
-===============  =================================================================================================================
+===============  =========================================================================================================
 Persist          writes it to the store (a turn's writes may share one batch, in order), calls fsync once, and then calls
                  `Replication.synced` with the last ``mark``
 Apply            writes it like a Persist; its rows include the applied index, and it needs no fsync of its own
 InstallSnapshot  deletes the key prefixes in ``clear`` and writes the rows, in ONE batch; marked like a Persist
-Drop             does the same, to delete a copy that the partition's members no longer need
+Drop             does the same, to delete a replica that the partition's members no longer need
 Send             sends it at once, so that an Append travels while the local fsync runs
 SendSynced       sends it once every earlier effect is on stable storage
 SendSnapshot     reads the partition's applied range and state from one snapshot of the store, now or later, and sends the
@@ -16,9 +16,9 @@ Committed        answers the callers that appended entries up to that index (the
 Owned            tells the engine that this node owns the partition in this epoch, and that its rows are complete
 Lost             tells the engine that this node no longer owns the partition
 ReadConfirmed    answers the readers that are waiting for the round
-RosterChanged    puts the voters on the ring
+VoterSetChanged  puts the voters on the ring
 Kept             tells the operator
-===============  =================================================================================================================
+===============  =========================================================================================================
 
 **The one rule about disks.** Writes reach stable storage in the order of the effects, so after a crash the store holds a
 prefix of them. A write that truncates a log or records an index therefore need not wait for the fsync of the writes that it
@@ -125,15 +125,15 @@ class ReadConfirmed(Struct):
 
 
 class VoterSetChanged(Struct):
-    """A roster was decided."""
+    """A voter set was decided."""
 
     voter_set: VoterSet
 
 
 class Kept(Struct):
-    """This node keeps copies of partitions that it is no longer a member of, because too few members have confirmed theirs.
+    """This node keeps replicas of partitions that it is no longer a member of, because too few members have confirmed theirs.
 
-    ``partitions`` counts these copies, and ``silent`` names the members that have not confirmed.
+    ``partitions`` counts these replicas, and ``silent`` names the members that have not confirmed.
     """
 
     partitions: int

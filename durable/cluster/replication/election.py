@@ -119,7 +119,7 @@ class Election:
         """Repeat unanswered Prepares, and find out whether the partition has moved.
 
         A replica that may not campaign still sends a PreVote when its owner is silent, because the reply may show that its
-        copy is no longer needed. That includes a member whose disk was replaced, which nobody would tell otherwise.
+        replica is no longer needed. That includes a member whose disk was replaced, which nobody would tell otherwise.
         """
         replica, shared = self.replica, self.replica.shared
         if shared.me in replica.members and not self.may_campaign() and self.owner_seems_gone():

@@ -1,15 +1,15 @@
 """The follower: it promises epochs, adopts an owner's log, appends entries, and reports its progress.
 
-=============  ========================  =================================  ======================================
-message        epoch below ``promised``  epoch's log not adopted yet        epoch's log adopted
-=============  ========================  =================================  ======================================
-Prepare        Refused                   promise, then Promise              (ignored)
-Sync           Refused                   promise; fetch, swap in, then Ack  Ack
-Append         Refused                   Behind                             append what is new, then Ack; or Fetch
-a Digest line  (reported in the answer)  (reported in the answer)           commit; Fetch what is missing
-=============  ========================  =================================  ======================================
+================  ========================  =================================  ======================================
+message           epoch below ``promised``  epoch's log not adopted yet        epoch's log adopted
+================  ========================  =================================  ======================================
+Prepare           Refused                   promise, then Promise              (ignored)
+Sync              Refused                   promise; fetch, swap in, then Ack  Ack
+Append            Refused                   Behind                             append what is new, then Ack; or Fetch
+a Heartbeat line  (reported in the answer)  (reported in the answer)           commit; Fetch what is missing
+================  ========================  =================================  ======================================
 
-Promise, Ack and DigestAnswer are sent only once the state that they report is on stable storage.
+Promise, Ack and HeartbeatAnswer are sent only once the state that they report is on stable storage.
 
 **Limits.** Only the node named in an epoch may use it.
 """
@@ -62,7 +62,7 @@ def on_sync(replica: Replica, sender: NodeId, sync: Sync) -> None:
     if epoch[1] != sender or replica.shared.suspect or replica.is_past(sender, sync.generation) or not replica.believes(epoch):
         return
     if replica.partition == VOTER_SET_PARTITION and sync.generation > replica.generation:
-        return  # that generation's base is the roster itself, which arrives as RosterNews
+        return  # that generation's base is the voter set itself, which arrives as VoterSetNews
     if not replica.accepts(epoch):
         refuse(replica, sender, sync.generation, epoch)
         return
@@ -117,7 +117,7 @@ def catch_up(replica: Replica, last: int) -> None:
 
 
 def on_row(replica: Replica | None, sender: NodeId, row: HeartbeatLine) -> LineAnswer:
-    """Handle one line of an owner's digest, and return the answer."""
+    """Handle one line of an owner's heartbeat, and return the answer."""
     partition, generation, epoch, last, commit = row
     if replica is None:
         return partition, 0, ZERO, ZERO, 0
@@ -133,7 +133,7 @@ def on_row(replica: Replica | None, sender: NodeId, row: HeartbeatLine) -> LineA
 
 
 def matches_line(replica: Replica, row: HeartbeatLine) -> bool:
-    """Whether a digest line matches this replica's state exactly."""
+    """Whether a heartbeat line matches this replica's state exactly."""
     _, generation, epoch, last, commit = row
     here = (replica.known_generation, replica.promised, replica.log_epoch, replica.log.last, replica.commit)
     return here == (generation, epoch, epoch, last, commit) and not replica.next_generation and not replica.shared.suspect
@@ -150,7 +150,7 @@ def on_piece(replica: Replica, sender: NodeId, piece: Piece | SnapshotPiece) -> 
 
 
 def on_base(replica: Replica, sender: NodeId, base: Base) -> None:
-    """R8. Handle the news that the generation before ``base.generation`` was sealed: confirm our copy, or fetch one."""
+    """R8. Handle the news that the generation before ``base.generation`` was closed: confirm our replica, or fetch one."""
     shared = replica.shared
     if shared.suspect:
         return
@@ -170,7 +170,7 @@ def on_base(replica: Replica, sender: NodeId, base: Base) -> None:
 
 
 def on_superseded(replica: Replica, sender: NodeId, news: Superseded) -> None:
-    """R8. Step down, because this generation is over. If the next excludes this node, ask until its copy may be deleted."""
+    """R8. Step down, because this generation is over. If the next excludes this node, ask until its replica may be deleted."""
     if news.generation <= max(replica.known_generation, replica.superseded) or not news.members:
         return
     replica.superseded = news.generation

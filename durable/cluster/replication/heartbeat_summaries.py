@@ -1,4 +1,4 @@
-"""The digest lines that two nodes already agree on. The nodes compare a count and a checksum instead of the lines.
+"""The heartbeat lines that two nodes already agree on. The nodes compare a count and a checksum instead of the lines.
 
 `durable.cluster.replication.quiescence` explains why, and when a line is added.
 """

@@ -1,7 +1,7 @@
-"""Digests are heartbeats: every gossip interval, a node sends each peer one message that covers all its partitions.
+"""Every gossip interval, a node sends each peer one heartbeat, which covers all its partitions.
 
 **Why it exists.** An owner must know that a majority still follows it, a follower must know that its owner is alive, and
-both must notice lost messages. A digest has a line for each partition that has changed, and only a count and a checksum for
+both must notice lost messages. A heartbeat has a line for each partition that has changed, and only a count and a checksum for
 the idle ones (`quiescence`).
 
 =============================  ===================================================================================================
@@ -27,7 +27,7 @@ from durable.cluster.replication.shared_state import SharedState
 
 
 class Heartbeats:
-    """Sends one node's digests, and answers those of its peers."""
+    """Sends one node's heartbeats, and answers those of its peers."""
 
     def __init__(self, shared: SharedState, replicas: dict[int, Replica]) -> None:
         self._shared = shared
@@ -36,13 +36,13 @@ class Heartbeats:
     # Silent peers
 
     def miss_owners(self) -> None:
-        """Called on every short beat. Wake the replicas whose owner has stopped sending digests."""
+        """Called on every short beat. Wake the replicas whose owner has stopped sending heartbeats."""
         quiet, shared = self._shared.quiet, self._shared
         for node, lines in quiet.heard.items():
             if shared.now - lines.at > shared.tuning.owner_timeout_s:
                 quiet.forget_heard(node, self._replicas)
 
-    def miss_copies(self) -> None:
+    def miss_followers(self) -> None:
         """Called every gossip interval. A follower that has stopped answering must be sent every line again."""
         quiet, shared = self._shared.quiet, self._shared
         for node, lines in quiet.said.items():
@@ -52,7 +52,7 @@ class Heartbeats:
     # As owner
 
     def send(self, peers: Iterable[NodeId]) -> None:
-        """Send a digest to each of ``peers``, and to any other node for which there is a line."""
+        """Send a heartbeat to each of ``peers``, and to any other node for which there is a line."""
         rows: dict[NodeId, list[HeartbeatLine]] = {node: [] for node in peers}
         self._list(rows)
         for node, mine in rows.items():

@@ -1,7 +1,7 @@
-"""Which copies keep up with their owners. This module only looks: no rule of replication depends on it.
+"""Which replicas keep up with their owners. This module only looks: no rule of replication depends on it.
 
-**Why it exists.** A copy that was complete once says nothing about today. The owner knows who acknowledges its entries, and a copy
-knows whether it hears its owner.
+**Why it exists.** A replica that was complete once says nothing about today. The owner knows who acknowledges its entries, and a
+replica knows whether it hears its owner.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ if TYPE_CHECKING:
     from durable.cluster.replication.replica import Replica
 
 LATE_INTERVALS = 2.5
-"""A peer is late when it has missed two digests, and the third is nearly due."""
+"""A peer is late when it has missed two heartbeats, and the third is nearly due."""
 
 
 class Progress(msgspec.Struct, frozen=True):
-    """The copies of one partition, as its owner sees them."""
+    """The replicas of one partition, as its owner sees them."""
 
     partition: int
     epoch: int
     members: int
-    """How many nodes are meant to keep a copy."""
+    """How many nodes are meant to keep a replica."""
     whole: int
     """How many of them keep up, the owner included."""
     lagging: Mapping[NodeId, float]
@@ -46,7 +46,7 @@ def of_owned(core: Replication, now: float) -> list[Progress]:
 
 
 def adrift(core: Replication, now: float) -> list[int]:
-    """Return the partitions whose copy on this node was complete once, and is not kept up to date."""
+    """Return the partitions whose replica on this node was complete once, and is not kept up to date."""
     ready = [replica for partition, replica in core.replicas.items() if replica.ready and partition != VOTER_SET_PARTITION]
     return sorted(replica.partition for replica in ready if replica.is_member(core.shared.me) and not _follows(replica, now))
 
@@ -54,7 +54,7 @@ def adrift(core: Replication, now: float) -> list[int]:
 def being_copied(core: Replication) -> int:
     """Count the partitions that this node owns and is still copying to new members."""
     owners = [replica.owner for replica in core.shared.quiet.restless.values() if replica.owner is not None]
-    return sum(bool(owner.learners) and not owner.copies_made(owner.learners) for owner in owners)
+    return sum(bool(owner.learners) and not owner.replicas_made(owner.learners) for owner in owners)
 
 
 def _progress(owner: Owner, now: float) -> Progress:
@@ -74,7 +74,7 @@ def _progress(owner: Owner, now: float) -> Progress:
 def _follows(replica: Replica, now: float) -> bool:
     shared, owner = replica.shared, replica.promised[1]
     if replica.next_generation:
-        return True  # the partition has moved on, and this copy is about to be deleted
+        return True  # the partition has moved on, and this replica is about to be deleted
     if replica.owner is not None:
         return _progress(replica.owner, now).has_majority
     is_heard = owner in shared.stores and now - shared.quiet.last_heard(replica) <= LATE_INTERVALS * shared.tuning.gossip_interval_s

@@ -75,5 +75,5 @@ class LogTail:
 
     @property
     def closed(self) -> bool:
-        """Whether the last entry is a seal. (Any earlier seal belongs to an older generation.)"""
+        """Whether the last entry is a closing entry. (Any earlier one belongs to an older generation.)"""
         return bool(self.entries) and is_closing_entry(self.entries[-1])

@@ -5,16 +5,16 @@ it would be missing entries that it had acknowledged (314 of 6,000 random runs l
 are kept beside the log. The log, ``log_epoch`` and generation change in one durable batch, and until then any promise
 reports the old log.
 
-=========  ============================================  ============================================  ===========================
-kind       fetched by                                    source and extent                             afterwards
-=========  ============================================  ============================================  ===========================
-CANDIDATE  a candidate with a majority's promises        the voter with the best log, to its end       it owns the new epoch
-SYNC       a follower that has not adopted the epoch's   the owner, up to where the epoch began        it adopts the log; Ack
+=========  ===========================================  =========================================  ===========================
+kind       fetched by                                   source and extent                          afterwards
+=========  ===========================================  =========================================  ===========================
+CANDIDATE  a candidate with a majority's promises       the voter with the best log, to its end    it owns the new epoch
+SYNC       a follower that has not adopted the epoch's  the owner, up to where the epoch began     it adopts the log; Ack
            log
-CATCH_UP   a follower that missed entries                the owner, up to the last index announced     it appends the entries; Ack
-BASE       a member of the next generation               any holder, up to the seal or to the end of   it enters that generation
-                                                         a later owner's log
-=========  ============================================  ============================================  ===========================
+CATCH_UP   a follower that missed entries               the owner, up to the last index announced  it appends the entries; Ack
+BASE       a member of the next generation              any holder, up to the closing entry or to  it enters that generation
+                                                        the end of a later owner's log
+=========  ===========================================  =========================================  ===========================
 
 **How it works.** The receiver asks for one piece at a time, so the source need not track it. It starts at its own ``commit + 1``,
 because committed entries are the same everywhere. If the source has truncated those entries, it sends a snapshot of

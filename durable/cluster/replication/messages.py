@@ -4,25 +4,25 @@
 another in a turn, across all partitions. Every frame begins with a `Hello`, which identifies the sender's disk. Every
 message about a partition names its generation. An epoch is ``(counter, node)``, and indices count entries from 1.
 
-==========  ====================================================  ==========================================
-message     says                                                  is answered by
-==========  ====================================================  ==========================================
-Hello       here are my disk, my cluster and my roster's version  RosterNews, if that version is out of date
-PreVote     would you promise, if I asked?                        PreVoted
-Prepare     promise to reject every epoch below this one          Promise, or Refused
-Fetch       give me your entries from here on                     Piece, SnapshotPiece, or Refused
-Sync        I own this epoch: adopt my log                        Ack, or Fetch
-Append      here are the next entries of my epoch                 Ack, Behind, Fetch, or Refused
-Digest      here is what I own, and where each log ends           DigestAnswer
-Confirm     am I still the owner of these partitions?             Confirmed
-HandOver    take over from me                                     (an election)
-Base        the last generation was sealed, and I have its log    BaseHeld, or Fetch
-Superseded  that generation is over: the partition has moved      (nothing)
-Proposal    let us found a cluster                                Accepted, or RosterNews
-RosterNews  here is the newest decided roster                     (nothing)
-AskChange   add this voter, or remove it                          (a Plan)
-Plan        make the copies that the next roster needs            PlanReady
-==========  ====================================================  ==========================================
+============  ==================================================  ============================================
+message       says                                                is answered by
+============  ==================================================  ============================================
+Hello         my disk, my cluster and my voter set's version      VoterSetNews, if that version is out of date
+PreVote       would you promise, if I asked?                      PreVoted
+Prepare       promise to reject every epoch below this one        Promise, or Refused
+Fetch         give me your entries from here on                   Piece, SnapshotPiece, or Refused
+Sync          I own this epoch: adopt my log                      Ack, or Fetch
+Append        here are the next entries of my epoch               Ack, Behind, Fetch, or Refused
+Heartbeat     here is what I own, and where each log ends         HeartbeatAnswer
+Confirm       am I still the owner of these partitions?           Confirmed
+HandOver      take over from me                                   (an election)
+Base          the last generation was closed, and I have its log  BaseHeld, or Fetch
+Superseded    that generation is over: the partition has moved    (nothing)
+Proposal      let us found a cluster                              Accepted, or VoterSetNews
+VoterSetNews  here is the newest decided voter set                (nothing)
+AskChange     add this voter, or remove it                        (a Plan)
+Plan          make the replicas that the next voter set needs     PlanReady
+============  ==================================================  ============================================
 
 **Limits.** A frame that does not match the declared types raises `ProtocolError` and changes nothing. The transport limits
 the size of a frame, and ``ReplicationTuning.piece_bytes`` limits the size of a piece of a log.
@@ -67,7 +67,7 @@ class VoterSet(Struct, frozen=True, array_like=True):
     voters: Members
     """The store id of each voter, sorted by name."""
     witnesses: tuple[_Name, ...]
-    """The voters that keep copies but never own a partition."""
+    """The voters that keep replicas but never own a partition."""
     settings: dict[str, str]
     """The settings that were fixed when the cluster was founded."""
 
@@ -201,7 +201,7 @@ class Behind(Struct, frozen=True, array_like=True, tag=13):
 
 
 HeartbeatLine: TypeAlias = tuple[_Partition, _Number, Epoch, _Number, _Number]
-"""A line of a digest: partition, generation, epoch, last index, commit."""
+"""A line of a heartbeat: partition, generation, epoch, last index, commit."""
 
 LineAnswer: TypeAlias = tuple[_Partition, _Number, Epoch, Epoch, _Number]
 """A follower's durable state, in answer to a line: partition, generation, promised epoch, log epoch, last index."""
@@ -248,7 +248,7 @@ class HandOver(Struct, frozen=True, array_like=True, tag=18):
 
 
 class Base(Struct, frozen=True, array_like=True, tag=19):
-    """R8. The previous generation ended with a committed seal at ``index``. If ``held``, you can fetch its log from me.
+    """R8. The previous generation ended with a committed closing entry at ``index``. If ``held``, you can fetch its log from me.
 
     That log is the *base* of ``generation``. If ``log_epoch`` is set, the generation has already had an owner, and the
     offer is that owner's log up to ``index`` rather than just the base.
@@ -295,13 +295,13 @@ class Accepted(Struct, frozen=True, array_like=True, tag=23):
 
 
 class VoterSetNews(Struct, frozen=True, array_like=True, tag=24):
-    """A roster that was decided."""
+    """A voter set that was decided."""
 
     voter_set: VoterSet
 
 
 class AskChange(Struct, frozen=True, array_like=True, tag=25):
-    """Ask the roster's owner to add ``node`` with the disk ``store_id``, or to remove it if that is None."""
+    """Ask the voter set's owner to add ``node`` with the disk ``store_id``, or to remove it if that is None."""
 
     node: _Name
     store_id: _Store | None
@@ -309,7 +309,7 @@ class AskChange(Struct, frozen=True, array_like=True, tag=25):
 
 
 class Plan(Struct, frozen=True, array_like=True, tag=26):
-    """The proposed next roster: make copies for the members that it adds. ``number`` counts the plans that the sender has made."""
+    """The proposed next voter set: make replicas for the members that it adds. ``number`` counts the sender's plans."""
 
     voter_set: VoterSet
     number: _Number
@@ -318,7 +318,7 @@ class Plan(Struct, frozen=True, array_like=True, tag=26):
 class PlanReady(Struct, frozen=True, array_like=True, tag=27):
     """The reply to `Plan`. I own the partitions in ``owned``, and those in ``partitions`` are ready.
 
-    A partition is ready when a majority of its planned replica set holds a copy, including every member that is alive.
+    A partition is ready when a majority of its planned replica set holds it, including every member that is alive.
     """
 
     version: _Number

@@ -1,19 +1,19 @@
 """All the replicas of one node, as a state machine that does nothing until a shell drives it.
 
 **Why it exists.** The rules for one partition are in `replica`. This module routes each message to its replica, and
-schedules the work that all partitions share: digests, rounds of reads, and the roster.
+schedules the work that all partitions share: heartbeats, rounds of reads, and the voter set.
 
 **How it works.** A shell calls `receive` for each message, `tick` at `next_deadline`, and `synced` after an fsync. After
 each group of calls (a *turn*), it carries out `effects`. A turn's appends, acknowledgements and commits are batched into
 one message per partition and peer.
 
-=====  ============================  =============================================================================================
+=====  ============================  ===============================================================================================
 beat   every                         does
-=====  ============================  =============================================================================================
+=====  ============================  ===============================================================================================
 short  quarter of a gossip interval  starts elections that are due; retries stalled transfers
-long   gossip interval               sends digests; checks each owner's majority; advances hand-overs, moves, plans and birth;
+long   gossip interval               sends heartbeats; checks each owner's majority; advances hand-overs, moves, plans and founding;
                                      repeats unanswered reads
-=====  ============================  =============================================================================================
+=====  ============================  ===============================================================================================
 
 **Limits.** The work per beat grows with the number of active partitions (`quiescence`), not with the total.
 """
@@ -47,7 +47,7 @@ from durable.cluster.replication.replica import Replica
 from durable.cluster.replication.shared_state import SharedState
 from durable.cluster.replication.tuning import ReplicationTuning
 from durable.cluster.replication.voter_set_view import Voters
-from durable.cluster.replication.voter_status import Role, copies_of, role_of
+from durable.cluster.replication.voter_status import Role, count_replicas, role_of
 from durable.errors import NoQuorum, NotOwner
 from durable.ports import Batch
 
@@ -57,8 +57,8 @@ if TYPE_CHECKING:
 BEATS = 4
 """Short beats per long beat."""
 UNASKED_INTERVALS = 60
-"""If no owner mentions a copy for this many gossip intervals, and its node is not a member, the node asks the members whether the
-copy is still needed. If a majority does not answer within the same time, the copy is reported as kept."""
+"""If no owner mentions a replica for this many gossip intervals, and its node is not a member, the node asks the members whether
+it is still needed. If a majority does not answer within the same time, the replica is reported as kept."""
 
 OfReplica: TypeAlias = Callable[[Replica, NodeId, Any], None]
 OfNode: TypeAlias = Callable[[NodeId, Any], None]
@@ -69,7 +69,7 @@ class ReplicaStatus:
     """The state of one replica, for monitoring.
 
     ``epoch`` is the newest that it has promised to follow. Its log ends at index ``last``, is known to be committed up to
-    ``commit``, and has been applied up to ``applied``. ``members`` are the nodes that keep a copy, in ring order.
+    ``commit``, and has been applied up to ``applied``. ``members`` are the nodes that keep a replica, in ring order.
     """
 
     role: str
@@ -131,7 +131,7 @@ class Replication:
         self.tuning = tuning
         loaded = Loaded(rows)
         self.replicas: dict[int, Replica] = {}
-        """This node's replicas by partition, including that of the roster's log."""
+        """This node's replicas by partition, including that of the voter set's log."""
         for partition, state in sorted(loaded.states.items()):
             applied, entries = loaded.applied.get(partition, 0), loaded.logs.get(partition, [])
             self.replicas[partition] = self.replica_class(self.shared, partition, state, applied, entries)
@@ -145,7 +145,7 @@ class Replication:
         self._content = -1
         """The value of ``shared.changes`` when a scan last found nothing to hand over. -1 forces another scan."""
         self._keeps = False
-        """Whether `Kept` has been reported for the copies that stay here unconfirmed."""
+        """Whether `Kept` has been reported for the replicas that stay here unconfirmed."""
         self._of_replica, self._of_node = self._tables()
         """The handlers by message type: those for one replica, and those for the whole node."""
 
@@ -163,12 +163,12 @@ class Replication:
 
     @property
     def voter_set(self) -> VoterSet | None:
-        """The newest decided roster that is known here."""
+        """The newest decided voter set that is known here."""
         return self._voters.voter_set
 
     @property
     def voter(self) -> bool:
-        """Whether this node, with this disk, is in the roster."""
+        """Whether this node, with this disk, is in the voter set."""
         return self._voters.voter
 
     @property
@@ -177,13 +177,13 @@ class Replication:
         return self._voters.asks_in
 
     def role(self, node: NodeId) -> Role:
-        """A node's role, judging by our roster and the store id that the node last reported."""
+        """A node's role, judging by our voter set and the store id that the node last reported."""
         return role_of(self.shared, self.voter_set, node)
 
     @property
-    def copies(self) -> tuple[int, int, int]:
-        """How many partitions this node owns, how many it has a complete copy of, and how many it should vote in but cannot yet."""
-        return len(self.owned), *copies_of(self.shared, self.replicas, self._voters.sets)
+    def replica_counts(self) -> tuple[int, int, int]:
+        """Count the partitions that this node owns, has a complete replica of, and should vote in but cannot yet."""
+        return len(self.owned), *count_replicas(self.shared, self.replicas, self._voters.sets)
 
     @property
     def may_leave(self) -> bool:
@@ -218,7 +218,7 @@ class Replication:
         return None, self.epoch(partition)
 
     def replica_set(self, partition: int) -> tuple[NodeId, ...]:
-        """R9. The nodes to which the decided roster assigns a partition, in ring order."""
+        """R9. The nodes to which the decided voter set assigns a partition, in ring order."""
         return tuple(self._voters.sets[partition]) if partition < len(self._voters.sets) else ()
 
     def status(self, partition: int) -> ReplicaStatus | None:
@@ -254,7 +254,7 @@ class Replication:
     def found_cluster(self, now: float, seeds: tuple[str, ...], founders: tuple[NodeId, ...]) -> None:
         """Found a cluster with ``founders``, the live nodes at all the seeds, or alone if there are no seeds.
 
-        Does nothing once a roster is known.
+        Does nothing once a voter set is known.
         """
         self.shared.now = now
         if self.voter_set is None and not seeds:
@@ -275,16 +275,16 @@ class Replication:
         self._voters.want_in()
 
     def ask_out(self, now: float, node: NodeId | None = None) -> None:
-        """Ask to remove this node, or ``node``, from the roster. The request is repeated until it is granted."""
+        """Ask to remove this node, or ``node``, from the voter set. The request is repeated until it is granted."""
         self.shared.now = now
         self._voters.wish(AskChange(node or self.shared.me, None, False))
 
     def withdraw(self, node: NodeId) -> None:
-        """Stop asking for another node to be taken out of the roster."""
+        """Stop asking for another node to be taken out of the voter set."""
         self._voters.wishes.pop(node, None)
 
     def withdraw_leave(self, now: float) -> None:
-        """Undo this node's `ask_out`. That is too late if the roster without it is already being written."""
+        """Undo this node's `ask_out`. That is too late if the voter set without it is already being written."""
         self.shared.now = now
         self._voters.withdraw_leave()
 
@@ -434,7 +434,7 @@ class Replication:
     # The long beat
 
     def _long_beat(self) -> None:
-        self._heartbeats.miss_copies()
+        self._heartbeats.miss_followers()
         for replica in list(self.shared.quiet.restless.values()):
             if replica.move is not None:
                 replica.move.offer()
@@ -451,9 +451,9 @@ class Replication:
         self._heartbeats.send(self._voters.peers())
 
     def _is_litter(self, replica: Replica) -> bool:
-        """Whether a copy seems to be left over from a plan that was dropped. Only its members know whether it is still needed: see
-        `moving`. If the members include this node's name, the copy stays and nobody is asked, even if the node's disk has another
-        id by now (R7).
+        """Whether a replica seems to be left over from a plan that was dropped. Only its members know whether it is still needed:
+        see `reconfiguration`. If the members include this node's name, the replica stays and nobody is asked, even if the node's
+        disk has another id by now (R7).
         """
         idle_s = self.shared.now - self.shared.quiet.last_heard(replica)
         if (
@@ -466,7 +466,7 @@ class Replication:
         return idle_s > UNASKED_INTERVALS * self.tuning.gossip_interval_s
 
     def _report_kept(self) -> None:
-        """Report copies that stay here because no majority confirms that they can go. They are reported once, until none is
+        """Report replicas that stay here because no majority confirms that they can go. They are reported once, until none is
         left."""
         before = self.shared.now - UNASKED_INTERVALS * self.tuning.gossip_interval_s
         moves = [replica.move for replica in self.shared.quiet.restless.values() if replica.move is not None]

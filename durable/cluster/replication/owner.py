@@ -1,20 +1,20 @@
-"""The owner (Raft's leader): it appends entries, sends them at once, counts the copies, and reports what is committed.
+"""The owner (Raft's leader): it appends entries, sends them at once, counts the replicas, and reports what is committed.
 
 **How it works.** The owner first has a majority adopt its log. The entries that it inherited are committed once that
 majority holds them in the new epoch, and only then is the owner *in office*. From then on, each turn's entries go out in
 one message while the local disk is still syncing. An entry is committed when a majority has it on stable storage; the
-owner's copy counts like any other.
+owner's replica counts like any other.
 
-===========================  ========================================================================
+===========================  ===========================================================================
 a peer that                  gets
-===========================  ========================================================================
-has not adopted the log      a Sync, repeated whenever its answer to a digest shows that it needs one
+===========================  ===========================================================================
+has not adopted the log      a Sync, repeated whenever its answer to a heartbeat shows that it needs one
 has adopted the log          every Append; it fetches any entries that it missed
 is not a member (a learner)  the same, but does not count towards a majority
-===========================  ========================================================================
+===========================  ===========================================================================
 
 **When it ends.** The owner steps down when its node promises another epoch, when it has not heard from a majority for a
-third of ``rpc_timeout`` (CheckQuorum), or when its seal is committed. It also hands the partition over to the preferred
+third of ``rpc_timeout`` (CheckQuorum), or when its closing entry is committed. It also hands the partition over to the preferred
 owner, once that node is alive and has caught up.
 
 **Limits.** With ``in_flight_entries_max`` uncommitted entries, `append` raises Overloaded.
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 NOT_ADOPTED = -1
 """Stands in for the last index of a replica that has not durably adopted the owner's log yet."""
 LAG_ENTRIES = 64
-"""A partition may move to a copy that lags by at most this many committed entries."""
+"""A partition may move to a replica that lags by at most this many committed entries."""
 SETTLED_INTERVALS = 5
 """How many gossip intervals an owner waits before it hands over unprompted. The wait grows after failed hand-overs."""
 
@@ -54,9 +54,9 @@ class Peer:
 
     def __init__(self, now: float) -> None:
         self.goal, self.goal_at = 0, now
-        """An index, and when it was the last. A copy whose ``match`` is below it has lagged since then (`lag`)."""
+        """An index, and when it was the last. A replica whose ``match`` is below it has lagged since then (`lag`)."""
         self.listed = 0
-        """The checksum of the last digest line that was sent to the peer."""
+        """The checksum of the last heartbeat line that was sent to the peer."""
         self.match = NOT_ADOPTED
         """The last index that the peer has acknowledged in this epoch (Raft's matchIndex). It never decreases."""
         self.heard_at = now
@@ -86,7 +86,7 @@ class Owner:
         self.peers = {node: Peer(now) for node in replica.order if node != replica.shared.me}
         """The progress of the other members and of the learners."""
         self.learners: Members = {}
-        """The nodes that get a copy ahead of a move, but do not count towards a majority."""
+        """The nodes that get a replica ahead of a move, but do not count towards a majority."""
         self.adopted = False
         """Whether a majority holds the log up to ``floor`` in this epoch, which commits the inherited entries."""
         self.in_office = False
@@ -150,7 +150,7 @@ class Owner:
             replica.shared.send(node, append)
 
     def on_answer(self, sender: NodeId, answer: LineAnswer) -> None:
-        """Update a peer's progress from its answer to a digest."""
+        """Update a peer's progress from its answer to a heartbeat."""
         partition, generation, promised, log_epoch, last = answer
         peer = self.peers.get(sender)
         if peer is None or not self.speaks(sender) or generation > self.replica.generation:
@@ -166,13 +166,13 @@ class Owner:
             self.sync(sender)
 
     def _settle(self, node: NodeId, peer: Peer, promised: Epoch, last: int) -> None:
-        """Leave this partition out of the peer's digests if the peer matches the last line and nothing has changed since."""
+        """Leave this partition out of the peer's heartbeats if the peer matches the last line and nothing has changed since."""
         replica, row = self.replica, self.row()
         if promised == self.epoch and last == replica.log.last and peer.listed == checksum(row) and self.sent == last:
             replica.shared.quiet.said.setdefault(node, Lines()).put(replica.partition, peer.listed)
 
     def stir(self, *, was_calm: bool) -> None:
-        """Put this partition back into every peer's digest, because its state is about to change."""
+        """Put this partition back into every peer's heartbeat, because its state is about to change."""
         replica = self.replica
         for node, peer in self.peers.items():
             lines = replica.shared.quiet.said.get(node)
@@ -251,7 +251,7 @@ class Owner:
             self.replica.shared.dirty[self.replica.partition] = self.replica
 
     def own_durable(self, last: int) -> None:
-        """R4. Count the owner's copy up to ``last``, now that its fsync has finished."""
+        """R4. Count the owner's replica up to ``last``, now that its fsync has finished."""
         if last > self.own_last:
             self.own_last = last
             self.replica.shared.dirty[self.replica.partition] = self.replica
@@ -282,11 +282,11 @@ class Owner:
     def _held_by_enough(self) -> int:
         """The highest index that a majority holds in this epoch."""
         replica = self.replica
-        copies = [peer.match for node, peer in self.peers.items() if replica.is_member(node)]
-        copies.append(self.own_last)
-        copies.sort(reverse=True)
+        reached = [peer.match for node, peer in self.peers.items() if replica.is_member(node)]
+        reached.append(self.own_last)
+        reached.sort(reverse=True)
         need = replica.copies_needed()
-        return copies[need - 1] if len(copies) >= need else NOT_ADOPTED
+        return reached[need - 1] if len(reached) >= need else NOT_ADOPTED
 
     def _count(self) -> None:
         held = self._held_by_enough()
@@ -380,11 +380,11 @@ class Owner:
                 self.peers[node] = Peer(shared.now)
                 self.sync(node)
 
-    def copies_made(self, goal: Members) -> bool:
+    def replicas_made(self, goal: Members) -> bool:
         """Whether a majority of ``goal``, including every live node in it, has caught up to within `LAG_ENTRIES`.
 
         The owner does not wait for a disk whose node has come back with a different one. It may be impossible to replace
-        that disk in the roster until this partition has moved.
+        that disk in the voter set until this partition has moved.
         """
         replica, shared, made = self.replica, self.replica.shared, 0
         for node, store in goal.items():

@@ -1,16 +1,16 @@
 """Keeps idle partitions out of the heartbeats (quiescence). There are 256, and most are idle most of the time.
 
-**Why it exists.** A digest tells each follower that the owner is alive and where its log ends, and the answer tells the
+**Why it exists.** A heartbeat tells each follower that the owner is alive and where its log ends, and the answer tells the
 owner the same about the follower. Listing every partition every time would keep an idle cluster busy. So once a peer has
-confirmed a line, digests leave it out, and carry only the number of such lines and the sum of their checksums. If the peer
+confirmed a line, heartbeats leave it out, and carry only the number of such lines and the sum of their checksums. If the peer
 has the same count and sum, all those lines count as sent and answered.
 
-====================  ============================  ================================================
+====================  ============================  ===================================================
 side                  a line is added when          for every such line
-====================  ============================  ================================================
+====================  ============================  ===================================================
 ``said`` (owner)      the peer's answer matches it  the peer's last answer counts as a sign of life
-``heard`` (follower)  it matches the local state    the owner's last digest counts as a sign of life
-====================  ============================  ================================================
+``heard`` (follower)  it matches the local state    the owner's last heartbeat counts as a sign of life
+====================  ============================  ===================================================
 
 A line is removed as soon as anything about it changes on either side (`stir`). The replica is then *restless*, and every
 beat checks it until it is *calm* again. If the sums differ, both sides forget all lines and the owner lists everything at
@@ -37,14 +37,14 @@ class Quiet:
 
     def __init__(self) -> None:
         self.said: dict[NodeId, Lines] = {}
-        """For each follower, the lines that we leave out of our digests to it."""
+        """For each follower, the lines that we leave out of our heartbeats to it."""
         self.heard: dict[NodeId, Lines] = {}
-        """For each owner, the lines that it may leave out of its digests to us."""
+        """For each owner, the lines that it may leave out of its heartbeats to us."""
         self.restless: dict[int, Replica] = {}
         """The replicas that are not calm, by partition. A beat checks only these."""
 
     def last_heard(self, replica: Replica) -> float:
-        """When the replica last heard from its owner, counting digests that left its line out."""
+        """When the replica last heard from its owner, counting heartbeats that left its line out."""
         lines = self.heard.get(replica.promised[1])
         if lines is not None and replica.partition in lines.rows:
             return max(replica.heard_at, lines.at)

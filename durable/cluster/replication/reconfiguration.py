@@ -1,27 +1,27 @@
 """Reconfiguration: a partition moves to another replica set, which the old set names in its last log entry.
 
 **Why it exists.** Majorities of two different sets need not overlap, so a set never changes in place. Instead, the log of
-the old generation ends with a seal, which is committed like any other entry. A node that knows that the seal is committed
-also knows that nothing can ever be committed after it. The log up to the seal is the *base* of the next generation.
+the old generation ends with a closing entry, which is committed like any other entry. A node that knows this entry to be committed
+also knows that nothing can ever be committed after it. The log up to there is the *base* of the next generation.
 
-=======================  =========================================================================================================
+=======================  ======================================================================================================
 node                     what it does
-=======================  =========================================================================================================
+=======================  ======================================================================================================
 a member of both sets    enters the next generation at once, because it already holds the base
-a member of the old set  keeps its copy, offers it, and deletes it once a majority of the new set holds the base
+a member of the old set  keeps its replica, offers it, and deletes it once a majority of the new set holds the base
 a member of the new set  fetches the base from a node that offers it, and votes once it is on stable storage
 the old owner            asks the first node of the new set to campaign, once a majority holds the base
-a learner                asks the members if no owner has mentioned its copy for a long time, and deletes it once a majority
+a learner                asks the members if no owner has mentioned its replica for a long time, and deletes it once a majority
                          confirms theirs
-=======================  =========================================================================================================
+=======================  ======================================================================================================
 
-**No copy is deleted without asking the members.** Only `Move` calls `Replica.forget`, and only when a majority of the members
-have said that they hold the partition, are alive, and still have the same disks. While they are silent, this copy may be the last.
-A member that knows a later generation does not confirm the one that it is asked about. It names the members of the later one
+**No replica is deleted without asking the members.** Only `Move` calls `Replica.forget`, and only when a majority of the members
+have said that they hold the partition, are alive, and still have the same disks. While they are silent, this replica may be the
+last. A member that knows a later generation does not confirm the one that it is asked about. It names the members of the later one
 (`Superseded`), and those are asked instead.
 
-**Limits.** A copy that nobody confirms stays on the disk, and is reported once (`Kept`). Between the seal and the next election
-nobody owns the partition: a few round trips, because copies are made before the seal is written.
+**Limits.** A replica that nobody confirms stays on the disk, and is reported once (`Kept`). Between the closing entry and the next
+election nobody owns the partition: a few round trips, because replicas are made before the log is closed.
 
 Source: the reconfiguration of Viewstamped Replication Revisited, section 7.
 """
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 
 class Move:
-    """Tracks a partition's move until the new members hold its base. Also checks whether a learner's copy may be deleted."""
+    """Tracks a partition's move until the new members hold its base. Also checks whether a learner's replica may be deleted."""
 
     __slots__ = ("generation", "hand_over", "held", "holders", "index", "members", "replica", "since")
 
@@ -47,7 +47,7 @@ class Move:
     ) -> None:
         self.replica = replica
         self.generation = generation
-        """The generation that the partition moves to. For a learner's copy, it is the current one."""
+        """The generation that the partition moves to. For a learner's replica, it is the current one."""
         self.members = members
         """The replica set of that generation."""
         self.index = index
@@ -63,7 +63,7 @@ class Move:
 
     @property
     def mine(self) -> bool:
-        """Whether this disk is a member of that generation, and so keeps its copy."""
+        """Whether this disk is a member of that generation, and so keeps its replica."""
         shared = self.replica.shared
         return self.members.get(shared.me) == shared.store_id
 
@@ -111,7 +111,7 @@ class Move:
             replica.move = None
 
     def _is_wanted_again(self) -> bool:
-        """Whether an owner has mentioned this learner's copy after the members were asked. The owner may then rely on the copy."""
+        """Whether an owner has mentioned this learner's replica after the members were asked. The owner may then rely on it."""
         replica = self.replica
         learns = self.generation == replica.generation and not self.mine
         return learns and replica.shared.quiet.last_heard(replica) > self.since

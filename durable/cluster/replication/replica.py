@@ -1,21 +1,21 @@
-"""One copy of one partition: its state, and the safety rules.
+"""One replica of one partition: its state, and the safety rules.
 
 **Why it exists.** In the obvious design, the owner replicates to the next live nodes and its successor takes the journal
 from any of them. That commits two histories as soon as messages are lost. Safety cannot rest on who seems alive. It rests
 on what each replica has promised and whose log it has copied. Each rule is one small method here, so that a test can break
 it and see what follows.
 
-====  =========================================================================  =================================
+====  =========================================================================  =======================================
 rule  says                                                                       enforced by
-====  =========================================================================  =================================
+====  =========================================================================  =======================================
 R1    epochs below ``promised`` are rejected, and it never decreases             `accepts`, `promise`
 R2    among a majority's logs, the highest ``log_epoch`` wins, then the longest  `rank`; `election`
 R3    an epoch's entries are appended only to that epoch's log                   `adopted`, `fits`, `is_whole`
 R4    an entry is committed once a majority holds it in the owner's epoch        `copies_needed`; `owner`
 R6    an owner never resumes its epoch after a restart                           a replica is loaded as a follower
 R7    a disk that has lost data does not vote                                    `may_vote`, `is_member`
-R8    nothing follows a seal; a replica moves on only once it is committed       `is_closed`, `apply`; `reconfiguration`
-====  =========================================================================  =================================
+R8    nothing follows a closing entry; a replica moves on once it is committed   `is_closed`, `apply`; `reconfiguration`
+====  =========================================================================  =======================================
 
 The shell enforces R5 (nothing is done before it is committed), and `voter_changes` enforces R9 (the voters are chosen by vote).
 
@@ -71,7 +71,7 @@ PIN_TAILS = 8
 
 
 class Replica:
-    """A copy of ``partition``. `Replication` drives it, and it queues its effects in ``shared``."""
+    """A replica of ``partition``. `Replication` drives it, and it queues its effects in ``shared``."""
 
     __slots__ = (
         "ack_due", "applied", "closed", "commit", "election", "generation", "heard_at", "log", "log_epoch", "members", "move",
@@ -90,7 +90,7 @@ class Replica:
         self.shared = shared
         self.partition = partition
         self.generation = state.generation
-        """The version of the roster that defined this replica set, or 0 if the replica has not entered one yet."""
+        """The version of the voter set that defined this replica set, or 0 if the replica has not entered one yet."""
         self.members = state.members
         """The replica set: each member's name and store id."""
         self.order: tuple[NodeId, ...] = tuple(state.members)
@@ -102,7 +102,7 @@ class Replica:
         self.ready = state.ready
         """Whether the replica holds the log that its generation began with, the *base*. It must not vote until it does."""
         self.next_generation = state.next_generation
-        """The generation that a committed seal has moved the partition to without this node, or 0."""
+        """The generation that a committed closing entry has moved the partition to without this node, or 0."""
         self.next_members = state.next_members
         """The replica set of ``next_generation``."""
         if [index for index, _ in entries] != list(range(state.base + 1, state.base + 1 + len(entries))):
@@ -114,7 +114,7 @@ class Replica:
         self.applied = self.commit = applied
         """Raft's lastApplied and commitIndex. ``log.base <= applied <= commit <= log.last``."""
         self.closed = False
-        """Whether the log ends with this generation's seal, committed or not."""
+        """Whether the log ends with this generation's closing entry, committed or not."""
         self.owner: Owner | None = None
         """The leader's state, from winning an election until stepping down."""
         self.election = Election(self)
@@ -133,7 +133,7 @@ class Replica:
         """Whether to send the owner an Ack at the end of the turn."""
         self._see_closing_entry()
         if self.closed and not self.next_generation and self.ready and applied == self.log.last:
-            self.applied = self.commit = applied - 1  # the move that follows the seal was not recorded, so apply it again
+            self.applied = self.commit = applied - 1  # the move that follows the closing entry was not recorded, so apply it again
         self._resume_move()
         shared.quiet.stir(self)
 
@@ -203,7 +203,7 @@ class Replica:
         if generation >= self.known_generation:
             return False
         members = self.next_members or self.members
-        if members:  # a learner whose copy was deleted knows no members
+        if members:  # a learner whose replica was deleted knows no members
             self.shared.send(sender, Superseded(self.partition, self.known_generation, members))
         return True
 
@@ -343,7 +343,7 @@ class Replica:
             self.leave_generation(closing, index)
 
     def leave_generation(self, closing: ClosingEntry, index: int) -> None:
-        """R8. Act on a committed seal: enter the next generation if this node is a member, and offer the base to the others."""
+        """R8. Act on a committed closing entry: enter the next generation if this node is in it, and offer others the base."""
         owned, before = self.owner is not None, self.order
         self.step_down(f"the partition moves to the replica set of roster {closing.version}")
         self.transfer = None
@@ -392,7 +392,7 @@ class Replica:
         self.shared.persist([*deletes, self.state_row()])
 
     def forget(self) -> None:
-        """Delete this copy. Only a `Move` may call this, when a majority of the members hold the partition. This node
+        """Delete this replica. Only a `Move` may call this, when a majority of the members hold the partition. This node
         keeps its promised epoch, and the members to which the partition went, because others will ask for them.
         """
         self.step_down("this copy is not needed any more")

@@ -53,7 +53,7 @@ class SharedState:
         self.stores: dict[NodeId, bytes] = {me: store_id}
         """The store id from each node's latest Hello."""
         self.witnesses: tuple[NodeId, ...] = ()
-        """The witnesses in the current roster."""
+        """The witnesses in the current voter set."""
         self.suspect = ""
         """R7. Why this node's disk cannot be trusted, or empty if it can. Unrelated to SWIM's suspicion."""
         self.electable = True
@@ -73,7 +73,7 @@ class SharedState:
         self.waiting: deque[tuple[int, Replica, Epoch, int]] = deque()
         """Pending calls of `Replica.durable`, each with the mark that it waits for, oldest first."""
         self.decided: list[VoterSet] = []
-        """Rosters committed in this turn, which take effect at its end."""
+        """Voter sets committed in this turn, which take effect at its end."""
         self.quiet = Quiet()
         """Tracks which replicas are idle and which need attention."""
         self.changes = 0
@@ -109,7 +109,7 @@ class SharedState:
         self.effects.append(Drop(partition, clear, writes, self.mark))
 
     def tell(self, news: Owned | Lost | Committed) -> None:
-        """Notify the engine, except about the roster's partition, which it does not know."""
+        """Notify the engine, except about the voter set's partition, which it does not know."""
         if news.partition != VOTER_SET_PARTITION:
             self.effects.append(news)
 

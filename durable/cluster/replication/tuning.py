@@ -17,19 +17,19 @@ class ReplicationTuning:
     """
 
     replicas: int = 3
-    """The replication factor R: how many nodes keep a copy of each partition, if the cluster has that many."""
+    """The replication factor R: how many nodes keep a replica of each partition, if the cluster has that many."""
     partitions: int = 256
     """How many partitions there are, each with its own log."""
     virtual_nodes_per_node: int = 150
     """How many positions each voter has on the hash ring."""
     gossip_interval_s: float = 1.0
-    """How often an owner sends its digest."""
+    """How often an owner sends its heartbeat."""
     rpc_timeout_s: float = 30.0
     """An owner steps down if it has not heard from a majority for a third of this time."""
     replace_after_s: float = 300.0
     """How long a voter must be dead before a spare takes its place."""
     tail_entries: int = 512
-    """Entries kept below the applied index, so that a copy that lags a little needs no snapshot."""
+    """Entries kept below the applied index, so that a replica that lags a little needs no snapshot."""
     tail_bytes: int = 1 << 20
     """The tail is also truncated once it is twice this size."""
     in_flight_entries_max: int = 4_096
@@ -53,7 +53,7 @@ class ReplicationTuning:
 
     @property
     def owner_timeout_s(self) -> float:
-        """How long an owner may be silent before it is presumed gone: three digests (Raft's election timeout)."""
+        """How long an owner may be silent before it is presumed gone: three heartbeats (Raft's election timeout)."""
         return 3 * self.gossip_interval_s
 
     @property
@@ -63,7 +63,7 @@ class ReplicationTuning:
 
     @property
     def planning_patience_s(self) -> float:
-        """How long a roster change may go without progress before another gets its turn."""
+        """How long a change of the voter set may go without progress before another gets its turn."""
         return self.rpc_timeout_s / 3
 
     @property
@@ -73,6 +73,6 @@ class ReplicationTuning:
 
     @property
     def settings(self) -> dict[str, str]:
-        """The settings that are fixed when the cluster is founded, as a roster stores them."""
+        """The settings that are fixed when the cluster is founded, as a voter set stores them."""
         names = ("replicas", "partitions", "virtual_nodes_per_node")
         return {name: str(getattr(self, name)) for name in names}

@@ -1,17 +1,17 @@
 """Membership changes: the voters add or remove one node at a time, after the data is where it will be needed.
 
-**Why it exists.** Replica sets come from the decided roster, never from who seems alive. Two nodes with different member
-lists must still agree on who holds which partition. The copies have to come first, or a change could leave a partition with
+**Why it exists.** Replica sets come from the decided voter set, never from who seems alive. Two nodes with different member
+lists must still agree on who holds which partition. The replicas have to come first, or a change could leave a partition with
 a majority of empty disks.
 
-**How it works.** The roster's log is one more partition, with an owner like any other. Its generations are the roster's
-versions, and each holds a single entry: the seal that names the next. The owner makes one change at a time, in this order
+**How it works.** The voter set's log is one more partition, with an owner like any other. Its generations are the voter set's
+versions, and each holds a single entry: the closing entry that names the next. The owner makes one change at a time, in this order
 of priority (R is the replication factor):
 
 ======================  =======================================================  ====================================
-reason                  the next roster                                          abandoned when the node
+reason                  the next voter set                                       abandoned when the node
 ======================  =======================================================  ====================================
-a voter has a new disk  names the new disk, which lacks its copies               dies, stops asking, or changes disks
+a voter has a new disk  names the new disk, which lacks its replicas             dies, stops asking, or changes disks
 a node asks to leave    omits it, if R live voters remain                        stops asking
 a node asks to join     includes it, with its current disk                       dies, stops asking, or changes disks
 a node asks to leave    omits it even if fewer remain, since they have the data  stops asking
@@ -21,9 +21,9 @@ a voter is dead         omits it after ``replace_after``, if R voters remain    
 A node may leave only if a majority of the others is alive, including one that can own partitions.
 
 The plan goes to every current and future voter. Each partition's owner replicates to the incoming members as learners, and
-reports when they have caught up. Once all partitions are ready, the seal is written, and the decided roster spreads with
-ordinary traffic. The plan does not wait for a partition without an owner, which moves when it gets one. A plan that makes
-no progress for a third of ``rpc_timeout`` is postponed until the others have had their turn, and then gets twice as long.
+reports when they have caught up. Once all partitions are ready, the closing entry is written, and the decided voter set spreads
+with ordinary traffic. The plan does not wait for a partition without an owner, which moves when it gets one. A plan that makes no
+progress for a third of ``rpc_timeout`` is postponed until the others have had their turn, and then gets twice as long.
 
 **Limits.** Recovering from a lost majority takes an operator (`durable.cluster.recovery`). Requests are kept only in
 memory, so nodes repeat them until they are granted.
@@ -66,7 +66,7 @@ class Wish(NamedTuple):
 
 
 def is_sound(voter_set: VoterSet, known: VoterSet | None, tuning: ReplicationTuning) -> bool:
-    """Whether the roster yields valid replica sets and keeps the settings that the cluster was founded with."""
+    """Whether the voter set yields valid replica sets and keeps the settings that the cluster was founded with."""
     if known is not None:
         return bool(voter_set.voters) and voter_set.settings == known.settings
     try:
@@ -85,7 +85,7 @@ def replica_sets(voter_set: VoterSet) -> list[Members]:
 
 
 class Planner:
-    """Chooses the next roster change and tracks its progress. Only the roster's owner makes plans."""
+    """Chooses the next change of the voter set and tracks its progress. Only the voter set's owner makes plans."""
 
     def __init__(self, shared: SharedState) -> None:
         self._shared = shared
@@ -108,7 +108,7 @@ class Planner:
         self._spent: dict[NodeId, float] = {}
         """How many seconds each node's abandoned plans have spent stalled. Enough of them count as a postponement."""
         self.begun: dict[NodeId, None] = {}
-        """The voters known to have a roster on disk, and therefore to have created their first replicas."""
+        """The voters known to have a voter set on disk, and therefore to have created their first replicas."""
         self._number = 0
         """Counts the plans that this node has made."""
         self.plan: Plan | None = None
@@ -129,7 +129,7 @@ class Planner:
             known.pop(node, None)
 
     def forget(self) -> None:
-        """Drop the plan, for example because a roster was decided or this node no longer owns the roster."""
+        """Drop the plan, for example because a voter set was decided or this node no longer owns the voter set."""
         self.plan = self._change = None
         self._ready.clear()
 
@@ -141,7 +141,7 @@ class Planner:
         self._asks = {node: ask for node, ask in self._asks.items() if shared.now - ask[1] <= fresh_s}
 
     def beat(self, voter_set: VoterSet) -> VoterSet | None:
-        """Called every gossip interval on the roster's owner. Returns the next roster once it may be written."""
+        """Called every gossip interval on the voter set's owner. Returns the next voter set once it may be written."""
         wishes, shared = self._wishes(voter_set), self._shared
         if self.plan is not None:
             if self._is_void(wishes):
@@ -215,10 +215,10 @@ class Planner:
                 self._grew_at = shared.now
 
     def _wishes(self, voter_set: VoterSet) -> dict[NodeId, Wish]:
-        shared, tuning, copies = self._shared, self._shared.tuning, int(voter_set.settings["replicas"])
+        shared, tuning, factor = self._shared, self._shared.tuning, int(voter_set.settings["replicas"])
         wishes: dict[NodeId, Wish] = {}
         for node, since in self._down_since.items():
-            if node in voter_set.voters and shared.now - since >= tuning.replace_after_s and len(voter_set.voters) > copies:
+            if node in voter_set.voters and shared.now - since >= tuning.replace_after_s and len(voter_set.voters) > factor:
                 wishes[node] = Wish(Why.DEAD, AskChange(node, None, False))
         for node, (change, _) in self._asks.items():
             store, known = change.store_id, voter_set.voters.get(node)
@@ -229,7 +229,7 @@ class Planner:
                 others = [other for other in voter_set.voters if other != node]
                 alive = [other for other in others if shared.is_live(other)]
                 if 2 * len(alive) > len(others) and any(other not in voter_set.witnesses for other in alive):
-                    wishes[node] = Wish(Why.OUT if len(alive) >= copies else Why.LOSS, change)
+                    wishes[node] = Wish(Why.OUT if len(alive) >= factor else Why.LOSS, change)
             elif shared.is_live(node) and shared.stores.get(node, store) == store:
                 wishes[node] = Wish(Why.IN if known is None else Why.RETURN, change)
         return wishes

@@ -1,6 +1,6 @@
-"""The rows that a node writes when a roster is decided: the roster's own log and, at birth, its first replicas.
+"""The rows that a node writes when a voter set is decided: the voter set's own log and, in a new cluster, its first replicas.
 
-The roster's log needs no transfers. A generation's base is the roster itself, so a node that learns version v has all of
+The voter set's log needs no transfers. A generation's base is the voter set itself, so a node that learns version v has all of
 it. Indices equal versions: generation v begins at index v and ends with entry v + 1.
 """
 
@@ -16,7 +16,7 @@ from durable.ports import Write
 
 
 def begin_voter_set_generation(log: Replica, voter_set: VoterSet) -> list[Write]:
-    """R8, for the roster itself: a node enters generation v as soon as it learns that version v is decided."""
+    """R8, for the voter set itself: a node enters generation v as soon as it learns that version v is decided."""
     log.step_down(f"roster {voter_set.version} was decided")
     log.transfer = None
     deletes: list[Write] = [(log_key(VOTER_SET_PARTITION, index), None) for index in range(log.log.base + 1, log.log.last + 1)]

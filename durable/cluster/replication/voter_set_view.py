@@ -1,14 +1,14 @@
-"""One node's view of the roster: how it learns of a change, records it, and helps to prepare the next one.
+"""One node's view of the voter set: how it learns of a change, records it, and helps to prepare the next one.
 
-==================  =================================================================================================
-subject             what the node does
-==================  =================================================================================================
-birth               creates the first roster once all founders have accepted (`cluster_bootstrap`)
-news                stores the newest decided roster, and its own place in it (`voter_set_rows`)
-a Hello             ignores a sender from another cluster; sends the roster to one that has an older version
-its own partitions  replicates to the members that the roster or a plan adds, and seals once they are ready (`owner`)
-the roster's log    plans the next change, if it owns this log (`voter_changes`)
-==================  =================================================================================================
+===================  =============================================================================================================
+subject              what the node does
+===================  =============================================================================================================
+founding             creates the first voter set once all founders have accepted (`cluster_bootstrap`)
+news                 stores the newest decided voter set, and its own part in it (`voter_set_rows`)
+a Hello              ignores a sender from another cluster; sends the voter set to one that has an older version
+its own partitions   replicates to the members that the voter set or a plan adds, and closes the log once they are ready (`owner`)
+the voter set's log  plans the next change, if it owns this log (`voter_changes`)
+===================  =============================================================================================================
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ from durable.cluster.replication.replica import Replica
 from durable.cluster.replication.shared_state import SharedState
 from durable.cluster.replication.voter_changes import FRESH_INTERVALS, Planner, is_sound, replica_sets
 from durable.cluster.replication.voter_set_rows import begin_voter_set_generation, first_states
-from durable.cluster.replication.voter_status import needed_copies
+from durable.cluster.replication.voter_status import needed_replicas
 
 NEWS_INTERVALS = 0.25
-"""The minimum time, in gossip intervals, between two RosterNews to a node that is behind."""
+"""The minimum time, in gossip intervals, between two VoterSetNews to a node that is behind."""
 NAMES_MAX = 1_024
 """How many nodes to remember, or twice the number needed if that is more. Real clusters are smaller, but anyone with the key
 can invent any number of names.
@@ -54,7 +54,7 @@ class _Planned(NamedTuple):
 
 
 class Voters:
-    """The decided roster, the replica sets that follow from it, and the changes that this node is requesting."""
+    """The decided voter set, the replica sets that follow from it, and the changes that this node is requesting."""
 
     def __init__(
         self, shared: SharedState, replicas: dict[int, Replica], replica_class: type[Replica], loaded: Loaded, witness: bool
@@ -65,11 +65,11 @@ class Voters:
         self.witness = witness
         shared.electable = not witness
         self.voter_set: VoterSet | None = None
-        """The newest decided roster that this node knows, or None until it founds or joins a cluster."""
+        """The newest decided voter set that this node knows, or None until it founds or joins a cluster."""
         self.sets: list[Members] = []
-        """Each partition's replica set under that roster."""
+        """Each partition's replica set under that voter set."""
         self.wishes: dict[NodeId, AskChange] = {}
-        """The changes that this node wants, by the node affected. Each is requested whenever the roster differs from it."""
+        """The changes that this node wants, by the node affected. Each is requested whenever the voter set differs from it."""
         self._names_max = NAMES_MAX
         """Unneeded nodes are forgotten once this many are known."""
         self.foreign: set[NodeId] = set()
@@ -77,11 +77,11 @@ class Voters:
         self.founding = ClusterBootstrap(shared, loaded.found, witness=witness)
         self.planner = Planner(shared)
         self._planned: _Planned | None = None
-        """The plan for which this node is making copies, if any."""
+        """The plan for which this node is making replicas, if any."""
         self._told_at: dict[NodeId, float] = {}
-        """When each node that was behind was last sent the roster."""
+        """When each node that was behind was last sent the voter set."""
         self._saved_before = 0
-        """The roster version that was on stable storage when the latest write of a roster began."""
+        """The voter set version that was on stable storage when the latest write of a voter set began."""
         self._saving = 0, loaded.voter_set.version if loaded.voter_set is not None else 0
         """The mark of that write, and the version that it stores."""
         self._at_rest = -1
@@ -93,7 +93,7 @@ class Voters:
 
     @property
     def voter(self) -> bool:
-        """Whether this node, with this disk, is in the roster."""
+        """Whether this node, with this disk, is in the voter set."""
         return self.voter_set is not None and self.voter_set.voters.get(self.shared.me) == self.shared.store_id
 
     @property
@@ -102,11 +102,11 @@ class Voters:
         return wish is not None and wish.store_id is not None and not self.voter
 
     def may_leave(self) -> bool:
-        """Whether this node is out of the roster and the plan and others hold its copies, or no other voter could take over."""
+        """Whether this node is in neither the voter set nor the plan and others hold its data, or no voter could take over."""
         shared, voters = self.shared, self.voter_set.voters if self.voter_set is not None else ()
         if shared.me in voters and not any(shared.may_own(node) for node in voters if node != shared.me):
             return True
-        return shared.me not in voters and not self.is_planned(shared.me) and not needed_copies(shared, self.replicas)
+        return shared.me not in voters and not self.is_planned(shared.me) and not needed_replicas(shared, self.replicas)
 
     @property
     def leaving(self) -> str | None:
@@ -115,8 +115,8 @@ class Voters:
         if wish is None or wish.store_id is not None or self.voter_set is None:
             return None
         if self.shared.me not in self.voter_set.voters:
-            copies = needed_copies(self.shared, self.replicas)
-            return f"the others do not hold {copies} of its copies yet" if copies else None
+            needed = needed_replicas(self.shared, self.replicas)
+            return f"the others do not hold {needed} of its copies yet" if needed else None
         voters, next_ones = self.voter_set.voters, self._planned.plan.voter_set.voters if self._planned is not None else {}
         away = ", ".join(node for node in voters if not self.shared.is_live(node))
         first = ", ".join(node for node in next_ones if next_ones[node] != voters.get(node))
@@ -139,7 +139,7 @@ class Voters:
         return Hello(shared.store_id, voter_set.cluster_id if voter_set else b"", self._saved_version(), stands)
 
     def _saved_version(self) -> int:
-        """The version of the roster on stable storage. Peers rely on the replicas that were written with it."""
+        """The version of the voter set on stable storage. Peers rely on the replicas that were written with it."""
         mark, version = self._saving
         return version if self.shared.synced_mark >= mark else self._saved_before
 
@@ -157,7 +157,7 @@ class Voters:
         self._request(self.wishes[self.shared.me])
 
     def wish(self, change: AskChange) -> None:
-        """Request a change, repeatedly, until the roster reflects it."""
+        """Request a change, repeatedly, until the voter set reflects it."""
         self.wishes[change.node] = change
 
     def bootstrap(self) -> None:
@@ -165,7 +165,7 @@ class Voters:
         self._learn(self.founding.first_voter_set({self.shared.me: self.shared.store_id}), applied=1)
 
     def beat(self) -> None:
-        """Called every gossip interval. Advance the birth and any moves, and repeat this node's requests."""
+        """Called every gossip interval. Advance the founding and any moves, and repeat this node's requests."""
         voter_set = self.voter_set
         self.founding.beat()
         if voter_set is not None:
@@ -180,10 +180,10 @@ class Voters:
         for peer in self.peers():
             self.shared.send(peer, change)
 
-    # The decided roster
+    # The decided voter set
 
     def decide(self, voter_set: VoterSet) -> None:
-        """Adopt a roster whose seal has been committed in the roster's log."""
+        """Adopt a voter set whose closing entry has been committed in its own log."""
         log = self.replicas[VOTER_SET_PARTITION]
         decided_here = log.owner is not None
         self._learn(voter_set)
@@ -193,7 +193,7 @@ class Voters:
             log.election.campaign()
 
     def _learn(self, voter_set: VoterSet, applied: int = 0) -> None:
-        """Store and use a decided roster. ``applied`` is 1 for a cluster of one, whose existing rows count as entry 1."""
+        """Store and use a decided voter set. ``applied`` is 1 for a cluster of one, whose existing rows count as entry 1."""
         shared, known = self.shared, self.voter_set
         if known is not None and (voter_set.version <= known.version or voter_set.cluster_id != known.cluster_id):
             return
@@ -208,7 +208,8 @@ class Voters:
         if voter_set.version == 1 and self.voter:
             writes += first_states(shared, self.replicas, self.sets, self.replica_class, applied)
         self._saved_before = self._saved_version()
-        mark = shared.persist(writes)  # in one batch: a roster without the copies that go with it would be a cluster without data
+        # One batch, because a voter set without its replicas would be a cluster without data.
+        mark = shared.persist(writes)
         self._saving = mark, voter_set.version
         self.planner.forget()
         if self.voter:
@@ -231,10 +232,10 @@ class Voters:
                     if node != self.shared.me:
                         self.shared.send_synced(node, VoterSetNews(founding.decided))
 
-    # The next roster
+    # The next voter set
 
     def _move_on(self, voter_set: VoterSet) -> None:
-        """R8, R9. Replicate to the members that the roster or the plan adds. Seal a partition once a decided move is ready."""
+        """R8, R9. Replicate to the members that the voter set or the plan adds. Close a log once its decided move is ready."""
         planned, shared = self._planned, self.shared
         fresh_s = FRESH_INTERVALS * shared.tuning.gossip_interval_s
         if planned is not None and (planned.plan.voter_set.version <= voter_set.version or shared.now - planned.at > fresh_s):
@@ -257,9 +258,9 @@ class Voters:
             owner.learn({**goal, **then})
             if goal != replica.members:
                 at_rest = -1
-            if goal != replica.members and owner.copies_made(goal) and not owner.puts_off():
+            if goal != replica.members and owner.replicas_made(goal) and not owner.puts_off():
                 owner.close_generation(ClosingEntry(voter_set.version, goal))
-            elif planned is not None and owner.copies_made(then):
+            elif planned is not None and owner.replicas_made(then):
                 ready.append(partition)
         if planned is None and at_rest == shared.changes:
             self._at_rest = at_rest

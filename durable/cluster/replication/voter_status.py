@@ -1,6 +1,6 @@
-"""A node's role in replication, for monitoring: whether it votes or is waiting to, and which copies it has.
+"""A node's role in replication, for monitoring: whether it votes or is waiting to, and which replicas it has.
 
-**Limits.** This is one node's view, based on the newest roster that it knows and the store ids that its peers last reported.
+**Limits.** This is one node's view, based on the newest voter set that it knows and the store ids that its peers last reported.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ class Role(StrEnum):
     """A node's role in replicating a cluster's journals."""
 
     VOTER = "voter"
-    """Keeps copies, votes, and may own partitions."""
+    """Keeps replicas, votes, and may own partitions."""
     WITNESS = "witness"
-    """Keeps copies and votes, but never owns a partition."""
+    """Keeps replicas and votes, but never owns a partition."""
     LEARNER = "learner"
-    """Is not a voter yet. It is admitted once its copies have caught up."""
+    """Is not a voter yet. It is admitted once its replicas have caught up."""
     NEW_DISK = "new disk"
-    """Has a voter's name but a disk that the roster does not know, because the old one was lost or cannot be trusted. It is
+    """Has a voter's name but a disk that the voter set does not know, because the old one was lost or cannot be trusted. It is
     readmitted once the new disk has caught up.
     """
     MEMBER = "member"
@@ -33,7 +33,7 @@ class Role(StrEnum):
 
 
 def role_of(shared: SharedState, voter_set: VoterSet | None, node: NodeId) -> Role:
-    """A node's role, judging by the roster and the store id that the node last reported."""
+    """A node's role, judging by the voter set and the store id that the node last reported."""
     store = shared.stores.get(node)
     known = voter_set.voters.get(node) if voter_set is not None else None
     if voter_set is None or known is None:
@@ -43,17 +43,17 @@ def role_of(shared: SharedState, voter_set: VoterSet | None, node: NodeId) -> Ro
     return Role.WITNESS if node in voter_set.witnesses else Role.VOTER
 
 
-def copies_of(shared: SharedState, replicas: Mapping[int, Replica], sets: Sequence[Members]) -> tuple[int, int]:
-    """Count this node's complete copies, and the partitions assigned to it in which it cannot vote yet."""
+def count_replicas(shared: SharedState, replicas: Mapping[int, Replica], sets: Sequence[Members]) -> tuple[int, int]:
+    """Count this node's complete replicas, and the partitions assigned to it in which it cannot vote yet."""
     whole = {number for number, replica in replicas.items() if replica.ready and number != VOTER_SET_PARTITION}
     voting = {number for number in whole if replicas[number].is_member(shared.me)}
     wanted = {number for number, members in enumerate(sets) if shared.me in members}
     return len(whole), len(wanted - voting)
 
 
-def needed_copies(shared: SharedState, replicas: Mapping[int, Replica]) -> int:
-    """Count the copies here that other nodes must still take over. These are the copies that this disk is a member for, and those
-    whose members were asked and have not confirmed yet. A learner's copy, which was made for a plan, does not count before that.
+def needed_replicas(shared: SharedState, replicas: Mapping[int, Replica]) -> int:
+    """Count the replicas here that other nodes must still take over. These are the ones that this disk is a member for, and those
+    whose members were asked and have not confirmed yet. A learner's replica, which was made for a plan, does not count before that.
     """
-    copies = (replica for number, replica in replicas.items() if replica.ready and number != VOTER_SET_PARTITION)
-    return sum([replica.is_member(shared.me) or replica.move is not None for replica in copies])
+    held = (replica for number, replica in replicas.items() if replica.ready and number != VOTER_SET_PARTITION)
+    return sum([replica.is_member(shared.me) or replica.move is not None for replica in held])

@@ -1,14 +1,14 @@
-"""Replica placement: a partition's copies go to the first nodes on the ring, with a limit on witnesses.
+"""Replica placement: a partition's replicas go to the first nodes on the ring, with a limit on witnesses.
 
 **Why it exists.** A witness keeps a log and votes, but owns nothing. A replica set that is mostly witnesses can stop when
 one node dies, even though a majority is alive. A set with nothing but witnesses never has an owner.
 
-===================================  =========================================
-of R copies, witnesses keep at most  if
-===================================  =========================================
-a minority, ``(R - 1) // 2``         there are enough other nodes for the rest
-as many as are left over             there are too few other nodes
-===================================  =========================================
+=====================================  =========================================
+of R replicas, witnesses keep at most  if
+=====================================  =========================================
+a minority, ``(R - 1) // 2``           there are enough other nodes for the rest
+as many as are left over               there are too few other nodes
+=====================================  =========================================
 
 `place` walks the ring of voters from the partition's first hash value, and skips any witness over the limit. As on any
 ring, a node that joins or leaves changes at most one member of a set.

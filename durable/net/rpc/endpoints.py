@@ -218,7 +218,7 @@ class RpcServer:
         desk: answers the requests.
         dropped: counts unreadable requests.
         owners: returns the owner of each partition, as far as this node knows.
-        copy: returns how an execution ended, if the local copy can tell without the owner.
+        copy: returns how an execution ended, if the local replica can tell without the owner.
         relay: passes a request on to another member, and returns its answer.
     """
 

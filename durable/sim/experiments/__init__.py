@@ -2,7 +2,7 @@
 
 1. `swim_swarm` (bare membership cores by the thousand), `swim_measurements` (what they do, against the papers' figures);
 2. `swim_transcripts` (a run written down, as a test and as a figure at once), `replicas` and `replica_transcripts` (the same for
-   copies of a partition, each run by a `replica_shell`).
+   replicas of a partition, each run by a `replica_shell`).
 
 **Why a separate package.** These runs answer different questions, and strip the nodes down to make the answers affordable.
 Nothing else in `durable` imports this package.

@@ -1,27 +1,27 @@
-"""Transcripts of the replicated journal: what copies of one partition say to each other, written down.
+"""Transcripts of the replicated journal: what replicas of one partition say to each other, written down.
 
 `durable.sim.experiments.swim_transcripts` plays them; a transcript that begins with ``replicas`` is played by this stage.
 
-=====================================  =======================================================================
-command                                does
-=====================================  =======================================================================
-replicas N seed S [piece B]            node-1 to node-N found a cluster; must come first; the clock begins. Logs are
-                                       fetched in pieces of about B bytes
-start X                                a new process: a restart on its disk, or a new node
-crash X, pause X, resume X, wipe X     to one node
-cut A -> B, cut A <-> B, heal          one way, or both
-believe X dead, believe X alive        what membership tells everybody but X
-append X VALUE ...                     X is asked to append entries; the error, if it refuses
-confirm X                              X is asked whether it still owns the partition
-ask-in X, ask-out X, leave X           X asks to become a voter, or to stop being one; leave: X hands over what it owns
-run T                                  run for T seconds, showing everything but digests
-run T changes                          only what the cores told their shells
-run T about A B                        only what A or B say, are sent, or tell their shells
-run until owned                        until somebody owns the partition; also with ``changes`` or ``about``
-logs                                   every replica's role and log
-=====================================  =======================================================================
+==================================  ================================================================================
+command                             does
+==================================  ================================================================================
+replicas N seed S [piece B]         node-1 to node-N found a cluster; must come first; the clock begins. Logs are
+                                    fetched in pieces of about B bytes
+start X                             a new process: a restart on its disk, or a new node
+crash X, pause X, resume X, wipe X  to one node
+cut A -> B, cut A <-> B, heal       one way, or both
+believe X dead, believe X alive     what membership tells everybody but X
+append X VALUE ...                  X is asked to append entries; the error, if it refuses
+confirm X                           X is asked whether it still owns the partition
+ask-in X, ask-out X, leave X        X asks to become a voter, or to stop being one; leave: X hands over what it owns
+run T                               run for T seconds, showing everything but heartbeats
+run T changes                       only what the cores told their shells
+run T about A B                     only what A or B say, are sent, or tell their shells
+run until owned                     until somebody owns the partition; also with ``changes`` or ``about``
+logs                                every replica's role and log
+==================================  ================================================================================
 
-Epochs are written as ``3@node-1``. The roster's own partition, digests and greetings are left out.
+Epochs are written as ``3@node-1``. The voter set's own partition, heartbeats and greetings are left out.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ from durable.sim.experiments.replicas import RANGE, P, Replicas, Said, Told
 QUIET = (Heartbeat, HeartbeatAnswer, AskChange, Plan, PlanReady, Confirm, Confirmed)
 """Routine messages, which transcripts leave out."""
 ENTRIES_SHOWN = 3
-"""How many of a log's last entries ``copies`` shows."""
+"""How many of a log's last entries ``logs`` shows."""
 
 
 def epoch_words(epoch: Epoch) -> str:
@@ -136,7 +136,7 @@ def effect_words(effect: Effect) -> str:
 
 
 def is_shown(seen: Said | Told) -> bool:
-    """Whether a transcript shows this event. Routine messages and the roster's own partition are left out."""
+    """Whether a transcript shows this event. Routine messages and the voter set's own partition are left out."""
     what = seen.message if isinstance(seen, Said) else seen.effect
     return not isinstance(what, QUIET) and getattr(what, "partition", P) != VOTER_SET_PARTITION
 
@@ -180,7 +180,7 @@ class ReplicaStage:
             case "run", [seconds, *rest]:
                 return self._watch(lambda: replicas.run(float(seconds)), *_chosen(rest)) or ["(nothing)"]
             case "logs" | "copies", []:
-                return list(self._copies())
+                return list(self._logs())
             case _:
                 return None
         return []
@@ -200,7 +200,7 @@ class ReplicaStage:
         lost = "" if seen.arrives else "   (lost)"
         return f"{at}  {seen.source} -> {seen.target}  {message_words(seen.message)}{lost}"
 
-    def _copies(self) -> Iterator[str]:
+    def _logs(self) -> Iterator[str]:
         for name, shell in self.replicas.shells.items():
             if shell.core is None:
                 yield f"{name}: no process"

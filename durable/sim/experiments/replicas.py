@@ -4,14 +4,14 @@
 the production ones. Only their inputs are simulated: when a frame arrives, when a disk has synced, and who is considered
 alive.
 
-===============  ==========================================================================================
-of the world     here
-===============  ==========================================================================================
-messages         0.5 to 2.5 ms, in order between two nodes, lost on a cut path
-an fsync         1 to 3 ms; what was not synced is lost at a crash
-who is alive     what `believe` says, to everybody
-one partition    number 0, three copies; the roster's own partition beside it
-===============  ==========================================================================================
+=============  =================================================================
+of the world   here
+=============  =================================================================
+messages       0.5 to 2.5 ms, in order between two nodes, lost on a cut path
+an fsync       1 to 3 ms; what was not synced is lost at a crash
+who is alive   what `believe` says, to everybody
+one partition  number 0, three replicas; the voter set's own partition beside it
+=============  =================================================================
 
 **Limits.** Faults are injected explicitly, never at random. `durable.sim.world` plays storms on whole nodes.
 """
@@ -56,7 +56,7 @@ class Told:
 
 
 class PausableShell(ReplicaShell):
-    """A station that can be paused, as if by SIGSTOP."""
+    """A shell that can be paused, as if by SIGSTOP."""
 
     def __init__(self, name: NodeId) -> None:
         super().__init__(name, Disk(name.encode()))

@@ -4,21 +4,21 @@
 else is prose. `play` runs the commands and regenerates their output. A test compares the old text with the new; to update a
 transcript, save the new one.
 
-=====================================  =======================================================================
-command                                does
-=====================================  =======================================================================
-nodes N seed S                         node-1 to node-N, who know each other; must come first
-start X [seeds A B]                    a new process, or a restart in its next life
-crash X, pause X, resume X, leave X    to one process
-cut A -> B, cut A <-> B                one way, or both
-lose X                                 that share of all datagrams, 0 to 1
-heal                                   no cuts, no loss
-run T                                  T seconds, every packet and change of belief
-run T changes                          only the changes of belief
-run T about X                          only packets from, to or about X, and beliefs of or about it
-members [A]                            what A (or everybody) believes
-replicas N seed S                      in place of ``nodes``: copies of a partition (`durable.sim.experiments.replica_transcripts`)
-=====================================  =======================================================================
+===================================  ==============================================================================================
+command                              does
+===================================  ==============================================================================================
+nodes N seed S                       node-1 to node-N, who know each other; must come first
+start X [seeds A B]                  a new process, or a restart in its next life
+crash X, pause X, resume X, leave X  to one process
+cut A -> B, cut A <-> B              one way, or both
+lose X                               that share of all datagrams, 0 to 1
+heal                                 no cuts, no loss
+run T                                T seconds, every packet and change of belief
+run T changes                        only the changes of belief
+run T about X                        only packets from, to or about X, and beliefs of or about it
+members [A]                          what A (or everybody) believes
+replicas N seed S                    in place of ``nodes``: replicas of a partition (`durable.sim.experiments.replica_transcripts`)
+===================================  ==============================================================================================
 
 The clock starts once the nodes have found each other, and earlier messages are left out.
 

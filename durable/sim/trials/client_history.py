@@ -1,4 +1,4 @@
-"""The history of what clients did and were told, and the model that it is checked against: the story must add up.
+"""The history of what clients did and were told, and the model that it is checked against.
 
 **Why it exists.** It is easy to inspect your own store and conclude that nothing was lost. The real test is what all the
 clients saw: an answer to one must not contradict what another had already been told.

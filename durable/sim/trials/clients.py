@@ -7,7 +7,7 @@ pause, resume and cancel workflows. After the storm, each client waits for the w
 accepted.
 
 ========================  =============================================================================================
-law                       says
+invariant                 says
 ========================  =============================================================================================
 answered means committed  anything confirmed to a client (a submission, a message, an outcome) is durable on a majority
 executed after committed  a function starts only once its call, and so every earlier row, is durable on a majority
@@ -67,7 +67,7 @@ STEER_S = (0.2, 8.0)
 
 
 class Clients(Law):
-    """Runs `CLIENTS` clients, and checks the laws in the table above."""
+    """Runs `CLIENTS` clients, and checks the invariants in the table above."""
 
     def __init__(self, world: SimWorld, journals: Journals) -> None:
         super().__init__(world)
@@ -98,7 +98,7 @@ class Clients(Law):
             self._asked[workflow_id] = dice.choice(list(KINDS)), dice.randrange(1_000)
         return self._asked[workflow_id]
 
-    # As a law
+    # As an invariant
 
     def begins(self) -> None:
         for number in range(1, CLIENTS + 1):
@@ -144,15 +144,15 @@ class Clients(Law):
 
     def submit(self, name: str, workflow_id: str) -> None:
         """Have the named client or node submit a workflow now, in addition to its usual activity."""
-        process, asker = self._asker(name)
-        process.spawn(self._submit(asker, name, workflow_id))
+        process, caller = self._caller(name)
+        process.spawn(self._submit(caller, name, workflow_id))
 
     def ask(self, name: str, workflow_id: str) -> None:
         """Have the named client or node ask for a workflow's status now, in addition to its usual activity."""
-        process, asker = self._asker(name)
-        process.spawn(self._ask(asker, name, workflow_id))
+        process, caller = self._caller(name)
+        process.spawn(self._ask(caller, name, workflow_id))
 
-    def _asker(self, name: str) -> tuple[SimProcess, Any]:
+    def _caller(self, name: str) -> tuple[SimProcess, Any]:
         process = self.world.machine(name).process
         assert process is not None and process.running, f"{name} does not run"
         return process, self._clients.get(name, process.node)
@@ -256,7 +256,7 @@ class Clients(Law):
             await asyncio.sleep(0.5)
         self._ended(workflow_id, Status.CANCELLED if told == CANCELLED else Status.COMPLETED)
         self._results[workflow_id] = told
-        right = kind == "ledger" or told in (CANCELLED, repr(n + KINDS[kind][1]))  # `story` checks ledgers and cancellations
+        right = kind == "ledger" or told in (CANCELLED, repr(n + KINDS[kind][1]))  # the history checks ledgers and cancels
         if not right and self._broken is None:
             self._broken = LawBroken("one result", self.world, workflow_id, kind, n, told)
 

@@ -1,10 +1,10 @@
 """The guarantees of replicated journals, checked against every disk write and every node's claim to ownership.
 
-**How it works.** Everything that a node replicates goes through its store, so the laws look at each batch before it is written:
-nothing that reaches a disk is missed, whatever the core believes.
+**How it works.** Everything that a node replicates goes through its store, so the invariants look at each batch before it is
+written: nothing that reaches a disk is missed, whatever the core believes.
 
 ======================  ==============================================================================================
-law                     says
+invariant               says
 ======================  ==============================================================================================
 one owner an epoch      R6: only one process ever leads an epoch, and it does not resume after a restart
 committed stays         every disk applies the same entry at a given index (Raft's State Machine Safety)
@@ -12,11 +12,11 @@ written once            a journal row has the same value on every disk, and is n
 a witness owns nothing  a witness never becomes the owner of a partition
 what is done stays so   a finished execution has one outcome, and never starts running again on any disk
 sent after committed    a child starts, or a message arrives, only once the step that sent it is durable on a majority
-the laws of logs        see `durable.sim.trials.log_invariants`
+the invariants of logs  see `durable.sim.trials.log_invariants`
 the end                 eventually each partition has one owner and equal replicas, whose rows by time are right
 ======================  ==============================================================================================
 
-**Limits.** A replica that lags is not wrong, so during a run the laws compare individual entries rather than whole states.
+**Limits.** A replica that lags is not wrong, so during a run the invariants compare individual entries rather than whole states.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ ROW_NUMBER_BYTES = 4
 
 
 class Journals(Law):
-    """Checks the laws in the table above, on nodes that have storage."""
+    """Checks the invariants in the table above, on nodes that have storage."""
 
     def __init__(self, world: SimWorld, partitions: int = PARTITIONS) -> None:
         super().__init__(world)
@@ -159,7 +159,7 @@ class Journals(Law):
         elif before is not None and (had := machine.disk.get(key)) and STATUS_ROW.unpack(had).status in FINISHED:
             raise LawBroken("what is done stays so", self.world, machine.name, key, before, row.status)
 
-    # Queries for other laws
+    # Queries for other invariants
 
     def majority(self, partition: int) -> int:
         """A majority of the smallest replica set that the partition has had. That may be one voter, if all others left."""

@@ -4,18 +4,18 @@
 remembers every entry written to the owner's own disk. The owner writes an entry before it sends it, so its version is
 always seen first.
 
-========================  ========================================================================================================
-law                       says
-========================  ========================================================================================================
+========================  =========================================================================================================
+invariant                 says
+========================  =========================================================================================================
 a promise never falls     R1: a partition's promised epoch never decreases on any disk
 a prefix of its owner's   R3 (Raft's Log Matching): a log that belongs to an epoch holds only that owner's entries
-nothing behind a seal     R8: an entry after a seal belongs to the generation that the seal names, or a later one; so no disk in
+nothing behind a seal     R8: an entry after a closing entry belongs to the generation that it names, or a later one; so no disk in
                           an earlier generation applies more than that one began with
 every later owner has it  R2 (Leader Completeness): a new owner holds everything applied in earlier epochs; if its log ends with a
-                          seal, entries of later generations are exempt
-others have what goes     a copy is deleted only once a majority of the same or a later replica set has the partition; a disk lost
-                          in the meantime counts, but at least one copy must remain
-========================  ========================================================================================================
+                          closing entry, entries of later generations are exempt
+others have what goes     a replica is deleted only once a majority of the same or a later replica set has the partition; a disk
+                          lost in the meantime counts, but at least one replica must remain
+========================  =========================================================================================================
 
 **Limits.** An entry is known to be committed only once some disk has applied it. Truncated entries are checked only through
 their effects.
@@ -54,7 +54,7 @@ _state = lru_cache(maxsize=512)(msgspec.msgpack.Decoder(ReplicaState).decode)  #
 
 
 class Logs:
-    """Checks the laws in the table above."""
+    """Checks the invariants in the table above."""
 
     def __init__(self, world: SimWorld) -> None:
         self._world = world
@@ -102,7 +102,7 @@ class Logs:
             self._look(machine, number, self._state(machine, number, fresh), sorted(entries), fresh)
 
     def _goes(self, machine: Machine, number: int, before: ReplicaState) -> None:
-        """Judge the deletion of the copy on this disk."""
+        """Judge the deletion of the replica on this disk."""
         others = [other for other in self._world.machines.values() if other is not machine]
         states = {other.name: self._state(other, number) for other in others}
         disks = {other.name: other.disk.get(STORE_ID) for other in others}

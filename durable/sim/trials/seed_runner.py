@@ -1,6 +1,6 @@
-"""Plays one seed: start a cluster, put it through a storm, heal it, and check that every law holds.
+"""Plays one seed: start a cluster, put it through a storm, heal it, and check that every invariant holds.
 
-**How it works.** A `Scene` defines the world for a seed: what each process runs, which laws apply, and what clients ask
+**How it works.** A `Scene` defines the world for a seed: what each process runs, which invariants apply, and what clients ask
 for. `play` starts the nodes, lets the storm rage, heals the world, and waits for the liveness conditions. Everything
 follows from the seed, so the line that reports a failure is enough to reproduce it.
 """
@@ -33,8 +33,8 @@ LAN_EVERY = 32
 class Scene:
     """The setting in which a seed is played.
 
-    ``make_world`` creates an empty world, and ``invariants`` creates its laws before the first process starts. Clients are a law
-    too, which requires that their requests are answered. For ``company`` and ``kinds``, see `Storm`.
+    ``make_world`` creates an empty world, and ``invariants`` creates its checks before the first process starts. Clients are an
+    invariant too, which requires that their requests are answered. For ``company`` and ``kinds``, see `Storm`.
     """
 
     make_world: Callable[[int], SimWorld]
@@ -45,7 +45,7 @@ class Scene:
 
 @dataclass(frozen=True)
 class Played:
-    """The result of one seed. ``broken`` describes the violated law, if any, and ``cpu_s`` is the real CPU time used."""
+    """The result of one seed. ``broken`` describes the violated invariant, if any, and ``cpu_s`` is the real CPU time used."""
 
     seed: int
     simulated_s: float
@@ -63,18 +63,18 @@ def begin_worker(parent: int) -> None:
 
 
 def members_only(world: SimWorld) -> Invariants:
-    """The laws of membership."""
+    """The invariants of membership."""
     Beliefs(world)
     return [Membership(world), NothingUnhandled(world)]
 
 
 def workflows_too(world: SimWorld) -> Invariants:
-    """The laws of membership and of replicated journals, with clients that keep submitting work."""
+    """The invariants of membership and of replicated journals, with clients that keep submitting work."""
     journals = Journals(world, partitions_in(world))
     return [*members_only(world), Clients(world, journals), journals]  # the most expensive check comes last
 
 
-def copies(world: SimWorld, name: str) -> Sequence[str]:
+def followers_of(world: SimWorld, name: str) -> Sequence[str]:
     """The followers of one of a node's partitions. Cut off from them, it loses its majority but still looks alive to others."""
     host = world.node(name)._host
     if host is None or not host.owned_now:
@@ -91,13 +91,13 @@ def preset(seed: int) -> dict[str, float]:
 SCENES: dict[str, Scene] = {
     "members": Scene(lambda seed: SimWorld(seed, drift=1e-3), members_only),
     "workflows": Scene(
-        lambda seed: SimWorld(seed, make_node=make_runner, drift=1e-3, config=preset(seed)), workflows_too, company=copies
+        lambda seed: SimWorld(seed, make_node=make_runner, drift=1e-3, config=preset(seed)), workflows_too, company=followers_of
     ),
 }
 
 
 def play(seed: int, scene: Scene | str = "workflows", *, nodes: int = 5, seconds: float = 60.0, faults: int = 12) -> Played:
-    """Play one seed. A broken law ends the run, and is reported in `Played.broken`.
+    """Play one seed. A broken invariant ends the run, and is reported in `Played.broken`.
 
     >>> played = play(7, "members", seconds=10.0, faults=3)
     >>> played.broken, played.faults.total()

@@ -58,7 +58,7 @@ SHORT_PIECE_BYTES = 200
 
 
 def partitions_in(world: SimWorld) -> int:
-    """How many partitions a world has. Most have `FEW`: partitions share only the roster, so more mainly add idle traffic."""
+    """How many partitions a world has. Most have `FEW`: partitions share only the voter set, so more mainly add idle traffic."""
     return FEW if world.seed % ALL_EVERY else PARTITIONS
 
 

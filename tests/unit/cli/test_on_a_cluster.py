@@ -29,7 +29,7 @@ async def waits(ctx: Context) -> str:
 
 
 async def run(servers: SocketCluster, capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str, str]:
-    """A command that asks the town, in a thread with a loop of its own."""
+    """A command that asks the cluster, in a thread with a loop of its own."""
     seeds = ",".join(str(servers[name].rpc.address) for name in THREE)
     capsys.readouterr()
     code = await asyncio.to_thread(main, [*arguments, "--seeds", seeds])

@@ -1,4 +1,4 @@
-"""A client: the client of a node from outside, for as long as one node of the cluster lives."""
+"""`ClusterClient` offers a node's API from outside, for as long as one node of the cluster lives."""
 
 from __future__ import annotations
 

@@ -201,11 +201,11 @@ def whose(store: Store, disk: bytes) -> str | None:
     return None if len(taken) == 3 else "".join(taken)
 
 
-def test_an_older_store_is_whose_disk_the_voter_set_or_a_copy_knows() -> None:
+def test_an_older_store_is_whose_disk_the_voter_set_or_a_replica_knows() -> None:
     copy = ReplicaState(2, {A: b"1", B: b"2"}, ready=True)
     assert whose(older_store(b"1", {A: b"1", B: b"2"}), b"1") == "a"
     assert whose(older_store(b"1", {B: b"2", C: b"3"}, copy), b"1") == "a", "it was replaced while it was dead"
-    assert whose(older_store(b"1", {A: b"1", B: b"2"}), b"marked") == "a", "the roster knows it by the id before the mark"
+    assert whose(older_store(b"1", {A: b"1", B: b"2"}), b"marked") == "a", "the voter set knows it by the id before the mark"
     assert whose(older_store(b"1", {A: b"marked", B: b"2"}), b"marked") == "a", "it was let back under the new one"
     assert whose(older_store(b"3", {A: b"1", B: b"2"}, copy), b"3") is None, "a learner's"
     assert whose(older_store(b"1", {B: b"2", C: b"1"}, copy), b"1") == "c", "it was renamed before, and the others know it so"

@@ -151,7 +151,9 @@ def test_functions_under_way_end_where_they_began_when_a_node_leaves() -> None:
     with_nodes(3, body)
 
 
-def test_a_result_is_told_by_a_copy_that_cannot_have_missed_a_purge_and_else_by_the_owner(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_result_is_told_by_a_replica_that_cannot_have_missed_a_purge_and_else_by_the_owner(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     async def body(nodes: list[ClusterNode]) -> None:
         handle = await nodes[0].submit(doubling, 4, workflow_id="told")
         assert await handle.result(timeout=10) == 8
@@ -273,7 +275,7 @@ def test_a_store_is_made_for_256_partitions() -> None:
 def test_a_list_and_a_purge_give_what_there_is_and_name_the_partitions_that_nobody_has(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Two of five are gone at once: of some partitions two of the three copies."""
+    """Two of five are gone at once: of some partitions two of the three replicas."""
 
     async def body(nodes: list[ClusterNode]) -> None:
         first = nodes[0]
@@ -411,7 +413,7 @@ def test_a_folder_whose_fsync_failed_comes_back_as_another_disk_and_votes_when_i
         assert host.core.shared.store_id == distrusted(folder) != old
         assert not host.core.voter and not any(replica.may_vote() for replica in host.core.replicas.values())
         await again.join(seeds=seeds)
-        assert await host.log.until(lambda: host.core.voter, 60), "a roster change lets it back"
+        assert await host.log.until(lambda: host.core.voter, 60), "a voter set change lets it back"
         assert await again.handle("before").result(timeout=10) == 8
         await again.close()
 
@@ -484,7 +486,7 @@ def test_the_last_node_beside_a_witness_leaves_at_once() -> None:
     asyncio.run(run())
 
 
-def test_a_folder_is_not_opened_with_other_settings_than_its_cluster_was_born_with(tmp_path: Path) -> None:
+def test_a_folder_is_not_opened_with_other_settings_than_its_cluster_was_founded_with(tmp_path: Path) -> None:
     async def run() -> None:
         store = RocksDBStore.open(tmp_path)
         async with node_of("host-1", NodeStorage.make(store)) as node:

@@ -22,7 +22,7 @@ from durable.address import NodeAddress
 from durable.cli import main
 from durable.cluster import ClusterClient, ClusterConfig, ClusterNode
 from durable.cluster.membership.member import NodeId
-from durable.cluster.recovery import Copy, copies_in, furthest, is_sure, recover, writes_of
+from durable.cluster.recovery import StoredReplica, furthest, is_sure, recover, replicas_in, writes_of
 from durable.cluster.replication.disk_rows import (
     FOUND_KEY,
     PREFIX,
@@ -171,7 +171,7 @@ def test_what_one_disk_of_three_holds_goes_on_by_itself_and_what_may_be_missing_
     run(body)
 
 
-def test_of_several_folders_the_furthest_copy_counts_in_whatever_order_they_are_named(tmp_path: Path) -> None:
+def test_of_several_folders_the_furthest_replica_counts_in_whatever_order_they_are_named(tmp_path: Path) -> None:
     async def body() -> None:
         nodes = Nodes(tmp_path)
         first, *_, third = await nodes.found(*NAMES)
@@ -209,7 +209,7 @@ async def grow(nodes: Nodes, executions: int) -> None:
         await node.join(seeds=[address])
     for node in others:
         host: Any = node._host
-        filled = partial(lambda one, core: core.voter and not one.view().copies.lacking, node, host.core)
+        filled = partial(lambda one, core: core.voter and not one.view().replicas.lacking, node, host.core)
         assert await host.log.until(filled, PATIENCE_S)
     await first.close()
     await owned(others)
@@ -316,12 +316,12 @@ def test_a_recovery_that_breaks_off_leaves_nothing(tmp_path: Path, monkeypatch: 
     assert sorted(path.name for path in tmp_path.iterdir()) == ["left-1"]
 
 
-# --- the law: who says that nothing is missing is right
+# --- the invariant: who says that nothing is missing is right
 
 
-def made_of(copy: Copy) -> dict[bytes, bytes]:
+def made_of(replica: StoredReplica) -> dict[bytes, bytes]:
     rows: dict[bytes, bytes] = {}
-    for batch in writes_of(P, copy):
+    for batch in writes_of(P, replica):
         put(rows, (), batch)
     return rows
 
@@ -339,7 +339,9 @@ def test_when_nothing_can_be_missing_everything_that_was_committed_is_there(kind
             stores[node.name] = node.disk.safe
         for _ in range(6):
             names = random.sample(world.names, random.randint(1, len(world.names)))
-            found = [copy for name in names for copy in [copy_in(stores[name], world.by_name[name].disk.store_id)] if copy]
+            found = [
+                replica for name in names for replica in [replica_in(stores[name], world.by_name[name].disk.store_id)] if replica
+            ]
             if not found or not is_sure(found):
                 continue
             sure += 1
@@ -357,18 +359,18 @@ def test_when_nothing_can_be_missing_everything_that_was_committed_is_there(kind
     assert sure > 20, "and it says so often enough"
 
 
-def copy_in(rows: Mapping[bytes, bytes], store_id: bytes) -> Copy | None:
+def replica_in(rows: Mapping[bytes, bytes], store_id: bytes) -> StoredReplica | None:
     store = InMemoryStore.open()
     store.write(sorted(rows.items()))
-    return copies_in(store, store_id, Loaded(store.scan(PREFIX))).get(P)
+    return replicas_in(store, store_id, Loaded(store.scan(PREFIX))).get(P)
 
 
 # --- the table, row by row
 
 
-def copy(
+def replica(
     name: str, generation: int = 1, log_epoch: Epoch = ZERO, last: int = 5, closing: int = 0, members: str = "abc", leads: int = 0
-) -> Copy:
+) -> StoredReplica:
     entries = [(index, encode_entry([])) for index in range(1, last + 1)]
     if closing:
         entries.append((last + 1, encode_row(ClosingEntry(closing, {}))))
@@ -376,44 +378,44 @@ def copy(
         generation=generation, members={NodeId(one): one.encode() for one in members}, log_epoch=log_epoch, ready=True,
         next_generation=leads,
     )  # fmt: skip
-    return Copy(name.encode(), InMemoryStore.open(), state, 0, entries)
+    return StoredReplica(name.encode(), InMemoryStore.open(), state, 0, entries)
 
 
 @pytest.mark.parametrize(
-    ("copies", "sure"),
+    ("replicas", "sure"),
     [
-        ([copy("a")], False),
-        ([copy("a"), copy("b")], True),
-        ([copy("a"), copy("a")], False),  # one disk, twice
-        ([copy("a"), copy("x")], False),  # no member: a learner, or a disk that is marked
-        ([copy("a"), copy("b"), copy("c", generation=2)], False),  # one of the next generation's three
-        ([copy("a"), copy("b"), copy("c", generation=2), copy("b", generation=2)], True),
-        ([copy("a"), copy("b", closing=2)], False),  # it may have moved on
-        ([copy("a"), copy("b", leads=2)], False),
-        ([copy("a", members="a")], True),
+        ([replica("a")], False),
+        ([replica("a"), replica("b")], True),
+        ([replica("a"), replica("a")], False),  # one disk, twice
+        ([replica("a"), replica("x")], False),  # no member: a learner, or a disk that is marked
+        ([replica("a"), replica("b"), replica("c", generation=2)], False),  # one of the next generation's three
+        ([replica("a"), replica("b"), replica("c", generation=2), replica("b", generation=2)], True),
+        ([replica("a"), replica("b", closing=2)], False),  # it may have moved on
+        ([replica("a"), replica("b", leads=2)], False),
+        ([replica("a", members="a")], True),
     ],
 )
-def test_nothing_can_be_missing_if_a_majority_of_the_newest_generation_is_here(copies: list[Copy], sure: bool) -> None:
-    assert is_sure(copies) is sure
+def test_nothing_can_be_missing_if_a_majority_of_the_newest_generation_is_here(replicas: list[StoredReplica], sure: bool) -> None:
+    assert is_sure(replicas) is sure
 
 
 def test_the_furthest_is_of_the_newest_generation_then_of_the_highest_epoch_then_the_longest() -> None:
-    older, long = copy("a", 1, (9, NodeId("z")), last=99), copy("b", 2, (3, NodeId("a")), last=50)
-    ahead, short = copy("c", 2, (4, NodeId("a")), last=9), copy("a", 2, (4, NodeId("a")), last=7)
+    older, long = replica("a", 1, (9, NodeId("z")), last=99), replica("b", 2, (3, NodeId("a")), last=50)
+    ahead, short = replica("c", 2, (4, NodeId("a")), last=9), replica("a", 2, (4, NodeId("a")), last=7)
     for order in ([older, long, short, ahead], [ahead, short, long, older]):
         assert furthest(order) is ahead
 
 
-def test_a_copy_that_was_never_filled_or_has_a_hole_is_none() -> None:
+def test_a_replica_that_was_never_filled_or_has_a_hole_is_none() -> None:
     def rows(*indexes: int, ready: bool = True, applied: int = 2) -> dict[bytes, bytes]:
         held = {log_key(P, index): encode_entry([]) for index in indexes}
         state = ReplicaState(generation=1, base=2, ready=ready)
         return dict([*held.items(), (state_key(P), encode_row(state)), applied_row(P, applied)])
 
-    assert copy_in(rows(3, 4), b"a") is not None
-    assert copy_in(rows(3, 5), b"a") is None
-    assert copy_in(rows(3, 4, ready=False), b"a") is None
-    assert copy_in(rows(3, 4, applied=5), b"a") is None
+    assert replica_in(rows(3, 4), b"a") is not None
+    assert replica_in(rows(3, 5), b"a") is None
+    assert replica_in(rows(3, 4, ready=False), b"a") is None
+    assert replica_in(rows(3, 4, applied=5), b"a") is None
 
 
 # --- whose folder it is
@@ -445,7 +447,7 @@ def test_a_store_that_ran_without_a_cluster_is_not_taken_where_others_take_part(
             await mine.join(seeds=seeds)
         await other.bootstrap()
         await owned([other])
-        await other.join(seeds=seeds[:1])  # from now on it tells its roster to all whom it knows
+        await other.join(seeds=seeds[:1])  # from now on it tells its voter set to all whom it knows
         host: Any = mine._host
         while not host._dropped["it ran alone"]:
             await asyncio.sleep(0.01)
@@ -471,7 +473,7 @@ def test_a_store_in_which_nothing_ran_yet_founds_a_cluster_as_an_empty_one_does(
 
 
 def test_a_founder_whose_cluster_never_began_is_no_node_of_one(tmp_path: Path) -> None:
-    """It has agreed to a first roster that nobody decided: nothing of it is anybody else's."""
+    """It has agreed to a first voter set that nobody decided: nothing of it is anybody else's."""
     store = open_store(tmp_path / "left-1")
     NodeStorage.make(store).store.write([(FOUND_KEY, encode_row(Proposal(("127.0.0.1:1",), (NodeId("a"),), {})))])
     store.close()

@@ -66,7 +66,7 @@ async def asks_others(ctx: Context, others: list[str]) -> int:
     return sum([await child for child in children])
 
 
-# --- a town: whole workflows over sockets -------------------------------------------------------------------------------
+# --- whole workflows over sockets -------------------------------------------------------------------------------
 
 
 @in_socket_cluster(*THREE)
@@ -389,7 +389,7 @@ async def test_a_posted_envelope_is_never_of_unknown_outcome() -> None:
 
 
 @asynchronous
-async def test_a_result_is_taken_from_the_own_copy() -> None:
+async def test_a_result_is_taken_from_the_own_replica() -> None:
     done = StatusRow("w", Status.COMPLETED, b"12345678", 0, 1, 2, "node-9", b"7")
     async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (a,):
         desk = remote(a, {}, copy=lambda workflow_id: done)

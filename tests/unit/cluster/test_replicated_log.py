@@ -49,7 +49,7 @@ class Node:
         self.told.append(("lost", why))
 
     def voter_set_changed(self, voter_set: VoterSet) -> None:
-        self.told.append(("roster", voter_set.version))
+        self.told.append(("voter set", voter_set.version))
 
     def failed(self, error: BaseException) -> None:
         self.told.append(("failed", error))
@@ -74,7 +74,7 @@ class Net:
             self.loop.call_soon(self.nodes[to].log.receive, sender, frame)
         return True
 
-    async def born(self) -> None:
+    async def founded(self) -> None:
         names = tuple(self.nodes)
         for node in self.nodes.values():
             for other in names:
@@ -110,7 +110,7 @@ def test_what_is_done_can_be_read_here_and_is_at_a_majority() -> None:
     async def body(net: Net) -> None:
         for name in (A, B, C):
             net.add(name)
-        await net.born()
+        await net.founded()
         owner = net.owner(7)
         await owner.log.append(7, [(KEY, b"one")])
         assert owner.store.get(KEY) == b"one"
@@ -124,7 +124,7 @@ def test_without_a_majority_nothing_is_done_and_then_the_partition_is_lost() -> 
     async def body(net: Net) -> None:
         for name in (A, B, C):
             net.add(name)
-        await net.born()
+        await net.founded()
         owner = net.owner(7)
         net.cut = {node for node in net.nodes if net.nodes[node] is not owner}
         waiting = owner.log.append(7, [(KEY, b"one")])
@@ -144,7 +144,7 @@ def test_another_takes_over_what_was_done_and_the_old_owner_is_refused() -> None
     async def body(net: Net) -> None:
         for name in (A, B, C):
             net.add(name)
-        await net.born()
+        await net.founded()
         old = net.owner(7)
         await old.log.append(7, [(KEY, b"one")])
         [name] = [name for name, node in net.nodes.items() if node is old]
@@ -173,7 +173,7 @@ def test_a_store_that_fails_ends_the_nodes_part_and_everybody_is_told() -> None:
     async def body(net: Net) -> None:
         store = FailingStore(InMemoryStore.open(), "sync", 10**9)
         node = net.add(A, store)
-        await net.born()
+        await net.founded()
         store.left = 0
         waiting = node.log.append(7, [(KEY, b"one")])
         with pytest.raises(StoreFull):
@@ -203,7 +203,7 @@ def test_a_partition_that_cannot_be_begun_is_given_up_and_the_rest_of_the_turn_i
                 owned(partition, epoch)
 
             node.owned = fails_first  # type: ignore[method-assign]
-        await net.born()
+        await net.founded()
         assert [type(fault) for fault in raised] == [Fault] * 3
         for partition in range(TUNING.partitions):
             owner = net.owner(partition)
@@ -218,7 +218,7 @@ def test_who_waits_for_a_partition_that_is_lost_is_told_also_when_the_owner_fail
         node = net.add(A)
         raised: list[Any] = []
         net.loop.set_exception_handler(lambda _, context: raised.append(context["exception"]))
-        await net.born()
+        await net.founded()
 
         def fails(partition: int, why: ClusterError) -> None:
             node.told.append(("lost", partition))
@@ -259,12 +259,12 @@ class SlowSyncer:
         self.busy = True
 
 
-def test_a_majority_of_others_commits_while_the_own_disk_is_slow_and_none_commits_on_its_own_copy() -> None:
+def test_a_majority_of_others_commits_while_the_own_disk_is_slow_and_none_commits_on_its_own_replica() -> None:
     async def body(net: Net) -> None:
         syncers = {name: SlowSyncer() for name in (A, B, C)}
         for name, syncer in syncers.items():
             net.add(name, syncer=syncer)
-        await net.born()
+        await net.founded()
         owner = net.owner(7)
         [name] = [name for name, node in net.nodes.items() if node is owner]
         others = [syncers[other] for other in syncers if other != name]
@@ -276,7 +276,7 @@ def test_a_majority_of_others_commits_while_the_own_disk_is_slow_and_none_commit
         assert not waiting.done(), "nobody has it on the disk"
         others[0].finish()
         await asyncio.sleep(0.02)
-        assert not waiting.done(), "one copy is no majority"
+        assert not waiting.done(), "one replica is no majority"
         others[1].finish()
         await waiting
         assert owner.store.get(KEY) == b"one" and syncers[name].waiting, "two others are one"
@@ -313,7 +313,7 @@ def test_appends_past_the_bound_wait_in_their_order(monkeypatch: pytest.MonkeyPa
 
     async def body(net: Net) -> None:
         node = net.add(A)
-        await net.born()
+        await net.founded()
         done: list[int] = []
         futures = []
         for number in range(10):
@@ -332,7 +332,7 @@ def test_appends_past_the_bound_wait_in_their_order(monkeypatch: pytest.MonkeyPa
 def test_a_frame_that_cannot_be_read_changes_nothing() -> None:
     async def body(net: Net) -> None:
         node = net.add(A)
-        await net.born()
+        await net.founded()
         before = list(node.store.scan(b""))
         with pytest.raises(ProtocolError):
             node.log.receive(B, b"\xc1 no frame")
@@ -368,7 +368,7 @@ def test_large_entries_of_one_turn_travel_in_frames_of_their_own(everywhere: boo
     async def body(net: Net) -> None:
         for name in (A, B, C):
             net.add(name)
-        await net.born()
+        await net.founded()
         owner = max(net.nodes.values(), key=lambda node: len(node.owns))
         mine = sorted(owner.owns)
         where = [mine[number % len(mine) if everywhere else 0] for number in range(count)]
@@ -390,7 +390,7 @@ def test_an_entry_that_no_frame_carries_is_refused_with_all_behind_it_and_the_pa
     async def body(net: Net) -> None:
         for name in (A, B, C):
             net.add(name)
-        await net.born()
+        await net.founded()
         owner = net.owner(7)
         await asyncio.gather(
             owner.log.append(7, [(KEY, b"one")]), owner.log.append(7, [(KEY + b"2", bytes(ENTRY_BYTES_MAX - 100))])
@@ -413,7 +413,7 @@ def test_what_waits_behind_an_entry_that_is_refused_is_not_appended() -> None:
     async def body(net: Net) -> None:
         for name in (A, B, C):
             net.add(name)
-        await net.born()
+        await net.founded()
         owner = net.owner(7)
         for _ in range(TUNING.in_flight_entries_max):
             owner.log.append(7, [(KEY, b"fills it")]).add_done_callback(lambda done: done.exception())
@@ -435,7 +435,7 @@ def test_a_frame_that_cannot_be_sent_is_lost_and_the_turn_is_not(error: Exceptio
     async def body(net: Net) -> None:
         for name in (A, B, C):
             net.add(name)
-        await net.born()
+        await net.founded()
         owner = net.owner(7)
         [me] = [name for name in net.nodes if net.nodes[name] is owner]
         post, refused = net.post, []
@@ -480,7 +480,7 @@ def test_a_disk_on_which_elections_may_not_end_is_named_now_and_then(caplog: pyt
     async def body(net: Net) -> None:
         syncer = SlowSyncer()
         net.add(A, syncer=syncer)
-        await net.born()
+        await net.founded()
         await net.until(lambda: not syncer.busy)
         caplog.clear()
         log = net.owner(0).log

@@ -119,7 +119,7 @@ def test_a_link_that_takes_nothing_is_given_up_and_the_others_have_their_turn(mo
 
 
 def test_what_is_read_late_is_not_given_under_the_name_of_a_generation_that_was_left() -> None:
-    """Others were in the queue before it, and meanwhile the seal was applied: without it, somebody would write behind it."""
+    """The closing entry was applied while the snapshot waited in the queue. Its receiver could append to a closed log."""
     link = SlowLink(room=3)
 
     async def body(sender: SnapshotSender, store: InMemoryStore) -> None:

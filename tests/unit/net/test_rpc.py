@@ -303,7 +303,7 @@ async def test_a_value_too_long_for_a_link_is_an_error_and_no_silence(monkeypatc
 
 
 @asynchronous
-async def test_a_finished_result_is_told_from_a_copy() -> None:
+async def test_a_finished_result_is_told_from_a_replica() -> None:
     copies = {"done": row(Status.COMPLETED, b"1")}
     desk = ScriptedDesk(lambda *_: None)
     async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):

@@ -73,7 +73,7 @@ NEAR = {"heard": [12.0], "sync": [12.5], "synced": [14.5]}
 FAR = {"heard": [11.5], "sync": [13.0], "synced": [15.5]}
 
 
-def test_the_parts_of_a_commit_follow_the_copy_that_is_first_and_add_up_to_a_step() -> None:
+def test_the_parts_of_a_commit_follow_the_replica_that_is_first_and_add_up_to_a_step() -> None:
     parts = commit.parts_of(OWNER, [FAR, NEAR], 10.0, 20.0)
     assert parts is not None
     assert [parts[name] for name in commit.PARTS] == [1.0, 1.0, 0.5, 2.0, 1.5, 1.0, 3.0]
@@ -82,7 +82,7 @@ def test_the_parts_of_a_commit_follow_the_copy_that_is_first_and_add_up_to_a_ste
     assert commit.medians_ms([NEAR, OWNER, FAR])["copy_fsync"] == 2_000.0
 
 
-def test_a_commit_that_no_copy_is_seen_to_make_durable_is_not_told() -> None:
+def test_a_commit_that_no_replica_is_seen_to_make_durable_is_not_told() -> None:
     assert commit.parts_of(OWNER, [{**NEAR, "synced": [17.5]}], 10.0, 20.0) is None
     with pytest.raises(ValueError, match="no commit can be told"):
         commit.medians_ms([OWNER, {"heard": []}])

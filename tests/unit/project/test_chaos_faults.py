@@ -172,7 +172,7 @@ def test_a_seed_repeats_the_schedule_and_each_kind_comes_once_before_any_comes_t
         assert sorted(drawn(5)[first : first + len(FAULTS)]) == sorted(FAULTS)
 
 
-def test_who_left_and_is_still_a_voter_is_started_again_and_no_disk_is_wiped_while_copies_are_missing() -> None:
+def test_who_left_and_is_still_a_voter_is_started_again_and_no_disk_is_wiped_while_replicas_are_missing() -> None:
     async def main() -> None:
         cluster, faults = pretend(1)
         cluster.hasty = True
@@ -347,7 +347,7 @@ def test_a_failover_that_never_comes_is_measured_as_such() -> None:
 # --- whole copies
 
 
-def test_whole_copies_are_waited_for_and_named_all_the_same() -> None:
+def test_whole_replicas_are_waited_for_and_named_all_the_same() -> None:
     async def main() -> None:
         cluster = Pretended()
         assert await whole_sets(cluster, 60.0) == sets_of(cluster.running)

@@ -14,7 +14,7 @@ import pytest
 from chaos import cluster_app, history, judge
 from chaos.faults import Hit
 from chaos.history import History
-from chaos.judge import Copy
+from chaos.judge import StoredReplica
 from chaos.load import Load, Told
 from chaos.losses import Contradiction, contradictions
 
@@ -146,9 +146,9 @@ def test_an_operation_that_was_not_answered_has_no_end() -> None:
 class Healthy:
     """What a short load on one healthy node leaves."""
 
-    def __init__(self, load: Load, copy: Copy, effects: list[cluster_app.Effect]) -> None:
-        self.load, self.copy, self.effects = load, copy, effects
-        self.journals = judge.journals([copy])
+    def __init__(self, load: Load, replica: StoredReplica, effects: list[cluster_app.Effect]) -> None:
+        self.load, self.replica, self.effects = load, replica, effects
+        self.journals = judge.journals([replica])
 
 
 @pytest.fixture(scope="module")
@@ -170,7 +170,7 @@ def healthy(tmp_path_factory: pytest.TempPathFactory) -> Healthy:
             await loading
             await load.read_again({"three": runtime})
             rows = dict(store.scan(b""))
-        return Healthy(load, Copy("node-1", 0, 1, 9, {}, rows), judge.read_effects(effects))
+        return Healthy(load, StoredReplica("node-1", 0, 1, 9, {}, rows), judge.read_effects(effects))
 
     before = os.environ.get(cluster_app.EFFECTS)
     os.environ[cluster_app.EFFECTS] = str(effects)
@@ -217,9 +217,9 @@ def test_an_execution_that_is_gone_or_not_done_or_different_is_found(healthy: He
 def test_a_journal_that_lacks_its_start_is_found(healthy: Healthy) -> None:
     workflow_id = next(name for name, one in healthy.load.told.items() if one.workflow == "chaos-three")
     journal = keys.of(keys.partition_of(workflow_id), keys.JOURNAL, workflow_id)
-    start = min(key for key in healthy.copy.rows if key.startswith(journal))
-    rows = {key: value for key, value in healthy.copy.rows.items() if key != start}
-    found = judge.journals([replace(healthy.copy, rows=rows)])
+    start = min(key for key in healthy.replica.rows if key.startswith(journal))
+    rows = {key: value for key, value in healthy.replica.rows.items() if key != start}
+    found = judge.journals([replace(healthy.replica, rows=rows)])
     (loss,) = [loss for loss in judge.told_is_recorded({}, found) if "cannot be read" in loss]
     assert loss.startswith(f"{workflow_id} cannot be read: JournalCorrupted")
 
@@ -260,32 +260,34 @@ def test_a_body_runs_again_only_where_a_fault_was_near_and_never_in_the_same_lif
     assert "k ran twice in one epoch of one process" in judge.runs_are_explained([effect(9.0), effect(9.5)], [hit])[0]
 
 
-def copy(node: str, applied: int, log: dict[int, bytes], generation: int = 1, **rows: bytes) -> Copy:
+def replica(node: str, applied: int, log: dict[int, bytes], generation: int = 1, **rows: bytes) -> StoredReplica:
     table = keys.table(3, keys.JOURNAL)
-    return Copy(node, 3, generation, applied, log, {table + name.encode(): value for name, value in rows.items()})
+    return StoredReplica(node, 3, generation, applied, log, {table + name.encode(): value for name, value in rows.items()})
 
 
-def test_copies_that_disagree_are_found_and_those_that_lag_are_not() -> None:
-    one = copy("a", 2, {1: b"x", 2: b"y", 3: b"uncommitted"}, k=b"1", l=b"2")
-    behind = copy("b", 1, {1: b"x", 2: b"y", 3: b"other"}, k=b"1")
-    assert judge.copies_agree([one, behind]) == []
-    assert judge.copies_agree([one, copy("b", 2, {2: b"z"}, k=b"1", l=b"2")]) == [
+def test_replicas_that_disagree_are_found_and_those_that_lag_are_not() -> None:
+    one = replica("a", 2, {1: b"x", 2: b"y", 3: b"uncommitted"}, k=b"1", l=b"2")
+    behind = replica("b", 1, {1: b"x", 2: b"y", 3: b"other"}, k=b"1")
+    assert judge.replicas_agree([one, behind]) == []
+    assert judge.replicas_agree([one, replica("b", 2, {2: b"z"}, k=b"1", l=b"2")]) == [
         "partition 3: a and b committed different entries 2"
     ]
-    assert "differ in 1 rows" in judge.copies_agree([one, copy("b", 2, {2: b"y"}, k=b"1")])[0]
-    assert "have different journals: 1 rows" in judge.copies_agree([one, copy("b", 1, {1: b"x"}, k=b"9")])[0]
-    older = copy("c", 9, {2: b"z"}, generation=0)
-    assert judge.copies_agree([one, behind, older]) == []
+    assert "differ in 1 rows" in judge.replicas_agree([one, replica("b", 2, {2: b"y"}, k=b"1")])[0]
+    assert "have different journals: 1 rows" in judge.replicas_agree([one, replica("b", 1, {1: b"x"}, k=b"9")])[0]
+    older = replica("c", 9, {2: b"z"}, generation=0)
+    assert judge.replicas_agree([one, behind, older]) == []
 
 
-def test_a_partition_without_a_copy_where_its_voter_set_has_one_is_named() -> None:
-    one, two, three = (copy(node, 2, {1: b"x"}) for node in "abc")
+def test_a_partition_without_a_replica_where_its_voter_set_has_one_is_named() -> None:
+    one, two, three = (replica(node, 2, {1: b"x"}) for node in "abc")
     sets = {3: ("a", "b", "c")}
-    assert judge.copies_are_whole([one, two, three], sets) == []
-    assert judge.copies_are_whole([one, three], sets) == ["partition 3 has no copy on b, only on a, c"]
-    assert judge.copies_are_whole([one, two, replace(three, generation=0)], sets) == ["partition 3 has no copy on c, only on a, b"]
-    assert judge.copies_are_whole([one, two, three], {**sets, 4: ("a", "b", "c")}) == ["partition 4 has no copy on any node"]
-    assert judge.copies_are_whole([one, two], {3: ("a", "b")}) == [], "a cluster of two has no third"
+    assert judge.replicas_are_whole([one, two, three], sets) == []
+    assert judge.replicas_are_whole([one, three], sets) == ["partition 3 has no replica on b, only on a, c"]
+    assert judge.replicas_are_whole([one, two, replace(three, generation=0)], sets) == [
+        "partition 3 has no replica on c, only on a, b"
+    ]
+    assert judge.replicas_are_whole([one, two, three], {**sets, 4: ("a", "b", "c")}) == ["partition 4 has no replica on any node"]
+    assert judge.replicas_are_whole([one, two], {3: ("a", "b")}) == [], "a cluster of two has no third"
 
 
 def test_only_what_no_patience_would_heal_is_a_contradiction(healthy: Healthy) -> None:
@@ -304,8 +306,8 @@ def test_only_what_no_patience_would_heal_is_a_contradiction(healthy: Healthy) -
     assert sorts(judge.recorded_was_run(replace(fewer, statuses=unfinished), healthy.effects)) == [False], "it is not over yet"
     other = [replace_value(first, first.value + 1), *healthy.effects[1:]]
     assert sorts(judge.recorded_was_run(found, other)) == [True]
-    assert sorts(judge.copies_agree([copy("a", 2, {2: b"y"}), copy("b", 2, {2: b"z"}, k=b"1")])) == [True, True]
-    assert sorts(judge.copies_are_whole([], {3: ("a",)})) == [False]
+    assert sorts(judge.replicas_agree([replica("a", 2, {2: b"y"}), replica("b", 2, {2: b"z"}, k=b"1")])) == [True, True]
+    assert sorts(judge.replicas_are_whole([], {3: ("a",)})) == [False]
     assert sorts(judge.runs_are_explained([effect(1.0), effect(2.0, epoch="2")], [])[0]) == [False]
     assert sorts(judge.runs_are_explained([effect(1.0), effect(2.0)], [Hit("kill", ("a",), 1.0, 2.0)])[0]) == [True]
     assert sorts(history.judge(told(*HISTORIES["two results"][1]))) == [True]
@@ -351,7 +353,7 @@ def test_a_line_that_a_kill_has_torn_does_not_count(tmp_path: Path) -> None:
     assert judge.read_effects(file) == [effect(1.0)]
 
 
-def test_rows_of_a_copy_are_read_as_a_store_is() -> None:
+def test_rows_of_a_replica_are_read_as_a_store_is() -> None:
     rows = judge.Rows({b"b2": b"2", b"a": b"0", b"b1": b"1"})
     assert list(rows.scan(b"b")) == [(b"b1", b"1"), (b"b2", b"2")]
     assert list(rows.scan(b"b", b"b2")) == [(b"b2", b"2")] and rows.get(b"a") == b"0" and rows.get(b"c") is None

@@ -1,4 +1,4 @@
-"""What an adversary would try: late pieces, wiped and suspect disks, copies that know too little, and nonsense under the key."""
+"""What an adversary would try: late pieces, wiped and suspect disks, replicas that know too little, and nonsense under the key."""
 
 from __future__ import annotations
 
@@ -173,7 +173,7 @@ def answers(fetch: Fetch) -> list[Any]:
 # Who says what it does not know
 
 
-def test_a_copy_that_was_deleted_says_where_the_partition_went_and_not_that_nobody_has_it() -> None:
+def test_a_replica_that_was_deleted_says_where_the_partition_went_and_not_that_nobody_has_it() -> None:
     after = {B: MEMBERS[B], C: MEMBERS[C], D: b"disk-d"}
     node = Alone()
     node.told(B, Superseded(0, 2, after))
@@ -201,7 +201,7 @@ def test_what_a_disk_holds_does_not_count_when_its_node_speaks_with_another() ->
     node.told(D, BaseHeld(0, 2))
     node.told(D, Hello(b"another disk of d", b"", 1, True))
     node.told(B, BaseHeld(0, 2))
-    assert node.replica.log.last == 2, "one holder is known, and this copy is needed"
+    assert node.replica.log.last == 2, "one holder is known, and this replica is needed"
 
 
 def test_who_hears_of_a_move_without_members_still_learns_of_the_real_one() -> None:

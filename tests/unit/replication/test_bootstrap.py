@@ -1,4 +1,4 @@
-"""A cluster is born once, by all of its founders: whoever is missing, not empty, or told otherwise holds it up."""
+"""A cluster is founded once, by all of its founders: whoever is missing, not empty, or told otherwise holds it up."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def voter_sets(cluster: Cluster) -> list[object]:
 
 
 def test_three_empty_nodes_that_were_told_the_same_found_one_cluster() -> None:
-    cluster = Cluster("a", "b", "c").born("a", "b", "c")
+    cluster = Cluster("a", "b", "c").founded("a", "b", "c")
     first = cluster.core("a").voter_set
     assert first is not None and first.version == 1 and list(first.voters) == ["a", "b", "c"]
     assert voter_sets(cluster) == [first] * 3
@@ -116,11 +116,11 @@ def test_a_word_that_was_given_to_a_disk_since_lost_founds_no_second_cluster() -
     cluster.run(60, until=lambda: voter_sets(cluster) == [first] * 3)
 
 
-@pytest.mark.parametrize("how", ["birth", "bootstrap"])
+@pytest.mark.parametrize("how", ["founding", "bootstrap"])
 def test_without_seeds_or_by_an_operators_word_one_node_is_a_cluster(how: str) -> None:
     cluster = Cluster("a")
     core = cluster.core("a")
-    if how == "birth":
+    if how == "founding":
         core.found_cluster(0.0, (), ())
     else:
         core.bootstrap(0.0)

@@ -1,4 +1,4 @@
-"""What a replica keeps: keys in the order of the log, entries and seals told apart, and a damaged folder noticed."""
+"""What a replica keeps: keys in the order of the log, entries and closing entries told apart, and a damaged folder noticed."""
 
 from __future__ import annotations
 

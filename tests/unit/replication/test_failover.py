@@ -13,7 +13,7 @@ from durable.errors import NoQuorum, NotOwner, Overloaded
 
 
 def trio(**tuning: object) -> Cluster:
-    cluster = Cluster("a", "b", "c", **tuning).born("a", "b", "c")  # type: ignore[arg-type]
+    cluster = Cluster("a", "b", "c", **tuning).founded("a", "b", "c")  # type: ignore[arg-type]
     cluster.run(1)
     return cluster
 
@@ -108,7 +108,7 @@ def test_a_partition_with_something_under_way_is_handed_over_when_that_is_done_o
 
 
 def test_an_owner_that_is_cut_off_from_its_replicas_resigns_and_another_owns_though_membership_holds_it_alive() -> None:
-    """Three digests missed are enough for a pre-vote: an owner that others see, but its replicas do not, holds nothing for ever."""
+    """Three missed heartbeats start a pre-vote, so an owner that only its followers cannot hear is replaced too."""
     cluster = trio(rpc_timeout_s=12.0)
     first, second = cluster.core("a").replica_set(0)[:2]
     others = [name for name in "abc" if name != first]
@@ -150,7 +150,7 @@ def test_a_node_that_was_cut_off_and_comes_back_ends_no_epoch() -> None:
 
 
 def test_two_nodes_lose_nothing_and_stop_when_one_is_gone() -> None:
-    cluster = Cluster("a", "b").born("a", "b")
+    cluster = Cluster("a", "b").founded("a", "b")
     owner = owner_of(cluster)
     cluster[owner].append(0, b"x")
     cluster.run(2)
@@ -166,7 +166,7 @@ def test_two_nodes_lose_nothing_and_stop_when_one_is_gone() -> None:
 
 
 def test_two_nodes_and_a_witness_fail_over_and_the_witness_owns_nothing() -> None:
-    cluster = Cluster("a", "b", "w", witnesses=["w"]).born("a", "b", "w")
+    cluster = Cluster("a", "b", "w", witnesses=["w"]).founded("a", "b", "w")
     assert set(cluster.owners().values()) == {"a", "b"}
     for partition, owner in cluster.owners().items():
         cluster[owner].append(partition, b"x")
@@ -281,7 +281,9 @@ class SlowLink(Cluster):
 @pytest.mark.parametrize("why", ["witness", "leaving"])
 def test_a_candidate_waits_for_a_snapshot_as_long_as_pieces_come(why: str) -> None:
     """Nobody else may own, and the snapshot takes longer than an election without news would be waited for."""
-    cluster = SlowLink("a", "b", "c", partitions=1, witnesses=["c"] if why == "witness" else [], tail_entries=2).born("a", "b", "c")
+    cluster = SlowLink("a", "b", "c", partitions=1, witnesses=["c"] if why == "witness" else [], tail_entries=2).founded(
+        "a", "b", "c"
+    )
     cluster.run(8)
     owner = owner_of(cluster)
     behind, third = [name for name in "abc" if name != owner]
@@ -299,9 +301,9 @@ def test_a_candidate_waits_for_a_snapshot_as_long_as_pieces_come(why: str) -> No
     assert cluster.owners() == {0: behind} and len(cluster[behind].rows(0)) == 300
 
 
-def test_a_copy_that_lags_catches_up_although_its_partition_is_written_all_the_time() -> None:
+def test_a_replica_that_lags_catches_up_although_its_partition_is_written_all_the_time() -> None:
     """More is written while the snapshot travels than a tail holds. If that were truncated, the next snapshot would follow."""
-    cluster = SlowLink("a", "b", "c", partitions=1, tail_entries=8).born("a", "b", "c")
+    cluster = SlowLink("a", "b", "c", partitions=1, tail_entries=8).founded("a", "b", "c")
     cluster.run(8)
     owner = owner_of(cluster)
     behind = next(name for name in "abc" if name != owner)

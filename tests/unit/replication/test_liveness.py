@@ -1,4 +1,4 @@
-"""What is rare and once stayed so for ever: with a majority alive, all comes to an owner and every copy is filled."""
+"""What is rare and once stayed so for ever: with a majority alive, all comes to an owner and every replica is filled."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def stall(host: Host) -> None:
 
 
 def closed(cluster: Cluster, *, voter_set: bool) -> list[tuple[Host, int]]:
-    """Who has written a seal, and of which partition."""
+    """Who has written a closing entry, and of which partition."""
     return [
         (host, number)
         for host in cluster.hosts.values()
@@ -30,7 +30,7 @@ def closed(cluster: Cluster, *, voter_set: bool) -> list[tuple[Host, int]]:
 
 
 def founded_late() -> tuple[Cluster, Host]:
-    """A birth of five, and the one of them whose disk has not got the roster yet that it has heard of."""
+    """Five founders, and the one that has heard of the voter set but does not have it on disk yet."""
     cluster = Cluster(*FOUNDERS, partitions=16)
     late = cluster["d"]
     cluster.found_cluster(*FOUNDERS)
@@ -75,7 +75,7 @@ def test_what_a_voter_set_begins_with_counts_when_it_is_on_the_disk_of_who_has_h
 
 
 def test_who_missed_the_first_voter_set_gets_what_it_began_with_from_another() -> None:
-    """Of partitions that nobody has owned yet: one member is lost, one has begun, and one comes to know only the next roster."""
+    """Of partitions that nobody has owned yet: one member is lost, one has begun, and one comes to know only the next voter set."""
     cluster, late = founded_late()
     cluster.run(0.5)
     for name in ("c", "d"):
@@ -89,7 +89,7 @@ def test_who_missed_the_first_voter_set_gets_what_it_began_with_from_another() -
 
 
 def test_voter_sets_go_on_though_their_owner_never_heard_one_of_the_dead() -> None:
-    cluster = Cluster(*FOUNDERS, partitions=16, replace_after_s=60.0).born(*FOUNDERS)
+    cluster = Cluster(*FOUNDERS, partitions=16, replace_after_s=60.0).founded(*FOUNDERS)
     cluster.run(5)
     write(cluster, b"1")
     cluster.run(3)
@@ -103,9 +103,9 @@ def test_voter_sets_go_on_though_their_owner_never_heard_one_of_the_dead() -> No
 
 
 @pytest.mark.parametrize("piece_s", [0.9, 1.2, 3.0])
-def test_a_copy_is_filled_however_long_a_piece_of_a_snapshot_is_on_the_way(piece_s: float) -> None:
+def test_a_replica_is_filled_however_long_a_piece_of_a_snapshot_is_on_the_way(piece_s: float) -> None:
     """A question for the next piece begins it anew: with a wait that never grew, it never came to the end."""
-    cluster = Cluster("a", "b", "c", partitions=1, tail_entries=2).born("a", "b", "c")
+    cluster = Cluster("a", "b", "c", partitions=1, tail_entries=2).founded("a", "b", "c")
     cluster.run(3)
     waiting: dict[tuple[str, str], list[Message]] = {}
     under_way: set[tuple[str, str]] = set()

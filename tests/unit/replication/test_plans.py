@@ -1,4 +1,4 @@
-"""What the roster's owner changes first, and what it gives up: no wish is waited for so long that nobody else is served."""
+"""What the voter set's owner changes first, and what it gives up: no wish is waited for so long that nobody else is served."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def planner(cluster: Cluster) -> Planner | None:
 
 
 def deaf(cluster: Cluster, name: str) -> None:
-    """It is alive and heard, and hears nothing: no copies can be made there."""
+    """It is alive and heard, and hears nothing: no replicas can be made there."""
     cluster.cuts |= {(other, name) for other in cluster.hosts if other != name}
 
 
@@ -126,7 +126,7 @@ def test_a_newcomer_that_cannot_be_filled_does_not_keep_a_dead_voter_in() -> Non
 
 
 def test_a_voter_that_comes_back_with_another_disk_comes_before_one_that_leaves() -> None:
-    """The leave waits for the copies on the disk that was lost: each would wait for the other, for ever."""
+    """The leave waits for the replicas on the disk that was lost: each would wait for the other, for ever."""
     cluster = cluster_with_data("a", "b", "c")
     cluster.kill("c")
     cluster.run(3)
@@ -167,7 +167,7 @@ def test_a_plan_for_a_disk_that_is_no_more_is_given_up_before_the_next_one_asks(
 
 
 def test_two_newcomers_that_cannot_be_filled_have_their_turns_each_longer_than_the_last() -> None:
-    """A copy that takes longer than a turn is made in a later one."""
+    """A replica that takes longer than a turn is made in a later one."""
     cluster = cluster_with_data("a", "b", "c")
     for name in "de":
         cluster.add(name)
@@ -215,7 +215,7 @@ def test_who_has_asked_out_and_stays_is_not_put_out() -> None:
 
 
 def test_a_leave_of_long_ago_is_forgotten_also_where_nobody_could_grant_it() -> None:
-    """One who does not own the roster hears it as well, and may own it when that node has merely crashed."""
+    """One who does not own the voter set hears it as well, and may own it when that node has merely crashed."""
     cluster = cluster_with_data("a", "b", "c")
     cluster.run(10)
     cluster.cut("a", "bc")
@@ -267,8 +267,8 @@ def test_a_newcomer_that_leaves_while_it_is_let_in_does_not_leave_a_dead_voter(a
 @pytest.mark.parametrize("leaves", ["a", "w"])
 @pytest.mark.parametrize("up_s", [2.25, 2.5, 2.75])
 def test_nobody_is_let_out_if_a_majority_of_the_others_is_not_alive(leaves: str, up_s: float) -> None:
-    """The copies of the dead one are new enough, and it is not there."""
-    cluster = Cluster("a", "b", "w", witnesses=["w"]).born("a", "b", "w")
+    """The replicas of the dead one are new enough, and it is not there."""
+    cluster = Cluster("a", "b", "w", witnesses=["w"]).founded("a", "b", "w")
     cluster.run(1)
     write(cluster, b"1")
     cluster.run(10)
@@ -341,7 +341,7 @@ def test_after_a_day_of_waiting_a_newcomer_that_can_be_filled_at_last_waits_for_
 
 
 def test_the_last_that_can_own_may_go_stays_a_voter_and_comes_back_to_what_it_had() -> None:
-    cluster = Cluster("a", "b", "w", witnesses=["w"]).born("a", "b", "w")
+    cluster = Cluster("a", "b", "w", witnesses=["w"]).founded("a", "b", "w")
     cluster.run(1)
     write(cluster, b"1")
     cluster.run(2)
@@ -361,7 +361,7 @@ def test_the_last_that_can_own_may_go_stays_a_voter_and_comes_back_to_what_it_ha
 
 
 def test_partitions_that_lost_their_majority_do_not_keep_the_others_from_being_repaired() -> None:
-    cluster = Cluster(*"abcde", partitions=32).born(*"abcde")
+    cluster = Cluster(*"abcde", partitions=32).founded(*"abcde")
     cluster.run(3)
     write(cluster, b"1")
     cluster.run(2)
@@ -384,7 +384,7 @@ def test_partitions_that_lost_their_majority_do_not_keep_the_others_from_being_r
     assert entries_of_all(cluster) == {(b"1",)}
 
 
-def test_how_many_copies_there_are_to_be_stands_in_the_voter_set() -> None:
+def test_how_many_replicas_there_are_to_be_stands_in_the_voter_set() -> None:
     """All nodes are started again with another number: membership compares them with each other, and finds nothing."""
     cluster = cluster_with_data("a", "b", "c")
     for name in "abc":

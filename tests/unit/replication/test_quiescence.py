@@ -15,7 +15,7 @@ NAMES = ("a", "b", "c", "d", "e")
 
 
 def idle_cluster(partitions: int = 32) -> Cluster:
-    cluster = Cluster(*NAMES, partitions=partitions).born(*NAMES)
+    cluster = Cluster(*NAMES, partitions=partitions).founded(*NAMES)
     cluster.run(12)
     return cluster
 
@@ -47,7 +47,7 @@ def test_an_idle_cluster_lists_no_partition_and_looks_at_none(monkeypatch: pytes
     assert cluster.owners() == owners and [host.lost for host in cluster.hosts.values()] == [[]] * 5
     heartbeats = [message for message in said if isinstance(message, Heartbeat)]
     assert len(heartbeats) >= 60 * 5 * 4 and not any(heartbeat.rows for heartbeat in heartbeats)
-    assert sum(heartbeat.quiet for heartbeat in heartbeats) >= 60 * 2 * 32, "two copies a partition and second"
+    assert sum(heartbeat.quiet for heartbeat in heartbeats) >= 60 * 2 * 32, "two replicas a partition and second"
     assert all(answer.known and not answer.rows for answer in said if isinstance(answer, HeartbeatAnswer))
 
 
@@ -61,11 +61,11 @@ def test_after_an_append_one_line_is_said_until_it_is_answered(monkeypatch: pyte
     assert [restless(host) for host in cluster.hosts.values()] == [[]] * 5
 
 
-def test_a_copy_that_was_said_to_be_alike_hears_of_a_commit_that_came_later() -> None:
-    """The owner's own disk is slow, and the third copy cut off: the other answers the digest before anything is committed, so
+def test_a_replica_that_was_said_to_be_alike_hears_of_a_commit_that_came_later() -> None:
+    """The owner's own disk is slow, and the third replica cut off: the other answers the heartbeat before anything is committed, so
     that there is nothing more to say about it; until there is.
     """
-    cluster = Cluster("a", "b", "c", partitions=1).born("a", "b", "c")
+    cluster = Cluster("a", "b", "c", partitions=1).founded("a", "b", "c")
     cluster.run(12)
     owner = cluster.owners()[0]
     near, far = (name for name in "abc" if name != owner)
@@ -103,7 +103,7 @@ def test_an_owner_that_rested_for_long_and_is_cut_off_resigns_after_a_third_of_t
 
 
 def test_lines_that_differ_are_said_again_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A copy that was restarted knows no lines: the next digest finds it out, and is followed by all lines."""
+    """A replica that was restarted knows no lines: the next heartbeat finds it out, and is followed by all lines."""
     cluster = idle_cluster()
     cluster["a"].stop()
     cluster.start("a")

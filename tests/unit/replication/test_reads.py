@@ -9,7 +9,7 @@ from durable.errors import NotOwner
 
 
 def trio() -> Cluster:
-    cluster = Cluster("a", "b", "c").born("a", "b", "c")
+    cluster = Cluster("a", "b", "c").founded("a", "b", "c")
     cluster.run(1)
     return cluster
 

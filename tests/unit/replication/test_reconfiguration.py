@@ -1,4 +1,4 @@
-"""Members come, go and are replaced: copies first, then the roster, then each partition's seal, then the next generation."""
+"""Members come, go and are replaced: replicas are made, the voter set is decided, each log is closed, a generation begins."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_a_newcomer_gets_a_vote_when_it_holds_what_will_be_its_own() -> None:
     assert entries_of_all(cluster) == {(b"1", b"2")}
 
 
-def test_who_is_no_member_any_more_deletes_its_copy_when_a_majority_of_the_new_set_holds_one() -> None:
+def test_who_is_no_member_any_more_deletes_its_replica_when_a_majority_of_the_new_set_holds_one() -> None:
     cluster = cluster_with_data("a", "b", "c")
     join(cluster, "d")
     settle(cluster, 2)
@@ -130,7 +130,7 @@ def test_a_wiped_disk_under_an_old_name_has_no_vote_until_the_voter_set_knows_it
 
 
 def test_a_voter_whose_disk_is_wiped_while_a_newcomer_waits_comes_back_and_the_newcomer_gets_in() -> None:
-    """The newcomer's copies are not to wait for a copy on the disk that is no more, nor its return for the newcomer."""
+    """The newcomer's replicas are not to wait for a replica on the disk that is no more, nor its return for the newcomer."""
     for after_s in (0.0, 0.2, 1.2, 3.0):
         cluster = cluster_with_data("a", "b", "c", partitions=16)
         join(cluster, "d")
@@ -147,9 +147,9 @@ def test_a_voter_whose_disk_is_wiped_while_a_newcomer_waits_comes_back_and_the_n
         assert entries_of_all(cluster) == {(b"1",)}
 
 
-def test_who_leaves_does_not_wait_for_copies_that_were_made_for_a_plan_that_was_given_up() -> None:
-    """Seen once as a leave that took its whole time: such copies lie about for 60 gossip intervals, and nobody needs them."""
-    cluster = Cluster(*"abcde", partitions=32).born(*"abcde")
+def test_who_leaves_does_not_wait_for_replicas_that_were_made_for_a_plan_that_was_given_up() -> None:
+    """Seen once as a leave that took its whole time: such replicas lie about for 60 gossip intervals, and nobody needs them."""
+    cluster = Cluster(*"abcde", partitions=32).founded(*"abcde")
     cluster.run(12)
     cluster.core("b").ask_out(cluster.now)
     cluster["b"].turn()
@@ -169,7 +169,7 @@ def test_who_leaves_does_not_wait_for_copies_that_were_made_for_a_plan_that_was_
 
 
 def test_who_leaves_says_what_it_waits_for() -> None:
-    cluster = Cluster(*"abc", partitions=4).born(*"abc")
+    cluster = Cluster(*"abc", partitions=4).founded(*"abc")
     cluster.kill("c")
     cluster.run(3)
     core = cluster.core("a")
@@ -177,7 +177,7 @@ def test_who_leaves_says_what_it_waits_for() -> None:
     core.hand_over_all(cluster.now)
     cluster["a"].turn()
     cluster.run(60)
-    assert not core.may_leave, "of a roster of two, one would be there"
+    assert not core.may_leave, "of a voter set of two, one would be there"
     assert core.leaving == "a roster without it is not decided yet, and these voters are not there to do so: c"
     cluster.start("c")
     cluster.run(20, until=lambda: core.may_leave)
@@ -228,7 +228,7 @@ def test_a_partition_that_lost_its_majority_before_it_moved_is_nobodys_though_it
 
 
 def closing_owners(cluster: Cluster) -> list[str]:
-    """Who has a seal in a log that it owns."""
+    """Who has a closing entry in a log that it owns."""
     cores = [(host.name, host.core.replicas) for host in cluster.hosts.values() if host.core is not None]
     return [
         name
@@ -251,7 +251,7 @@ def test_a_voter_set_change_is_decided_by_a_majority_of_the_voters_before_it() -
     assert cluster.version() == 1
 
 
-def test_a_plan_whose_newcomer_dies_is_given_up_and_its_copies_are_deleted() -> None:
+def test_a_plan_whose_newcomer_dies_is_given_up_and_its_replicas_are_deleted() -> None:
     cluster = cluster_with_data("a", "b", "c")
     host = join(cluster, "d")
     cluster.cut(["c"], ["d"])
@@ -301,7 +301,7 @@ def test_a_member_without_the_bare_beginning_has_it_from_the_one_that_holds_it()
     assert cluster[lacking].rows(partition) == cluster[holder].rows(partition) == [b"1"]
 
 
-def test_a_copy_is_not_deleted_on_the_word_of_a_disk_that_was_wiped_since() -> None:
+def test_a_replica_is_not_deleted_on_the_word_of_a_disk_that_was_wiped_since() -> None:
     cluster = cluster_with_data("a", "b", "c")
     replica = cluster.core("a").replicas[0]
     stores = replica.shared.stores
@@ -324,7 +324,7 @@ def marked(cluster: Cluster, *names: str) -> None:
         cluster.start(name)
 
 
-def test_marked_disks_keep_their_copies_until_somebody_fills_them_or_their_marks_are_deleted() -> None:
+def test_marked_disks_keep_their_replicas_until_somebody_fills_them_or_their_marks_are_deleted() -> None:
     """All at once: one fault of a storage that they share. Nobody votes, and nobody may delete what may be all there is."""
     cluster = cluster_with_data("a", "b", "c")
     for name in "abc":
@@ -344,7 +344,7 @@ def test_marked_disks_keep_their_copies_until_somebody_fills_them_or_their_marks
     assert entries_of_all(cluster) == {(b"1",)}
 
 
-def test_a_marked_disk_deletes_its_copies_when_the_partition_has_moved_without_it() -> None:
+def test_a_marked_disk_deletes_its_replicas_when_the_partition_has_moved_without_it() -> None:
     cluster = cluster_with_data("a", "b", "c", replace_after_s=10.0)
     join(cluster, "d")
     settle(cluster, 2)
@@ -387,10 +387,10 @@ def test_a_marked_disk_says_what_can_be_done_when_too_few_are_left_to_let_it_bac
         marked(cluster, name)
     cluster.run(0.5)
     founding = founding_of(cluster, first)
-    assert "delete the mark" in (founding.waits_for({}) or ""), "three of five voters, and one of three copies"
+    assert "delete the mark" in (founding.waits_for({}) or ""), "three of five voters, and one of three replicas"
 
 
-def test_a_copy_gives_up_a_source_whose_disk_is_another_one_and_takes_what_the_third_member_offers() -> None:
+def test_a_replica_gives_up_a_source_whose_disk_is_another_one_and_takes_what_the_third_member_offers() -> None:
     """It was to fetch an owner's log; that owner came back empty: it is alive, and answers no question about it."""
     cluster = cluster_with_data("a", "b", "c")
     owner, holder, lacking = cluster.core("a").replica_set(0)
@@ -417,7 +417,7 @@ def test_a_closing_entry_that_was_applied_without_what_comes_with_it_is_applied_
     class PowerCut(Exception):
         pass
 
-    cluster = Cluster("a", partitions=1, replicas=2).born("a")
+    cluster = Cluster("a", partitions=1, replicas=2).founded("a")
     cluster.run(1)
     write(cluster, b"1")
     cluster.run(2)
@@ -459,7 +459,7 @@ def gone(cluster: Cluster, *names: str) -> None:
         cluster.kill(name)
 
 
-def test_a_learner_keeps_the_last_copies_when_the_only_member_is_lost() -> None:
+def test_a_learner_keeps_the_last_replicas_when_the_only_member_is_lost() -> None:
     cluster = cluster_with_data("a")
     learned(cluster, "b")
     gone(cluster, "a")
@@ -467,7 +467,7 @@ def test_a_learner_keeps_the_last_copies_when_the_only_member_is_lost() -> None:
     assert whole_at(cluster, "b")
 
 
-def test_a_learner_keeps_its_copies_while_too_few_members_say_that_they_hold_them() -> None:
+def test_a_learner_keeps_its_replicas_while_too_few_members_say_that_they_hold_them() -> None:
     """Two have said so at different times, and were never there together."""
     cluster = cluster_with_data("a", "b", "c")
     learned(cluster, "d")
@@ -486,7 +486,7 @@ def test_a_learner_keeps_its_copies_while_too_few_members_say_that_they_hold_the
     assert cluster.version() == 1 and not any(cluster["d"].rows(partition) for partition in range(4))
 
 
-def test_a_copy_is_not_deleted_because_its_members_once_held_the_partition() -> None:
+def test_a_replica_is_not_deleted_because_its_members_once_held_the_partition() -> None:
     """It has moved on from them meanwhile, and of those who hold it too few are there."""
     cluster = cluster_with_data("a", "b")
     learned(cluster, "z")

@@ -1,4 +1,4 @@
-"""The rules, one by one, by messages to one replica: the table of `following`, row by row."""
+"""The rules, one by one, by messages to one replica: the table of `follower`, row by row."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Alone:
         self.now = 0.0
 
     def told(self, sender: NodeId, message: Any) -> list[Any]:
-        """The messages that it answers with, without a digest's."""
+        """The messages that it answers with, without a heartbeat's."""
         self.core.receive(self.now, sender, message)
         self.effects = self.core.effects()
         return [effect.message for effect in self.effects if isinstance(effect, Send | SendSynced)]
@@ -256,7 +256,7 @@ def test_r8_a_base_that_is_not_for_this_disk_is_not_taken() -> None:
     assert node.told(B, Base(0, 2, {A: b"another disk", B: MEMBERS[B]}, 0, ZERO, True)) == []
 
 
-def test_a_copy_that_is_superseded_asks_whether_it_may_go() -> None:
+def test_a_replica_that_is_superseded_asks_whether_it_may_go() -> None:
     node = Alone()
     after = {B: MEMBERS[B], D: b"disk-d"}
     node.told(B, Superseded(0, 2, after))

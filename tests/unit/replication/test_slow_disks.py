@@ -25,10 +25,10 @@ def _fast_again() -> Iterator[None]:
     replica_cluster.FSYNC_S = FAST_S
 
 
-def born(count: int, name: str = "n") -> Cluster:
+def founded(count: int, name: str = "n") -> Cluster:
     replica_cluster.FSYNC_S = FAST_S
     names = [f"{name}{number}" for number in range(count)]
-    cluster = Cluster(*names, partitions=PARTITIONS, replicas=count).born(*names)
+    cluster = Cluster(*names, partitions=PARTITIONS, replicas=count).founded(*names)
     cluster.run(10)
     return cluster
 
@@ -62,7 +62,7 @@ def test_with_a_majority_alive_every_partition_comes_to_an_owner_however_slow_th
     fsync_s: float, count: int, loss: float, seed: int
 ) -> None:
     """Promises take two to four fsyncs in a row: a candidacy that has four intervals for them would never come to an end."""
-    cluster = born(count, f"n{seed}-")
+    cluster = founded(count, f"n{seed}-")
     replica_cluster.FSYNC_S = fsync_s
     lossy(cluster, loss, Random(seed))
     cluster.kill(cluster.owners()[0])
@@ -78,7 +78,7 @@ def test_with_a_majority_alive_every_partition_comes_to_an_owner_however_slow_th
 @pytest.mark.parametrize("name", ["n4-", "n6-"])
 def test_who_came_to_office_after_epochs_in_vain_keeps_the_partition_so_much_longer(name: str) -> None:
     """Else it is given away at once, and as many epochs come to nothing before somebody owns it again."""
-    cluster = born(5, name)
+    cluster = founded(5, name)
     replica_cluster.FSYNC_S = 3.0
     cluster.kill(cluster.owners()[0])
     cluster.run(60, until=cluster.all_owned)
@@ -88,7 +88,7 @@ def test_who_came_to_office_after_epochs_in_vain_keeps_the_partition_so_much_lon
 @pytest.mark.parametrize("count", [3, 5])
 def test_an_owner_that_comes_back_to_slow_disks_does_not_unsettle_the_others(fsync_s: float, share: float, count: int) -> None:
     """Who gave a partition away leaves the heir more time after each hand-over that came to nothing. Who owned, goes on."""
-    cluster = born(count)
+    cluster = founded(count)
     replica_cluster.FSYNC_S = fsync_s
     victim = cluster.owners()[0]
     others = [partition for partition, owner in cluster.owners().items() if owner != victim]
@@ -104,7 +104,7 @@ def test_an_owner_that_comes_back_to_slow_disks_does_not_unsettle_the_others(fsy
 
 
 def test_what_an_heir_with_a_slow_disk_cannot_take_is_given_to_it_again_later_each_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = born(3)
+    cluster = founded(3)
     victim = cluster.owners()[0]
     turn = replica_cluster.Host.turn
 
@@ -123,7 +123,7 @@ def test_what_an_heir_with_a_slow_disk_cannot_take_is_given_to_it_again_later_ea
 
 def test_who_waits_for_promises_grants_nobody_else_a_pre_vote() -> None:
     """Else the next of the ring, whose turn comes half an interval later, ends each epoch before its owner could begin."""
-    cluster = born(3)
+    cluster = founded(3)
     replica_cluster.FSYNC_S = 1.0
     cluster.kill(cluster.owners()[0])
     prepares = said(cluster, Prepare)
@@ -133,7 +133,7 @@ def test_who_waits_for_promises_grants_nobody_else_a_pre_vote() -> None:
 
 
 def test_a_prepare_that_was_lost_is_sent_again_within_an_interval() -> None:
-    cluster = born(3)
+    cluster = founded(3)
     victim = cluster.owners()[0]
     dropped: list[NodeId] = []
     carry = cluster.carry
@@ -151,9 +151,9 @@ def test_a_prepare_that_was_lost_is_sent_again_within_an_interval() -> None:
     assert took_s <= 1 + 1.5, "it need not give up first"
 
 
-def test_a_copy_that_knows_other_lines_says_so_before_its_disk_is_done() -> None:
-    """Until the owner lists its lines again, that copy does not hear it: three intervals of that, and it would campaign."""
-    cluster = born(5)
+def test_a_replica_that_knows_other_lines_says_so_before_its_disk_is_done() -> None:
+    """Until the owner lists its lines again, that replica does not hear it: three intervals of that, and it would campaign."""
+    cluster = founded(5)
     cluster.run(30)
     replica_cluster.FSYNC_S = 3.0
     cluster["n0"].stop()

@@ -61,7 +61,7 @@ def test_without_witnesses_a_set_is_the_first_of_the_ring(owning: list[str], rep
 
 
 def test_witnesses_alone_keep_everything() -> None:
-    """So a cluster whose last other voter left loses no copy."""
+    """So a cluster whose last other voter left loses no replica."""
     assert all(len(nodes) == 2 for nodes in sets_of([], ["a", "b"], 3))
     assert sets_of([], [], 3) == ((),) * PARTITIONS
 
@@ -69,7 +69,7 @@ def test_witnesses_alone_keep_everything() -> None:
 @pytest.mark.parametrize(("names", "replicas"), [("ab123", 3), ("abc12", 3), ("ab1", 1), ("abcd12", 5)])
 def test_a_cluster_with_witnesses_owns_everything_and_goes_on_without_any_one_node(names: str, replicas: int) -> None:
     witnesses = [name for name in names if name.isdigit()]
-    cluster = Cluster(*names, partitions=32, witnesses=witnesses, replicas=replicas).born(*names)
+    cluster = Cluster(*names, partitions=32, witnesses=witnesses, replicas=replicas).founded(*names)
     cluster.run(2)
     assert not set(cluster.owners().values()) & set(witnesses)
     if replicas > 1:

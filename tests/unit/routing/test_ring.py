@@ -1,4 +1,4 @@
-"""The ring: fixed vectors, its laws, and how evenly it spreads."""
+"""The ring: fixed vectors, its invariants, and how evenly it spreads."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The laws of `durable.sim.trials.log_invariants`, told of batches one by one: what a late winner may lack, and what it may not."""
+"""`durable.sim.trials.log_invariants`, fed one batch at a time: what a late winner may lack, and what it may not."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def new(promised: Epoch) -> ReplicaState:
 
 
 def test_who_wins_late_may_lack_what_a_later_epoch_applied_as_the_next_generation_began(writes: Writes) -> None:
-    """Found by seed 92004593: a candidate stood still between its promises and its log. A later owner sealed the log meanwhile."""
+    """Found by seed 92004593: a candidate stood still between its promises and its log. A later owner closed the log meanwhile."""
     writes(B, old(FIRST))
     writes(B, old(SECOND))
     writes(B, old(SECOND), CLOSING_ENTRY)
@@ -95,7 +95,7 @@ def test_what_one_alone_applied_before_there_was_an_epoch_is_in_every_epoch(writ
 
 
 def test_a_closing_entry_that_the_same_batch_takes_away_is_not_in_front_of_anything(writes: Writes) -> None:
-    """Found by seed 92006083: a deposed owner's own seal was dropped as it took the log that the others had gone on with."""
+    """Found by seed 92006083: a deposed owner dropped its own closing entry when it adopted the log of the others."""
     writes(A, old(FIRST), PUT, CLOSING_ENTRY)
     writes(B, old(SECOND), PUT, PUT, PUT)
     writes(A, replace(old(SECOND), base=2), PUT, gone=(1, 2))

@@ -286,7 +286,7 @@ async def report(ctx, at) -> None:
 async def main():
     async with durable.open("memory:") as node:
         await (await node.submit(report, "unused:"))
-    print([name for name in sys.modules if name.endswith(("cronsim", ".schedules", ".limit", ".gate"))])
+    print([name for name in sys.modules if name.endswith(("cronsim", ".schedules", ".limit", ".call_admission"))])
     async with durable.open(sys.argv[1]):
         await asyncio.sleep(86_400)
 

@@ -1,4 +1,4 @@
-"""Whether a link to the figure with three copies has two entries committed at one place, in few steps."""
+"""Whether a link to the figure with three replicas has two entries committed at one place, in few steps."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ STEPS_MAX = 10
 
 
 def is_broken(figure: ByHand) -> bool:
-    """Whether two entries were committed at one place, although each had two of three copies."""
+    """Whether two entries were committed at one place, although each had two of three replicas."""
     return any(goal.name == "majority" and goal.reached for goal in figure.goals())
 
 

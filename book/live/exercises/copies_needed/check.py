@@ -45,5 +45,5 @@ def check(code: ModuleType) -> str:
     if played(mended, DEATH, DEATH_MS).unfinished():
         raise Wrong(f"Nobody pays twice. But node-2 is dead, and order-1 is stuck: an entry must be on {of_three} of 3 disks.")
     if of_five < 3:
-        raise Wrong(f"Orders are safe now. But all 5 nodes keep the roster, and {of_five} of 5 are not a majority.")
+        raise Wrong(f"Orders are safe now. But all 5 nodes keep the voter set, and {of_five} of 5 are not a majority.")
     return "While node-1 is alone, it accepts nothing. While node-2 is dead, the other two are enough."

@@ -1,4 +1,4 @@
-"""A journal in three copies, and every message between them in somebody's hands.
+"""A journal in three replicas, and every message between them in somebody's hands.
 
 `Copying` is the scheme that chapter 6 begins with (`naive` is its program). `Core` is the replication of production
 (`durable.sim.experiments.replicas`). Both can be asked for the same things. In both node-2 owns the journal, as the first on the
@@ -52,7 +52,7 @@ class Commit(NamedTuple):
     node: str
 
 
-class Copies:
+class ThreeReplicas:
     """What both have in common. A cut loses whatever is on its way across it."""
 
     def __init__(self) -> None:
@@ -96,7 +96,7 @@ class Copies:
         """Nothing is on its way: let time pass, if there is any."""
 
 
-class Copying(Copies):
+class Copying(ThreeReplicas):
     """The owner copies its journal to the live nodes. ``majority``: an entry is safe once two of three have it."""
 
     def __init__(self, seed: int, majority: bool = False) -> None:
@@ -141,7 +141,7 @@ class Copying(Copies):
         self.commits |= {Commit(int(words[1]), words[2], words[0]): None for kind, *words in seen if kind == "commits"}
 
 
-class Core(Copies):
+class Core(ThreeReplicas):
     """The replication of production. Time stands still while nobody does anything."""
 
     def __init__(self, seed: int) -> None:
