@@ -225,26 +225,26 @@ async def _share(name: str | bytes | os.PathLike[str], config: NodeConfig, host:
         from durable.runtime.sharing.role import FolderRole
 
     entropy = SystemEntropy()
-    place = FolderRendezvous(name, entropy)
-    if (earlier := _host_here(place.folder)) is not None:
+    rendezvous = FolderRendezvous(name, entropy)
+    if (earlier := _host_here(rendezvous.folder)) is not None:
         if earlier.loop.is_closed():  # `asyncio.run` has ended, and left it open
             await earlier.close()
         elif not earlier.loop.is_running():  # it could not answer
-            raise locked(place.folder)
+            raise locked(rendezvous.folder)
     run = None if host is False else partial(Worker.on, config=config)
     role = FolderRole(
-        place, partial(own_card, entropy.random_bytes(8).hex(), host, config.keyring is not None), run, entropy, patience_s
+        rendezvous, partial(own_card, entropy.random_bytes(8).hex(), host, config.keyring is not None), run, entropy, patience_s
     )
     await role.open()
-    _roles[role] = place.folder
-    runtime = NodeRuntime(role, config, role.running.engine.entropy if role.running else entropy, place.folder)
-    return runtime._send_schedules(lambda: role.running.engine if role.running else None)
+    _roles[role] = rendezvous.folder
+    runtime = NodeRuntime(role, config, role.worker.engine.entropy if role.worker else entropy, rendezvous.folder)
+    return runtime._send_schedules(lambda: role.worker.engine if role.worker else None)
 
 
 def _host_here(folder: Path) -> FolderRole | None:
     """Return the role in which this process hosts a folder, if it does."""
     roles = (reference() for reference in _roles.keyrefs())  # a copy, because other threads may add to it
-    return next((role for role in roles if role and _roles[role] == folder and role.running and not role.closed), None)
+    return next((role for role in roles if role and _roles[role] == folder and role.worker and not role.closed), None)
 
 
 async def _on_database(url: str, config: NodeConfig, patience_s: float, *, works: bool) -> NodeRuntime:

@@ -106,7 +106,7 @@ def _ui(options: argparse.Namespace) -> int:
 
 def _who(options: argparse.Namespace) -> int:
     from durable.storage.folder_lock import is_held, locked
-    from durable.storage.host_file import holders_card
+    from durable.storage.host_file import holders_host_file
 
     if is_database(options.store):
         return OK if postgres.who(options.store) else NOT_OK
@@ -114,7 +114,7 @@ def _who(options: argparse.Namespace) -> int:
     if not folder.exists() or not is_held(folder):
         complain(f"nobody runs the workflows of {folder}")
         return NOT_OK
-    put_lines([str(holders_card(folder) or locked(folder))])
+    put_lines([str(holders_host_file(folder) or locked(folder))])
     return OK
 
 

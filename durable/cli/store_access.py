@@ -45,7 +45,7 @@ async def _ask_folder(folder: Path, ask: Callable[[Client], Awaitable[T]], *, ne
     """Ask the folder's host. If it has none, record the request in the folder."""
     from durable.runtime.offline import unattended
     from durable.storage.folder_lock import is_held
-    from durable.storage.host_file import holders_card
+    from durable.storage.host_file import holders_host_file
 
     until = asyncio.get_running_loop().time() + BUSY_S
     while not needs_host and asyncio.get_running_loop().time() < until:
@@ -56,7 +56,7 @@ async def _ask_folder(folder: Path, ask: Callable[[Client], Awaitable[T]], *, ne
                 if not only_reads:
                     complain(f"recorded. Nobody runs the workflows of {folder} now; they continue when a program opens it")
                 return answer
-        elif (card := holders_card(folder)) is not None and card.port:
+        elif (card := holders_host_file(folder)) is not None and card.port:
             break
         await asyncio.sleep(0.05)
     async with connect(folder) as runtime:

@@ -38,18 +38,18 @@ class Assignment:
 
     def __init__(
         self,
-        line: ReconnectingConnection,
+        connection: ReconnectingConnection,
         session: Session,
         durable_log: PostgresLog,
-        near: RowCache,
+        cache: RowCache,
         engine: Engine,
         serving: Serving,
     ) -> None:
         self._serving = serving
-        self._line = line
+        self._connection = connection
         self._session = session
         self._log = durable_log
-        self._near = near
+        self._cache = cache
         self._engine = engine
         self._leave_by_s = 0.0
         self._timers_until_ms: dict[int, int] = {}
@@ -64,10 +64,10 @@ class Assignment:
                 await self.balance()
             except StatementRefused as error:
                 self._log.end(session, error)
-            self._near.sweep(self._engine.live)
+            self._cache.sweep(self._engine.live)
 
     async def balance(self) -> None:
-        session, here = self._log.session, self._engine.here
+        session, here = self._log.session, self._engine.ownerships
         if session is None or self._engine.closed:
             return
         if len(here) > self._session.fair or self._engine.calls.leaving:
@@ -78,15 +78,15 @@ class Assignment:
 
     async def _claim(self, session: int) -> None:
         await self._log.drained()
-        await self._line.run(_CLAIM, {"session": session, "fair": self._session.fair})
+        await self._connection.run(_CLAIM, {"session": session, "fair": self._session.fair})
         # RETURNING would miss what an earlier try has claimed, if its answer was lost.
-        owned = dict(await self._line.run("select partition, epoch from durable.partitions where session = %s", [session]))
-        if self._engine.here.keys() - owned.keys():
+        owned = dict(await self._connection.run("select partition, epoch from durable.partitions where session = %s", [session]))
+        if self._engine.ownerships.keys() - owned.keys():
             self._log.end(session, ClusterError("the database no longer lists it as the owner of its partitions"))
-        elif won := owned.keys() - self._engine.here.keys():
-            await self._near.adopt(won)
+        elif won := owned.keys() - self._engine.ownerships.keys():
+            await self._cache.adopt(won)
             if self._log.session != session:
-                self._near.drop(won)
+                self._cache.drop(won)
                 return
             self._engine.scheduler.hold()  # until the executions have what was sent to them while they had no owner
             try:
@@ -102,7 +102,7 @@ class Assignment:
         functions have ended, or after `NodeConfig.drain` seconds."""
         engine, leaving = self._engine, self._engine.calls.leaving
         if not leaving:
-            leaving.update(sorted(engine.here, key=engine.busy().__contains__)[:count])
+            leaving.update(sorted(engine.ownerships, key=engine.busy().__contains__)[:count])
             self._leave_by_s = monotonic_s() + engine.config.drain
         executions = [each for each in engine.live.values() if each.partition in leaving]
         staying = {each.partition for each in executions if each.calls} if monotonic_s() < self._leave_by_s else set()
@@ -114,7 +114,7 @@ class Assignment:
         epochs = [engine.epoch(partition) for partition in going]
         self._drop(going)
         await self._log.drained()
-        await self._line.run(_RELEASE, [session, going, epochs])
+        await self._connection.run(_RELEASE, [session, going, epochs])
 
     def lose(self, why: ClusterError) -> None:
         """Forget everything, because the session is over."""
@@ -126,14 +126,16 @@ class Assignment:
         for partition in partitions:
             self._engine.drop(partition, NotOwner(partition))
         self._engine.calls.leaving.difference_update(partitions)
-        self._near.drop(partitions)
+        self._cache.drop(partitions)
 
     async def read_timers(self) -> None:
         """Fill the alarm's window once it has moved on. The engine itself adds any timer that commits after this query."""
         engine, read = self._engine, self._timers_until_ms
-        ends = {partition: engine.alarm.timers.window_end_ms + ownership.ahead_ms for partition, ownership in engine.here.items()}
+        ends = {
+            partition: engine.alarm.timers.window_end_ms + ownership.ahead_ms for partition, ownership in engine.ownerships.items()
+        }
         if ends := {partition: end_ms for partition, end_ms in ends.items() if end_ms > read[partition]}:
             bounds = [[keys.table(each, keys.TIMER) + keys.number(times[each], 8) for each in ends] for times in (read, ends)]
-            for _, key, _ in await self._line.run(columns.RANGES, bounds):
+            for _, key, _ in await self._connection.run(columns.RANGES, bounds):
                 engine.alarm.add(keys.parse_timer(key))
             read.update(ends)

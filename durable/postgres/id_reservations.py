@@ -43,10 +43,10 @@ def token_of(workflow_id: str) -> bytes:
 
 
 class Reservations:
-    """The reservations of one worker. ``line`` is that of its log, on which statements keep their order."""
+    """The reservations of one worker. ``connection`` is that of its log, on which statements keep their order."""
 
-    def __init__(self, line: ReconnectingConnection, durable_log: PostgresLog) -> None:
-        self._line = line
+    def __init__(self, connection: ReconnectingConnection, durable_log: PostgresLog) -> None:
+        self._connection = connection
         self._log = durable_log
         self._wanted: Counter[str] = Counter()
         """How many submits of each id are under way."""
@@ -71,8 +71,8 @@ class Reservations:
         """Return the result of `LOAD` for these ids, and try to reserve those that are wanted."""
         session, wanted = self._log.session, [each for each in ids if each in self._wanted]
         if session is None or not wanted:
-            return await self._line.run(LOAD, [ids, True])
-        rows = await self._line.run(_RESERVE_AND_LOAD, [session, list(map(token_of, wanted)), wanted, ids, True])
+            return await self._connection.run(LOAD, [ids, True])
+        rows = await self._connection.run(_RESERVE_AND_LOAD, [session, list(map(token_of, wanted)), wanted, ids, True])
         self._held.update({workflow_id: session for source, workflow_id in rows if source is None})
         return [row for row in rows if row[0] is not None]
 
@@ -81,4 +81,4 @@ class Reservations:
         if unwanted := self._held.keys() - self._wanted.keys():
             await self._log.drained()  # a submit whose caller has given up may still be on its way
             if done := [each for each in unwanted if each not in self._wanted and self._held.pop(each, 0) == self._log.session]:
-                await self._line.run(_RELEASE, [list(map(token_of, done)), self._log.session])
+                await self._connection.run(_RELEASE, [list(map(token_of, done)), self._log.session])

@@ -21,19 +21,19 @@ _MARKED = "select pg_backend_pid() -- is this session durable's own?"
 _LAST_QUERY = "select query from pg_stat_activity where pid = %s"
 
 
-async def keeps_sessions(line: ReconnectingConnection) -> bool:
-    """Whether the pooler that this line goes through is known to give each connection a session of its own."""
+async def keeps_sessions(connection: ReconnectingConnection) -> bool:
+    """Whether the pooler in front of this connection is known to give each client a session of its own."""
     with suppress(Unreachable, psycopg.Error):
-        async with await line.database.connect() as probe:
+        async with await connection.database.connect() as probe:
             seen = set()
             for _ in range(LOOKS):
-                with deadline(probe, line.database.deadline_s):
+                with deadline(probe, connection.database.deadline_s):
                     [(process,)] = await (await probe.execute(_MARKED)).fetchall()
                 seen.add(process)
-                if len(seen) > 1 or await line.run(_LAST_QUERY, [process]) != [(_MARKED,)]:
+                if len(seen) > 1 or await connection.run(_LAST_QUERY, [process]) != [(_MARKED,)]:
                     return False
         for _ in range(LOOKS):
-            if await line.run(_LAST_QUERY, [process]) in ([], [("DISCARD ALL",)]):
+            if await connection.run(_LAST_QUERY, [process]) in ([], [("DISCARD ALL",)]):
                 return True
             await asyncio.sleep(0.05)
     return False

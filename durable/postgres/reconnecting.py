@@ -28,7 +28,7 @@ LIGHTLY = "set_config('synchronous_commit', 'off', true)"
 REMIND_S = 60.0
 """How often the log repeats that the database is still away."""
 TRIES = 3
-"""How often the server gets a statement before a line with a ``patience_s`` may give it up."""
+"""How often the server gets a statement before a connection with a ``patience_s`` may give it up."""
 
 
 class StatementRefused(ClusterError):
@@ -55,9 +55,9 @@ class _Hex(Dumper):
 class ReconnectingConnection:
     """One connection, on which statements take turns. A statement that gets no answer is sent again, so it must be safe to repeat.
 
-    A worker's own statements are repeated for as long as it takes, and nothing overtakes them. A line that serves callers has their
-    ``patience_s``. It lets other statements pass one that is failing, and gives that one up once its callers have left. Only a
-    client's line obeys the role's ``statement_timeout``.
+    A worker's own statements are repeated for as long as it takes, and nothing overtakes them. A connection that serves callers has
+    their ``patience_s``. It lets other statements pass one that is failing, and gives that one up once its callers have left. Only
+    a client's connection obeys the role's ``statement_timeout``.
     """
 
     def __init__(self, database: Database, patience_s: float | None = None, *, of_client: bool = False) -> None:

@@ -107,8 +107,8 @@ def _portions(requests: list[QueuedRequest]) -> Iterator[list[QueuedRequest]]:
 class Asking:
     """The asker's side. ``leave(queued)`` is done when a row with its token has committed."""
 
-    def __init__(self, line: ReconnectingConnection, background: BackgroundTasks) -> None:
-        self._line = line
+    def __init__(self, connection: ReconnectingConnection, background: BackgroundTasks) -> None:
+        self._connection = connection
         self._answers = Watch(background, self._hear)
         self.leave = Gathering(background, self._insert).add
         self.bell = self._answers.bell
@@ -125,12 +125,12 @@ class Asking:
         for queued in requests:
             firsts.setdefault(queued.token, queued)
         for portion in _portions(list(firsts.values())):
-            await self._line.run(_LEAVE, columns(portion))
-        await self._line.run(_NOTIFY, [list({queued.partition for queued in requests})])
+            await self._connection.run(_LEAVE, columns(portion))
+        await self._connection.run(_NOTIFY, [list({queued.partition for queued in requests})])
 
     async def _hear(self, tokens: list[bytes]) -> dict[bytes, bytes | None]:
         """Collect answers. None means that the row is gone, because its answer was lost on the way here."""
-        return {token: answer for token, answer, _ in await self._line.run(_HEAR, {"tokens": tokens})}
+        return {token: answer for token, answer, _ in await self._connection.run(_HEAR, {"tokens": tokens})}
 
 
 class Serving:
@@ -138,19 +138,19 @@ class Serving:
 
     def __init__(
         self,
-        line: ReconnectingConnection,
+        connection: ReconnectingConnection,
         background: BackgroundTasks,
         engine: Engine,
         durable_log: PostgresLog,
-        near: RowCache,
+        cache: RowCache,
         do: Callable[[Request[Any], str], Awaitable[Any]],
     ) -> None:
         self.bell = asyncio.Event()
-        self._line = line
+        self._connection = connection
         self._background = background
         self._engine = engine
         self._log = durable_log
-        self._near = near
+        self._cache = cache
         self._do = do
         self._under_way: set[int] = set()
         self._looking = asyncio.Lock()
@@ -172,14 +172,14 @@ class Serving:
         """Start to serve a page of requests. Returns whether more are ready."""
         engine = self._engine
         async with self._looking:
-            ownerships = dict(engine.here)
-            found = await self._line.run(_LOOK, [self._log.session, list(self._under_way), with_submits])
+            ownerships = dict(engine.ownerships)
+            found = await self._connection.run(_LOOK, [self._log.session, list(self._under_way), with_submits])
             now_ms = engine.clock.now_ms()  # the database tells only ages, because its clock may differ
             ids = {row[2] for row in found if row[2]}
-            with self._near.holding(ids):
-                await self._near.bring_all(ids)
+            with self._cache.holding(ids):
+                await self._cache.bring_all(ids)
                 # If a partition has come or gone meanwhile, the query may have skipped earlier requests for it.
-                found = [row for row in found if row[1] in ownerships and engine.here.get(row[1]) is ownerships[row[1]]]
+                found = [row for row in found if row[1] in ownerships and engine.ownerships.get(row[1]) is ownerships[row[1]]]
                 put_off: set[str] = set()
                 for number, partition, workflow_id, body, asker, age_ms in found:
                     at_ms = now_ms + ownerships[partition].ahead_ms - age_ms
@@ -213,4 +213,4 @@ class Serving:
 
     async def _answer(self, answers: list[tuple[int, bytes | None]]) -> None:
         if answers:
-            await self._line.run(_ANSWER, columns(answers))
+            await self._connection.run(_ANSWER, columns(answers))

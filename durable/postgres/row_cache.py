@@ -39,14 +39,14 @@ class NotAtHand(ClusterError):
 
 class RowCache:
     """Implements `durable.ports.Reader`. A scan of a whole table finds only the ids at hand. ``load(ids)`` runs
-    `columns.LOAD` on ``line``."""
+    `columns.LOAD` on ``connection``."""
 
     def __init__(
-        self, line: ReconnectingConnection, background: BackgroundTasks, load: Callable[[list[str]], Awaitable[list[Any]]]
+        self, connection: ReconnectingConnection, background: BackgroundTasks, load: Callable[[list[str]], Awaitable[list[Any]]]
     ) -> None:
         self.queued: set[str] = set()
         """The ids that exist only as a submit in ``durable.requests``."""
-        self._line = line
+        self._connection = connection
         self._fetch = load
         self._store = InMemoryStore()
         self._partitions: dict[int, dict[str, set[bytes]]] = {}
@@ -130,7 +130,7 @@ class RowCache:
     async def adopt(self, partitions: Collection[int]) -> None:
         """Load what the engine needs to adopt these partitions: their clocks, and the ids with work or undelivered envelopes."""
         self.drop(partitions)
-        found = await self._line.run(columns.RANGES, columns.whole_tables(partitions, keys.ACTIVE, keys.OUTBOX, keys.CLOCK))
+        found = await self._connection.run(columns.RANGES, columns.whole_tables(partitions, keys.ACTIVE, keys.OUTBOX, keys.CLOCK))
         self._partitions.update({partition: {"": set()} for partition in partitions})
         self.write([(key, value) for workflow_id, key, value in found if not workflow_id])
         await self.bring_all({workflow_id for workflow_id, _, _ in found if workflow_id})
@@ -180,21 +180,21 @@ class RowCache:
 class CachedStorage(NodeStorage):
     """The engine's view of `RowCache`. An id whose submit is still queued is not at hand, so envelopes wait for it."""
 
-    def __init__(self, near: RowCache) -> None:
-        super().__init__(near)
-        self._near = near
+    def __init__(self, cache: RowCache) -> None:
+        super().__init__(cache)
+        self._cache = cache
 
     def is_indexed(self, partition: int) -> bool:
         return False  # the database has its own indexes, so the rows that index by time are dropped
 
     def at_hand(self, workflow_id: str) -> bool:
-        return self._near.at_hand(workflow_id) and workflow_id not in self._near.queued
+        return self._cache.at_hand(workflow_id) and workflow_id not in self._cache.queued
 
     def bring(self, workflow_id: str) -> asyncio.Future[None]:
-        if workflow_id in self._near.queued:
+        if workflow_id in self._cache.queued:
             return begin_later(self._look_again(workflow_id))
-        return self._near.bring(workflow_id)
+        return self._cache.bring(workflow_id)
 
     async def _look_again(self, workflow_id: str) -> None:
         await asyncio.sleep(PAUSE_MAX_S)
-        await asyncio.wait([self._near.bring(workflow_id)])
+        await asyncio.wait([self._cache.bring(workflow_id)])

@@ -122,9 +122,11 @@ class PostgresDesk:
     Only the wait for a result lasts as long as its caller likes.
     """
 
-    def __init__(self, line: ReconnectingConnection, background: BackgroundTasks, entropy: Entropy, patience_s: float) -> None:
-        self.asking = Asking(line, background)
-        self._line = line
+    def __init__(
+        self, connection: ReconnectingConnection, background: BackgroundTasks, entropy: Entropy, patience_s: float
+    ) -> None:
+        self.asking = Asking(connection, background)
+        self._connection = connection
         self._background = background
         self._entropy = entropy
         self._patience_s = patience_s
@@ -178,7 +180,7 @@ class PostgresDesk:
         while count := min(limit - len(found), AT_ONCE_MAX):
             async with self._patiently():
                 await self._own_writes()
-                page = await self._line.run(_LIST, {**wanted, "partition": last[0], "after": last[1], "limit": count})
+                page = await self._connection.run(_LIST, {**wanted, "partition": last[0], "after": last[1], "limit": count})
                 reading, matches = await self._load([workflow_id for _, workflow_id in page], whole=False), []
                 slices = Slices()
                 for workflow_id, row in reading.statuses():
@@ -203,7 +205,7 @@ class PostgresDesk:
         span = {"since": request.earliest_ms(self._now_ms()), "until": until_ms, "before": before}
         async with self._patiently():
             await self._own_writes()
-            marks = await self._line.run(_newest(request), {**wanted, **span})
+            marks = await self._connection.run(_newest(request), {**wanted, **span})
             if len(marks) > most:
                 found.stopped_at = (marks := marks[:most])[-1]
             heads = await self._load([workflow_id for _, workflow_id in marks], whole=False)
@@ -214,7 +216,7 @@ class PostgresDesk:
             await Slices().run(time_index.sift(request, marks, look, found))
             found.rows = await asyncio.gather(*map(self._with_owner, found.rows))
             if open_ids := [one.workflow_id for one in found.rows if one.status in OPEN]:
-                tails = Reading(await self._line.run(EXCERPT, [open_ids, None, time_index.TAIL_ROWS]))
+                tails = Reading(await self._connection.run(EXCERPT, [open_ids, None, time_index.TAIL_ROWS]))
                 await Slices().run(time_index.add_doing(tails, found))
         return found
 
@@ -230,12 +232,14 @@ class PostgresDesk:
         return Totals(total(Status), total(OPEN), total(FAILURES))
 
     async def _read_counts(self, wanted: list[tuple[int, ...] | None]) -> dict[tuple[int, ...] | None, list[Any]]:
-        return {each: await self._line.run(_COUNT, {"partitions": None if each is None else [*each]}) for each in {*wanted}}
+        return {each: await self._connection.run(_COUNT, {"partitions": None if each is None else [*each]}) for each in {*wanted}}
 
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         async def look(after: Position | None = position) -> Recorded | None:
             await self._own_writes([keys.partition_of(workflow_id)])
-            reading = Reading(await self._line.run(EXCERPT, [[workflow_id], after.rows if after else 0, watchers.ROWS_MAX + 1]))
+            reading = Reading(
+                await self._connection.run(EXCERPT, [[workflow_id], after.rows if after else 0, watchers.ROWS_MAX + 1])
+            )
             row = reading.existing(workflow_id)
             if after is not None and after.edition != watchers.edition_of(reading, workflow_id, row):
                 return await look(None)
@@ -246,8 +250,8 @@ class PostgresDesk:
     async def stream_after(self, workflow_id: str, timeout_s: float | None, after: int) -> StreamPage | None:
         async def look() -> StreamPage | None:
             row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may emit and then finish
-            rows = await head_row(self._line, head := keys.stream_head(workflow_id, row.incarnation))
-            rows += await value_rows(self._line, head, streams.wanted(after, Reading(rows).number_at(head) or 0))
+            rows = await head_row(self._connection, head := keys.stream_head(workflow_id, row.incarnation))
+            rows += await value_rows(self._connection, head, streams.wanted(after, Reading(rows).number_at(head) or 0))
             return streams.page(Reading(rows), workflow_id, row, after)
 
         return await self._poll(look, timeout_s)
@@ -255,7 +259,7 @@ class PostgresDesk:
     async def reply_to(self, workflow_id: str, timeout_s: float | None, key: str) -> bytes | None:
         async def look() -> bytes | None:
             row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may reply and then finish
-            found = await self._line.run(_REPLY, [workflow_id, keys.reply(workflow_id, row.incarnation, key)])
+            found = await self._connection.run(_REPLY, [workflow_id, keys.reply(workflow_id, row.incarnation, key)])
             return watchers.replied(workflow_id, row, found[0][0] if found else None)
 
         return await self._poll(look, timeout_s)
@@ -291,13 +295,13 @@ class PostgresDesk:
 
     async def _load(self, ids: list[str], *, whole: bool) -> Reading:
         await self._own_writes(set(map(keys.partition_of, ids)))
-        return Reading(await self._line.run(LOAD, [ids, whole]))
+        return Reading(await self._connection.run(LOAD, [ids, whole]))
 
     async def _load_owners(self, partitions: list[int]) -> dict[int, tuple[str, int]]:
-        return {partition: (name, epoch) for partition, name, epoch in await self._line.run(_OWNERS, [partitions])}
+        return {partition: (name, epoch) for partition, name, epoch in await self._connection.run(_OWNERS, [partitions])}
 
     async def _ended(self, ids: list[str]) -> dict[str, None]:
-        return {workflow_id: None for (workflow_id,) in await self._line.run(_ENDED, [ids])}
+        return {workflow_id: None for (workflow_id,) in await self._connection.run(_ENDED, [ids])}
 
     # --- changing
 
@@ -313,7 +317,7 @@ class PostgresDesk:
         wanted, purged = list(range(keys.PARTITIONS) if partitions is None else partitions), list[str]()
         async with self._patiently():
             await self._own_writes()
-            found = await self._line.run(_WORTH_PURGING, [wanted, *whole_tables(wanted, keys.PURGE, keys.TOMBSTONE)])
+            found = await self._connection.run(_WORTH_PURGING, [wanted, *whole_tables(wanted, keys.PURGE, keys.TOMBSTONE)])
         wanted = [partition for (partition,) in found]
         for begin in range(0, len(wanted), PURGED_AT_ONCE):
             some = wanted[begin : begin + PURGED_AT_ONCE]
@@ -387,7 +391,7 @@ class PostgresDesk:
             async with asyncio.timeout(self._patience_s):
                 yield
         except TimeoutError:
-            silence = f"no answer from {self._line.database} within {self._patience_s:g} s"
+            silence = f"no answer from {self._connection.database} within {self._patience_s:g} s"
             if request_id is None:
                 raise Unreachable(silence) from None
             raise OutcomeUnknown(
@@ -402,30 +406,30 @@ class WorkerDesk(PostgresDesk):
 
     def __init__(
         self,
-        line: ReconnectingConnection,
+        connection: ReconnectingConnection,
         background: BackgroundTasks,
         patience_s: float,
         engine: Engine,
         durable_log: PostgresLog,
-        near: RowCache,
+        cache: RowCache,
         reservations: Reservations,
     ) -> None:
-        super().__init__(line, background, engine.entropy, patience_s)
+        super().__init__(connection, background, engine.entropy, patience_s)
         self._engine = engine
         self._log = durable_log
-        self._near = near
+        self._cache = cache
         self._reservations = reservations
         self._local = LocalDesk(engine)
         self._queues = Gathering(background, self._with_requests)
 
-    async def here(self, request: Request[Any], workflow_id: str) -> Any:
+    async def ask_locally(self, request: Request[Any], workflow_id: str) -> Any:
         """Put a request to this worker's engine. Raises a `ClusterError` if the partition is elsewhere."""
         if isinstance(request, Purge):
             return [each for partition in request.partitions or () for each in await self._purge_here(partition, request)]
         if isinstance(request, Submit) and request.version is None and request.workflow not in REGISTRY.workflows:
             request = replace(request, version=1)  # it has been accepted, so it waits for its code: a deploy may be under way
-        with self._near.holding([workflow_id]):
-            await self._near.bring_all([workflow_id])
+        with self._cache.holding([workflow_id]):
+            await self._cache.bring_all([workflow_id])
             return await request.of(self._local)
 
     async def _purge_here(self, partition: int, request: Purge) -> list[str]:
@@ -433,12 +437,12 @@ class WorkerDesk(PostgresDesk):
         now_ms, purged = self._engine.now_ms(partition), dict[str, None]()
         remains = *whole_tables([partition], keys.PURGE, keys.TOMBSTONE), keys.number(max(0, now_ms - purging.FORGOTTEN_MS), 8)
         own = {text(name): request.until_ms(now_ms, name) for name in request.by_workflow}
-        found = await self._line.run(_TO_PURGE, [partition, json.dumps(own), json.dumps(request.until_ms(now_ms)), *remains])
+        found = await self._connection.run(_TO_PURGE, [partition, json.dumps(own), json.dumps(request.until_ms(now_ms)), *remains])
         for begin in range(0, len(found), AT_ONCE_MAX):
             ids = [workflow_id for (workflow_id,) in found[begin : begin + AT_ONCE_MAX]]
-            with self._near.holding(ids + self._near.ids(partition)):
-                await self._near.bring_all(ids)
-                if not all(map(self._near.at_hand, ids)):
+            with self._cache.holding(ids + self._cache.ids(partition)):
+                await self._cache.bring_all(ids)
+                if not all(map(self._cache.at_hand, ids)):
                     raise ClusterError(f"partition {partition} has moved during a purge")
                 purged |= dict.fromkeys(await replace(request, partitions=[partition]).of(self._local))
         return list(purged)
@@ -449,7 +453,7 @@ class WorkerDesk(PostgresDesk):
         began = engine.loop.time()
         if workflow_id in engine.live:
             with suppress(ClusterError):
-                row: StatusRow | None = await self.here(OutcomeOf(workflow_id, timeout_s), workflow_id)
+                row: StatusRow | None = await self.ask_locally(OutcomeOf(workflow_id, timeout_s), workflow_id)
                 return row
         with engine.scheduler.lend(engine.calls.caller()):
             return await super().outcome(workflow_id, None if timeout_s is None else began + timeout_s - engine.loop.time())
@@ -458,7 +462,7 @@ class WorkerDesk(PostgresDesk):
         if workflow_id in self._engine.live:
             async with self._patiently():
                 with suppress(ClusterError):
-                    found: WorkflowMetadata = await self.here(Metadata(workflow_id), workflow_id)
+                    found: WorkflowMetadata = await self.ask_locally(Metadata(workflow_id), workflow_id)
                     return found
         return await super().metadata(workflow_id)
 
@@ -467,15 +471,15 @@ class WorkerDesk(PostgresDesk):
         self._log.check(keys.partition_of(workflow_id))
         if self._engine.owned.runs(workflow_id):
             async with self._patiently(request.repeat_id):
-                with suppress(ClusterError, OutcomeUnknown), self._near.holding([workflow_id]):
+                with suppress(ClusterError, OutcomeUnknown), self._cache.holding([workflow_id]):
                     # The shortcut must not overtake requests in the table.
                     if isinstance(request, Submit) and not self._is_known(workflow_id):
                         with self._reservations.wanting(workflow_id):
-                            await asyncio.shield(self._near.bring(workflow_id))
-                            if self._reservations.holds(workflow_id) and workflow_id not in self._near.queued:
+                            await asyncio.shield(self._cache.bring(workflow_id))
+                            if self._reservations.holds(workflow_id) and workflow_id not in self._cache.queued:
                                 return await request.of(self._local)
                     else:
-                        await self._near.bring_all([workflow_id])
+                        await self._cache.bring_all([workflow_id])
                         if workflow_id not in await self._queues.add(workflow_id):
                             return await request.of(self._local)
         return await super()._change(request)
@@ -490,10 +494,10 @@ class WorkerDesk(PostgresDesk):
     def _is_known(self, workflow_id: str) -> bool:
         """Whether an execution exists, as far as this worker can tell without asking the database."""
         status = keys.of(keys.partition_of(workflow_id), keys.STATUS, workflow_id)
-        return workflow_id in self._engine.live or (self._near.at_hand(workflow_id) and self._near.get(status) is not None)
+        return workflow_id in self._engine.live or (self._cache.at_hand(workflow_id) and self._cache.get(status) is not None)
 
     async def _with_requests(self, ids: list[str]) -> set[str]:
-        return {workflow_id for (workflow_id,) in await self._line.run(_QUEUED, [ids])}
+        return {workflow_id for (workflow_id,) in await self._connection.run(_QUEUED, [ids])}
 
     async def _own_writes(self, partitions: Iterable[int] = range(keys.PARTITIONS)) -> None:
         await self._engine.batches.barriers(partitions)

@@ -32,13 +32,13 @@ _OTHERS = """
       and (session < 0 or not pg_try_advisory_xact_lock_shared(session))"""
 
 
-async def check_privileges(line: ReconnectingConnection) -> None:
+async def check_privileges(connection: ReconnectingConnection) -> None:
     """Raise `StoreError` if the role could not record what the worker does."""
     needed = [f"{privilege} {table}" for privilege, tables in _NEEDED.items() for table in tables.split()]
-    [(missing,)] = await line.run(_MISSING, [schema := line.database.schema, needed])
+    [(missing,)] = await connection.run(_MISSING, [schema := connection.database.schema, needed])
     if missing:
         raise StoreError(
-            f"a worker's role in {line.database} lacks {missing}. Nothing was run. Have the schema's owner run: "
+            f"a worker's role in {connection.database} lacks {missing}. Nothing was run. Have the schema's owner run: "
             f'grant select, insert, update, delete on all tables in schema "{schema}" to ROLE'
         )
 
@@ -47,18 +47,21 @@ def _own_workflows() -> set[str]:
     return set(map(text, list(REGISTRY.workflows))) - {SCHEDULE_WORKFLOW}
 
 
-async def announce_workflows(line: ReconnectingConnection, session: int) -> None:
-    await line.run("update durable.workers set workflows = %s::text[] where session = %s", [sorted(_own_workflows()), session])
+async def announce_workflows(connection: ReconnectingConnection, session: int) -> None:
+    await connection.run(
+        "update durable.workers set workflows = %s::text[] where session = %s", [sorted(_own_workflows()), session]
+    )
 
 
-async def check_workflows(line: ReconnectingConnection, session: int, *, warn: bool) -> None:
+async def check_workflows(connection: ReconnectingConnection, session: int, *, warn: bool) -> None:
     """Raise `StoreError` if a live worker has entirely different workflows. A smaller difference may be a deploy under way."""
     own = _own_workflows()
-    for name, workflows in await line.run(_OTHERS, [session]):
+    for name, workflows in await connection.run(_OTHERS, [session]):
         if own and workflows and own.isdisjoint(workflows):
             raise StoreError(
-                f"the worker {name!r} of {line.database} has none of this process's workflows, and each would get executions that "
-                "only the other can run. Give each application its own schema, with schema=NAME in the URL, or stop that worker."
+                f"the worker {name!r} of {connection.database} has none of this process's workflows, and each would get "
+                "executions that only the other can run. Give each application its own schema, with schema=NAME in the URL, or "
+                "stop that worker."
             )
         if warn and (different := own.symmetric_difference(workflows)):
             what = "this worker and %r differ in the workflows %s. An execution waits for as long as its worker lacks its code."

@@ -17,11 +17,11 @@ _ROWS = """
     ) found where before < %s"""
 
 
-async def head_row(line: ReconnectingConnection, head: bytes) -> list[tuple[str, str]]:
+async def head_row(connection: ReconnectingConnection, head: bytes) -> list[tuple[str, str]]:
     """Return the head of a stream, in the form that `durable.postgres.snapshot_reads.Reading` takes."""
-    return await line.run(_ROWS, [[head], keys.parse_id(head), BYTES_MAX])
+    return await connection.run(_ROWS, [[head], keys.parse_id(head), BYTES_MAX])
 
 
-async def value_rows(line: ReconnectingConnection, head: bytes, positions: range) -> list[tuple[str, str]]:
+async def value_rows(connection: ReconnectingConnection, head: bytes, positions: range) -> list[tuple[str, str]]:
     """The same for the values at these positions, or as many of the first as fit into a page."""
-    return await line.run(_ROWS, [[keys.stream_value(head, each) for each in positions], "", BYTES_MAX]) if positions else []
+    return await connection.run(_ROWS, [[keys.stream_value(head, each) for each in positions], "", BYTES_MAX]) if positions else []

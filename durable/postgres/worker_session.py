@@ -50,7 +50,7 @@ _SURVEY = """
 class Session:
     """Keeps a worker registered. It has a connection of its own, so that no long statement delays a renewal."""
 
-    def __init__(self, line: ReconnectingConnection, durable_log: PostgresLog, name: str, entropy: Entropy) -> None:
+    def __init__(self, connection: ReconnectingConnection, durable_log: PostgresLog, name: str, entropy: Entropy) -> None:
         self.fair = 0
         """How many partitions this worker should own. The shares of all workers add up to all partitions."""
         self.owned = 0
@@ -59,13 +59,13 @@ class Session:
         """Set after each beat."""
         self.number = 0
         """The latest session. It is random, so it also serves as the key of the lock and names the channel for notifications."""
-        self._line = line
+        self._connection = connection
         self._log = durable_log
         self._name = name
         self._entropy = entropy
-        self._lease_s = line.database.lease_s
+        self._lease_s = connection.database.lease_s
         self._locked_on = 0
-        """Which of the line's connections holds the lock."""
+        """The value of `ReconnectingConnection.connections` when the lock was taken."""
         self._backoff = Backoff()
         self._pause_s = 0.0
         """How long to wait before registering again."""
@@ -76,39 +76,39 @@ class Session:
 
     async def join(self) -> None:
         """Register for the first time. Raises `StoreError` if this worker must not work here."""
-        await check_privileges(self._line)
-        self._line.pooler_keeps_sessions = not self._line.is_direct and await keeps_sessions(self._line)
+        await check_privileges(self._connection)
+        self._connection.pooler_keeps_sessions = not self._connection.is_direct and await keeps_sessions(self._connection)
         if (version := await self._version()) < VERSION:
             what = "the schema of %s has version %d. Run `durable migrate URL` once no earlier release of durable uses it."
-            log.warning(what, self._line.database, version)
+            log.warning(what, self._connection.database, version)
         if version >= 2:
-            await check_workflows(self._line, self.number, warn=False)  # before the others begin to make room
+            await check_workflows(self._connection, self.number, warn=False)  # before the others begin to make room
         await self.beat()
         if version >= 2:
-            await check_workflows(self._line, self.number, warn=True)  # another worker may have started at the same time
+            await check_workflows(self._connection, self.number, warn=True)  # another worker may have started at the same time
 
     async def _version(self) -> int:
-        [(version,)] = await self._line.run("select version from durable.durable_version")
-        check_version(version, f"the schema of {self._line.database}")
+        [(version,)] = await self._connection.run("select version from durable.durable_version")
+        check_version(version, f"the schema of {self._connection.database}")
         return int(version)
 
     async def keep(self, bells: Mapping[str, asyncio.Event]) -> None:
-        """Beat until the line is closed, and pass on notifications in between."""
+        """Beat until the connection is closed, and pass on notifications in between."""
         while True:
-            await self._line.listen(BEAT_S, bells)
+            await self._connection.listen(BEAT_S, bells)
             await self.beat()
 
     async def beat(self) -> None:
         if self._log.session is None:
             await self._register()
-        if self._locked_on != self._line.connections:
+        if self._locked_on != self._connection.connections:
             await self._lock()
         # Without the lock, only frequent renewals show that this worker is alive.
         if not self._locked_on or monotonic_s() - self._renewed_s > self._lease_s / 4:
-            await self._line.run(_RENEW, [self.number])
+            await self._connection.run(_RENEW, [self.number])
             self._renewed_s = monotonic_s()
             self._log.confirm(0)  # a failover may have lost its last commits, which a quiet worker would never notice
-        workers = await self._line.run(_SURVEY)
+        workers = await self._connection.run(_SURVEY)
         dead = await self._judge(workers)
         alive = {session: owned for session, _, owned, _, _ in workers if session not in dead}
         if self.number in alive:
@@ -125,29 +125,29 @@ class Session:
             log.error("%s. The worker %r registers again in %g s.", why, self._name, self._pause_s)
 
     async def _register(self) -> None:
-        await self.leave(self._line)
+        await self.leave(self._connection)
         await asyncio.sleep(self._pause_s)
         self._pause_s = 0.0
         version = await self._version()
-        self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._line.has_session else -1)
+        self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._connection.has_session else -1)
         await self._lock()
-        await self._line.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
+        await self._connection.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
         if version >= 2:
-            await announce_workflows(self._line, self.number)
+            await announce_workflows(self._connection, self.number)
         self.fair = self.owned = 0
         self._log.begin(self.number)
 
     async def _lock(self) -> None:
         """Listen and take the lock, if the connection has a session of its own."""
-        locked = self.number > 0 and await self._line.claim(self.number, f"durable_{self.number}")
-        self._locked_on = self._line.connections if locked else 0
+        locked = self.number > 0 and await self._connection.claim(self.number, f"durable_{self.number}")
+        self._locked_on = self._connection.connections if locked else 0
         self._renewed_s = 0.0
 
     async def _judge(self, workers: list[tuple[int, str, int, bool, bool]]) -> set[int]:
         """Delete the dead among these workers, and return their sessions."""
-        now_s, (connection, last_s) = monotonic_s(), self._contact
-        self._contact = self._line.connections, now_s
-        if connection != self._line.connections or now_s - last_s > self._lease_s / 2:
+        now_s, (connections, last_s) = monotonic_s(), self._contact
+        self._contact = self._connection.connections, now_s
+        if connections != self._connection.connections or now_s - last_s > self._lease_s / 2:
             self._judges_from_s = now_s + self._lease_s
         before, self._unlocked_since_s, dead = self._unlocked_since_s, {}, set()
         for session, renewed_at, _, expired, unlocked in workers:
@@ -155,12 +155,12 @@ class Session:
             if unlocked:
                 since_s = self._unlocked_since_s[session, renewed_at] = before.get((session, renewed_at), now_s)
             if session != self.number and now_s >= self._judges_from_s and (expired or now_s - since_s >= GRACE_S):
-                [(name,)] = await self._line.run("select durable.dismiss(%s, %s)", [session, renewed_at])
+                [(name,)] = await self._connection.run("select durable.dismiss(%s, %s)", [session, renewed_at])
                 if name is not None:
                     log.warning("worker %r is gone (%s)", name, "its lease ran out" if expired else "its connection closed")
                     dead.add(session)
         return dead
 
-    async def leave(self, line: ReconnectingConnection) -> None:
+    async def leave(self, connection: ReconnectingConnection) -> None:
         """Delete the row, so that other workers take the partitions at once."""
-        await line.run("delete from durable.workers where session = %s", [self.number])
+        await connection.run("delete from durable.workers where session = %s", [self.number])

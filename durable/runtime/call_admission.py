@@ -30,8 +30,8 @@ class Permit:
 
     __slots__ = ("_admission", "_has_begun", "crash_watch", "is_held", "ticket")
 
-    def __init__(self, gate: Admission) -> None:
-        self._admission = gate
+    def __init__(self, admission: Admission) -> None:
+        self._admission = admission
         self._has_begun = False
         self.is_held = False
         """Whether only `Admission` may wake the call. Its timer, if it has one, is not armed meanwhile."""
@@ -69,7 +69,7 @@ class Admission:
     def __init__(self, engine: NodeState, calls: Calls) -> None:
         self._engine = engine
         self._calls = calls
-        self._permits: dict[str, dict[int, Permit]] = engine.at_gate
+        self._permits: dict[str, dict[int, Permit]] = engine.awaiting_admission
         self._bystanders: dict[tuple[str, int], None] = {}
         """The calls that wait until all suspects have run."""
         self.crashes = CrashLoopDetector(engine, engine.config.max_crashes or 0, self._resume_bystanders)

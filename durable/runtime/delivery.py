@@ -122,13 +122,13 @@ class PostOffice:
 
     def _deliver(self, key: bytes, envelope: Envelope) -> None:
         engine = self._engine
-        ownership = engine.here.get(int.from_bytes(key[:2], "big"))
+        ownership = engine.ownerships.get(int.from_bytes(key[:2], "big"))
         if ownership is None or engine.closed or engine.failure is not None:
             return
         partition = keys.partition_of(envelope.receiver)
         if partition in self._left:
             return  # `_deliver_again` will reach it after the earlier ones
-        if partition not in engine.here or self._carrier.is_before(envelope) or not engine.storage.at_hand(envelope.receiver):
+        if partition not in engine.ownerships or self._carrier.is_before(envelope) or not engine.storage.at_hand(envelope.receiver):
             self._carrier.add(ownership, key, envelope)
             return
         told = partial(self._answered, ownership, key, envelope)
@@ -151,7 +151,7 @@ class PostOffice:
     def _answered(self, ownership: Ownership, key: bytes, envelope: Envelope, failure: Failure | None) -> None:
         """Handle the receiver's answer: it has either recorded the envelope durably or refused it."""
         engine = self._engine
-        if engine.here.get(ownership.partition) is not ownership or engine.closed or engine.failure is not None:
+        if engine.ownerships.get(ownership.partition) is not ownership or engine.closed or engine.failure is not None:
             return  # the sender's new owner finds the row, and delivers it again
         address = envelope.sender
         if envelope.kind is EnvelopeKind.SEND or failure is not None:
@@ -179,7 +179,7 @@ class PostOffice:
         """Resend the envelopes for partitions that have left. Any that were not durable there would otherwise never be answered."""
         engine = self._engine
         left, self._left = self._left, {}
-        for partition in list(engine.here):
+        for partition in list(engine.ownerships):
             for key, envelope in list(engine.storage.outbox(partition)):
                 if keys.partition_of(envelope.receiver) in left:
                     self.deliver(key, envelope)

@@ -246,7 +246,7 @@ class LocalDesk:
         self._check(workflow_id)
         deadline = None if timeout_s is None else engine.loop.time() + timeout_s
         while True:
-            with engine.followers.news(workflow_id) as news:  # first, so that no write is missed
+            with engine.watchers.news(workflow_id) as news:  # first, so that no write is missed
                 found = await self._read(workflow_id, read)
                 if found is not None or (deadline is not None and engine.loop.time() >= deadline):
                     return found
@@ -342,7 +342,7 @@ class LocalDesk:
             if (row := await self._at_rest(workflow_id, lambda: engine.storage.has(request))) is not None:
                 if not row.status.finished:
                     raise WorkflowError(f"{workflow_id!r} is {row.status.value}: cancel or terminate it before you delete it")
-                ownerships = {partition: engine.here[partition]}
+                ownerships = {partition: engine.ownerships[partition]}
                 await self._each(ownerships, lambda _: purging.bury(engine, workflow_id, row, request_id))
                 for error in self._ended(ownerships).values():
                     raise error
@@ -478,11 +478,11 @@ class LocalDesk:
         """Return these partitions, or all that are here, once their writes are durable. Raises `NotOwner`."""
         engine = self._engine
         engine.check_open()
-        wanted = sorted(engine.here if partitions is None else partitions)
+        wanted = sorted(engine.ownerships if partitions is None else partitions)
         await engine.batches.barriers(wanted)
         if partitions is not None:
             engine.owned.check_all(wanted)
-        return {each: engine.here[each] for each in wanted if each in engine.here}
+        return {each: engine.ownerships[each] for each in wanted if each in engine.ownerships}
 
     async def _each(self, ownerships: dict[int, Ownership], steps: Callable[[int], Iterator[None]]) -> dict[int, Ownership]:
         """Take the steps of each partition, in slices of time. Return the partitions that have no open batch at the end. For the
@@ -490,7 +490,7 @@ class LocalDesk:
         engine, slices, unproven = self._engine, Slices(), {}
         durable_rows = engine.batches.rows_written
         for partition, ownership in ownerships.items():
-            if engine.here.get(partition) is not ownership:
+            if engine.ownerships.get(partition) is not ownership:
                 continue
             for _ in steps(partition):
                 if slices.used_up:
@@ -499,7 +499,7 @@ class LocalDesk:
                         await engine.batches.barriers([partition])
                         durable_rows = engine.batches.rows_written
                     engine.check_open()
-                    if engine.here.get(partition) is not ownership:
+                    if engine.ownerships.get(partition) is not ownership:
                         break  # another node runs it, or did so in the meantime: the caller is told
             if partition not in engine.batches.opened():
                 unproven[partition] = ownership
@@ -512,7 +512,7 @@ class LocalDesk:
 
     def _ended(self, ownerships: dict[int, Ownership]) -> dict[int, NotOwner]:
         """Return the ownerships that have ended. A partition that has come back counts too: another node had it in between."""
-        here = self._engine.here
+        here = self._engine.ownerships
         return {each: NotOwner(each) for each, ownership in ownerships.items() if here.get(each) is not ownership}
 
     async def _overtaken(self, ownerships: dict[int, Ownership]) -> dict[int, NotOwner]:

@@ -47,18 +47,18 @@ async def unattended(
     store = open_store(f"{kind.lower()}:{folder}")
     try:
         say_busy(folder)  # so that a process that starts now waits for the folder
-        running = Worker.make(NodeStorage.make(store, keyring if is_sealed(store) else None), NodeConfig())
-        engine = running.engine
+        worker = Worker.make(NodeStorage.make(store, keyring if is_sealed(store) else None), NodeConfig())
+        engine = worker.engine
         engine.scheduler.close()
         for partition in range(keys.PARTITIONS):
             engine.begin_ownership(partition, 0)
             if counts and partition in engine.batches.indexed:
-                engine.here[partition].counts.update(counts.pop(partition, {}))
-        ownerships = dict(engine.here)
+                engine.ownerships[partition].counts.update(counts.pop(partition, {}))
+        ownerships = dict(engine.ownerships)
         try:
             yield Client(_Desk(engine), engine.entropy, engine.config.value_bytes_max, runs_code=False)
         finally:
-            await running.close()
+            await worker.close()
             if counts is not None and engine.failure is None:
                 counts.update({partition: ownership.counts for partition, ownership in ownerships.items()})
     finally:
@@ -89,7 +89,7 @@ class _Desk(LocalDesk):
         ownerships = await super()._indexed(partitions)
         if not self._has_found_active:
             self._has_found_active = True
-            for workflow_id in [each for partition in self._engine.here for each in self._engine.storage.active(partition)]:
+            for workflow_id in [each for partition in self._engine.ownerships for each in self._engine.storage.active(partition)]:
                 with suppress(JournalCorrupted):
                     self._engine.find(workflow_id)
         return ownerships

@@ -48,7 +48,7 @@ class PartitionLifecycle:
 
     def adopt(self, partition: int, epoch: int) -> None:
         node = self._node
-        if partition in node.here:
+        if partition in node.ownerships:
             self.drop(partition, NotOwner(partition, node.config.node_id, epoch))
         node.begin_ownership(partition, epoch)
         recover(node, self._post, partition)
@@ -58,7 +58,7 @@ class PartitionLifecycle:
 
     def drop(self, partition: int, why: ClusterError) -> None:
         node = self._node
-        if node.here.pop(partition, None) is None:
+        if node.ownerships.pop(partition, None) is None:
             return
         node.scheduler.drop(partition)
         for execution in [execution for execution in node.live.values() if execution.partition == partition]:

@@ -154,7 +154,7 @@ class Carrier:
 
     async def _try(self, envelope: Envelope, long: bool) -> Failure | None:
         """Try once. Raises `TimeoutError` after `SOON_S`, unless ``long`` says that the envelope is known to be slow."""
-        if self._courier is None or keys.partition_of(envelope.receiver) in self._engine.here:
+        if self._courier is None or keys.partition_of(envelope.receiver) in self._engine.ownerships:
             return await self._here(envelope)
         async with self._free_for_long if long else self._free, asyncio.timeout(None if long else SOON_S):
             return await self._courier.carry(envelope)

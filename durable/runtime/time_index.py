@@ -87,7 +87,7 @@ def _doing(tail: list[Row]) -> Command | None:
 
 def count(engine: NodeState, partition: int) -> Iterator[None]:
     """Count the rows of a partition, once after each adoption. After that, `Ownership.index` keeps the counts current."""
-    ownership = engine.here[partition]
+    ownership = engine.ownerships[partition]
     for table in keys.BY_TIME:
         if table not in ownership.counts:
             prefix = keys.table(partition, table)
@@ -125,7 +125,7 @@ def _due(engine: NodeState, partition: int, workflow_id: str) -> list[bytes]:
     if (live := engine.live.get(workflow_id)) is not None:
         return [key for key in (keys.by_time(partition, keys.BORN, live.created_at, workflow_id), live.shelf) if key]
     with suppress(JournalCorrupted):
-        if workflow_id not in engine.here[partition].buried and (row := engine.storage.status(workflow_id)) is not None:
+        if workflow_id not in engine.ownerships[partition].buried and (row := engine.storage.status(workflow_id)) is not None:
             return keys_of(workflow_id, row)
     return []
 

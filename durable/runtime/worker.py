@@ -39,7 +39,7 @@ class Backing(Protocol):
     def desk(self) -> Desk: ...
 
     @property
-    def running(self) -> Worker | None:
+    def worker(self) -> Worker | None:
         """The workflows, if they run in this process."""
 
     @property
@@ -57,7 +57,7 @@ class Backing(Protocol):
 class Elsewhere:
     """The `Backing` of a client whose workflows run in many other processes, so that there is no host to name."""
 
-    running = host = None
+    worker = host = None
     standing = "connected"
 
     def __init__(self, desk: Desk, close: Callable[[], Awaitable[None]]) -> None:
@@ -169,7 +169,7 @@ class Worker:
     # --- as the `Backing` of a store that is not shared
 
     @property
-    def running(self) -> Self:
+    def worker(self) -> Self:
         return self
 
     @property

@@ -83,13 +83,13 @@ class HostFile(msgspec.Struct, frozen=True):
 def say_busy(folder: Path, heir: str = "") -> None:
     """Record that this process is opening or closing the folder."""
     with suppress(OSError):  # on a full disk, the other processes just get less information
-        write_card(folder, 0, b"", heir)
+        write_host_file(folder, 0, b"", heir)
 
 
-def write_card(folder: Path, port: int, key: bytes, heir: str = "") -> None:
+def write_host_file(folder: Path, port: int, key: bytes, heir: str = "") -> None:
     """Record how to reach this process. Raises `OSError`."""
     found = folder.stat()
-    card = HostFile(
+    host = HostFile(
         port, key.hex(), os.getpid(), program_name(), found.st_ino, heir,
         machine_name(), Surroundings.here(), SystemClock().now_ms(), PROTOCOL,
     )  # fmt: skip
@@ -98,38 +98,38 @@ def write_card(folder: Path, port: int, key: bytes, heir: str = "") -> None:
     descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | BINARY, 0o600)
     try:
         share_with_writers(descriptor, found)
-        os.write(descriptor, msgspec.json.encode(card) + b"\n")
+        os.write(descriptor, msgspec.json.encode(host) + b"\n")
     finally:
         os.close(descriptor)
     patiently(lambda: draft.replace(folder / HOST))
 
 
-def read_card(folder: Path) -> HostFile | None:
-    """Return the card, if it was written for this folder. Raises `PermissionError` if this user may not read it."""
+def read_host_file(folder: Path) -> HostFile | None:
+    """Return the host file, if it was written for this folder. Raises `PermissionError` if this user may not read it."""
     try:
-        card = msgspec.json.decode(patiently((folder / HOST).read_bytes), type=HostFile)
-        bytes.fromhex(card.key)
-        return card if card.folder == folder.stat().st_ino else None
+        host = msgspec.json.decode(patiently((folder / HOST).read_bytes), type=HostFile)
+        bytes.fromhex(host.key)
+        return host if host.folder == folder.stat().st_ino else None
     except PermissionError:
         raise
     except (OSError, ValueError):  # there is none, or it is not one of ours
         return None
 
 
-def holders_card(folder: Path) -> HostFile | None:
-    """Return the card of the process that has the folder open, or None if that process does not share it."""
-    card, pids = read_card(folder), holders(folder)
-    return card if card is not None and (not pids or card.pid in pids or not card.has_local_pid) else None
+def holders_host_file(folder: Path) -> HostFile | None:
+    """Return the host file of the process that has the folder open, or None if that process does not share it."""
+    host, pids = read_host_file(folder), holders(folder)
+    return host if host is not None and (not pids or host.pid in pids or not host.has_local_pid) else None
 
 
-def is_stopped(card: HostFile) -> bool:
+def is_stopped(host: HostFile) -> bool:
     """Whether the process is known to be stopped, as by Ctrl-Z or a debugger."""
     try:
-        return card.has_local_pid and Path(f"/proc/{card.pid}/stat").read_bytes().rpartition(b") ")[2][:1] in (b"T", b"t")
+        return host.has_local_pid and Path(f"/proc/{host.pid}/stat").read_bytes().rpartition(b") ")[2][:1] in (b"T", b"t")
     except OSError:
         return False
 
 
-def remove_card(folder: Path) -> None:
+def remove_host_file(folder: Path) -> None:
     with suppress(OSError):
         patiently((folder / HOST).unlink)

@@ -16,7 +16,7 @@ from durable.opening import Opening, connect
 from durable.runtime.offline import unattended
 from durable.runtime.runtime import NodeRuntime
 from durable.storage.folder_lock import is_held
-from durable.storage.host_file import HostFile, read_card
+from durable.storage.host_file import HostFile, read_host_file
 
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring
@@ -78,10 +78,10 @@ class Folder:
     async def _ask_alone(self, question: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
         self._has_folder = True
         try:
-            if self._card is None or read_card(self._folder) != self._card:
+            if self._card is None or read_host_file(self._folder) != self._card:
                 self._counts.clear()
             async with unattended(self._folder, self._keyring, self._counts) as client:
-                self._card = read_card(self._folder)
+                self._card = read_host_file(self._folder)
                 return await question(client)
         finally:
             self._has_folder = False

@@ -14,7 +14,7 @@ from support import skip_marks
 
 from durable import StoreLocked, Unreachable
 from durable.ports import Link, Rendezvous
-from durable.runtime.sharing import rendezvous as folders
+from durable.runtime.sharing import rendezvous as rendezvous_module
 from durable.runtime.sharing.rendezvous import FolderRendezvous
 from durable.sim.shared_folder import SimFolder, SimRendezvous
 from durable.sim.world import SimWorld
@@ -24,8 +24,8 @@ from durable.world import SystemEntropy
 class End:
     """A process: its place, a way to run a coroutine in it, and what arrives there."""
 
-    def __init__(self, place: Rendezvous, run: Callable[[Any], Any]) -> None:
-        self.place, self.run = place, run
+    def __init__(self, rendezvous: Rendezvous, run: Callable[[Any], Any]) -> None:
+        self.rendezvous, self.run = rendezvous, run
         self.heard = asyncio.Queue[tuple[Link, bytes | None]]()
 
     async def greet(self) -> End:
@@ -49,28 +49,28 @@ def ends(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
             yield [End(SimRendezvous(shared, world.enter(name)), lambda work, name=name: world.call(name, work)) for name in "ab"]
         return
     if request.param == "socket":
-        elsewhere = replace(folders.Surroundings.here(), network="another container's")
-        monkeypatch.setattr(folders, "Surroundings", type("Elsewhere", (), {"here": lambda: elsewhere}))
+        elsewhere = replace(rendezvous_module.Surroundings.here(), network="another container's")
+        monkeypatch.setattr(rendezvous_module, "Surroundings", type("Elsewhere", (), {"here": lambda: elsewhere}))
         monkeypatch.delattr(asyncio, "open_connection")
 
-    async def place() -> Rendezvous:
+    async def rendezvous() -> Rendezvous:
         return FolderRendezvous(tmp_path / "store" / ("longer than the name of a socket may be" * 3), SystemEntropy())
 
     with asyncio.Runner() as runner:
-        yield [End(runner.run(place()), runner.run) for _ in "ab"]
+        yield [End(runner.run(rendezvous()), runner.run) for _ in "ab"]
 
 
 def test_two_processes_host_in_turn_and_reach_each_other(ends: list[End], tmp_path: Path) -> None:
     for host, guest in (ends, ends[::-1], ends):
         with pytest.raises(Unreachable, match="nobody runs"):
-            guest.run(guest.place.dial(guest))
-        store = host.place.take()
-        host.run(host.place.listen(host.greet))
-        assert not guest.place.is_free() and guest.place.heir() is None
+            guest.run(guest.rendezvous.dial(guest))
+        store = host.rendezvous.take()
+        host.run(host.rendezvous.listen(host.greet))
+        assert not guest.rendezvous.is_free() and guest.rendezvous.heir() is None
         with pytest.raises(StoreLocked):
-            guest.place.take()
+            guest.rendezvous.take()
 
-        link = guest.run(guest.place.dial(guest))
+        link = guest.run(guest.rendezvous.dial(guest))
         link.send(b"question")
         back, question = host.next()
         back.send(b"answer")
@@ -78,10 +78,10 @@ def test_two_processes_host_in_turn_and_reach_each_other(ends: list[End], tmp_pa
         if (tmp_path / "store").exists():
             shutil.copytree(tmp_path / "store", tmp_path / "backup", dirs_exist_ok=True, ignore=shutil.ignore_patterns("LOCK"))
 
-        host.run(host.place.leave("the heir"))
+        host.run(host.rendezvous.leave("the heir"))
         assert (guest.next(), host.next()) == ((link, None), (back, None))
-        assert not guest.place.is_free()
+        assert not guest.rendezvous.is_free()
         with pytest.raises(Unreachable):
-            guest.run(guest.place.dial(guest))
+            guest.run(guest.rendezvous.dial(guest))
         store.close()
-        assert guest.place.is_free() and guest.place.heir() == "the heir"
+        assert guest.rendezvous.is_free() and guest.rendezvous.heir() == "the heir"

@@ -72,7 +72,7 @@ class Store(ExitStack, ABC):
 
     def one_id_per_node(self, prefix: str) -> list[str]:
         ids = [f"{prefix}-{number}" for number in range(100)]
-        return [next(filter(engine.owned.runs, ids)) for engine in self.engines() if engine.here]
+        return [next(filter(engine.owned.runs, ids)) for engine in self.engines() if engine.ownerships]
 
 
 class Folder(Store):
@@ -148,7 +148,7 @@ class Cluster(Store):
         if any(self._world.node(name)._host is None for name in self.NAMES):
             return False
         hosts = [self._world.node(name)._host for name in self.NAMES]
-        shares = [[host.router.candidates(partition, 1) for partition in host.engine.here] for host in hosts]
+        shares = [[host.router.candidates(partition, 1) for partition in host.engine.ownerships] for host in hosts]
         at_home = sum([*first] == [name] for name, share in zip(self.NAMES, shares, strict=True) for first in share)
         return at_home == keys.PARTITIONS and all(shares)
 
@@ -212,7 +212,7 @@ class Postgres(Store):
         self._age_requests()
         self._schema.sql("delete from durable.workers")  # as another worker would, once the lease has run out
         self._worker = self._run(start())
-        assert len(self._worker._engine.here) == keys.PARTITIONS
+        assert len(self._worker._engine.ownerships) == keys.PARTITIONS
 
     def _age_requests(self) -> None:
         """Give each waiting request the age that it has by the worker's clock."""
@@ -252,7 +252,7 @@ class Postgres(Store):
     def next_tick(self) -> None:
         async def ring(worker: Any) -> None:
             worker._engine.alarm._ring()
-            await worker._share.read_timers()
+            await worker._assignment.read_timers()
             worker._engine.alarm._ring()
 
         self._now_ms += TICK_S * 1000
@@ -263,7 +263,7 @@ class Postgres(Store):
         async def rest(engine: Engine) -> None:
             idle = 0
             while idle < 20:
-                is_busy = engine.scheduler._ready or engine.batches._open or engine.batches._groups or self._worker._near._coming
+                is_busy = engine.scheduler._ready or engine.batches._open or engine.batches._groups or self._worker._cache._coming
                 idle = 0 if is_busy else idle + 1
                 await asyncio.sleep(0.001)
 

@@ -259,8 +259,11 @@ def test_letters_that_nobody_answers_do_not_hold_up_the_others(monkeypatch: pyte
         for name in kept:
             await cluster.node(name).desk.submit("letters-takes", 1, b"2", name)
         await cluster.node(RECEIVER).desk.submit("letters-takes", 1, b"3", RECEIVER)
-        engine, senders = cluster.nodes["a"].engine, next(each for each in range(256) if each in cluster.nodes["a"].engine.here)
-        ownership = engine.here[senders]
+        engine, senders = (
+            cluster.nodes["a"].engine,
+            next(each for each in range(256) if each in cluster.nodes["a"].engine.ownerships),
+        )
+        ownership = engine.ownerships[senders]
         for name in kept:
             for number in (1, 2):
                 post = Envelope(

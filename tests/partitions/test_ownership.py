@@ -265,7 +265,7 @@ def test_one_lost_partition_leaves_the_node_the_others_and_a_failed_disk_does_no
         node.log.lose(partition, NotOwner(partition, "b", 2))
         with pytest.raises(OutcomeUnknown):
             await node.desk.submit("ownerships-work", 1, b"0.1", "w6")
-        assert partition not in node.engine.here
+        assert partition not in node.engine.ownerships
         await node.desk.submit("ownerships-work", 1, b"0.1", "another")
         assert (await node.desk.outcome("another", 5.0)) is not None
         other = keys.partition_of("third")

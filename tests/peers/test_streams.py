@@ -162,7 +162,7 @@ def test_a_purge_deletes_the_stream(store):
 
     assert len(left()) >= 600
     if store.schema:  # no worker has them in memory
-        assert not [key for each in store.workers for key, _ in each._near._store.scan(b"") if key[2:3] == keys.STREAM]
+        assert not [key for each in store.workers for key, _ in each._cache._store.scan(b"") if key[2:3] == keys.STREAM]
     handle.forget()
     until(lambda: not left())
     with pytest.raises(durable.WorkflowNotFound):

@@ -61,7 +61,7 @@ async def test_nothing_stays_in_memory_and_timers_still_fire(db: Schema, monkeyp
         sleeper = await worker.submit(app.pg_sleeps, 3600)
         await asyncio.gather(*await asyncio.gather(*(worker.submit(app.pg_steps, 3) for _ in range(300))))
         await until(lambda: not worker.counts["at_hand"])
-        assert {key[2:] for key, _ in worker._near.scan(b"")} == {b"c"}
+        assert {key[2:] for key, _ in worker._cache.scan(b"")} == {b"c"}
         worker._engine.clock.at_least(worker._engine.clock.now_ms() + 3_600_000)
         worker._engine.alarm._ring()
         assert await sleeper == "awake"

@@ -67,8 +67,8 @@ async def test_a_client_reads_while_its_submit_waits_for_a_read_only_database(se
     async with durable.connect(own.url, patience=90) as client:
         submit = asyncio.ensure_future(client.submit(app.pg_echo, 2))
         await until(lambda: "read-only" in caplog.text)
-        line = client._desk._line
-        while line.connections < 5:  # each try of the submit ends a connection
+        connection = client._desk._connection
+        while connection.connections < 5:  # each try of the submit ends a connection
             assert await client.handle("early") == 1
         assert caplog.text.count("read-only") == 1
         own.configure("default_transaction_read_only", "off")

@@ -23,7 +23,7 @@ from support.child_processes import Child, child, output_of
 
 import durable
 from durable import StoreLocked
-from durable.storage.host_file import HostFile, read_card
+from durable.storage.host_file import HostFile, read_host_file
 
 pytestmark = pytest.mark.slow
 
@@ -77,7 +77,7 @@ WORKER = """
 def card_of(folder: Path) -> HostFile:
     """Wait until somebody hosts."""
     ends = time.monotonic() + PATIENCE_S
-    while (card := read_card(folder)) is None or not card.port or not Path(f"/proc/{card.pid}").exists():
+    while (card := read_host_file(folder)) is None or not card.port or not Path(f"/proc/{card.pid}").exists():
         assert time.monotonic() < ends, "nobody hosts"
         time.sleep(0.01)
     return card

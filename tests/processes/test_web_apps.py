@@ -23,7 +23,7 @@ import pytest
 
 import durable
 from durable import Status
-from durable.storage.host_file import read_card
+from durable.storage.host_file import read_host_file
 
 pytestmark = pytest.mark.slow
 
@@ -192,7 +192,7 @@ def test_an_app_with_many_processes_has_one_folder(app: str, command: str, shop:
 def guests_of(folder: Path) -> int:
     """Count the established connections to the host's port."""
     rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
-    port = f":{read_card(folder).port:04X}"
+    port = f":{read_host_file(folder).port:04X}"
     return sum(row[2].endswith(port) and row[3] == "01" for row in rows)
 
 

@@ -82,7 +82,7 @@ class Deployment:
         for number in range(2):
             self.workers.append(await start(self.address, self._config(number), PATIENCE_S, works=True))
         async with asyncio.timeout(PATIENCE_S):  # a partition that moved during a test would run its functions twice
-            while [len(each._engine.here) for each in self.workers] != [128, 128]:
+            while [len(each._engine.ownerships) for each in self.workers] != [128, 128]:
                 await asyncio.sleep(0.02)
 
     async def _start_cluster(self) -> None:

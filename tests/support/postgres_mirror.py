@@ -24,7 +24,7 @@ _unused: list[Schema] = []
 
 class Mirror:
     log: PostgresLog
-    lines: list[ReconnectingConnection]
+    connections: list[ReconnectingConnection]
 
     def __init__(self, store: Store) -> None:
         self.store = store
@@ -59,7 +59,7 @@ class Mirrors:
     async def worker(self, store: Store, config: NodeConfig, clock: Any) -> NodeRuntime:
         self._mirrors.append(mirror := Mirror(store))
         worker = PostgresRuntime(Database(mirror.schema.url), config, 30.0, clock)
-        mirror.lines, mirror.log, rows = worker._lines, worker._log, worker._near
+        mirror.connections, mirror.log, rows = worker._connections, worker._log, worker._cache
 
         def committed(writes: Batch) -> None:
             mirror.write(writes)
@@ -74,9 +74,9 @@ class Mirrors:
 
     def close(self) -> None:
         for mirror in self._mirrors:
-            for line in mirror.lines:
-                if line._connection is not None:
-                    line._connection.pgconn.finish()
+            for connection in mirror.connections:
+                if connection._connection is not None:
+                    connection._connection.pgconn.finish()
             if not mirror.log._sending:  # otherwise nobody knows whether the last group has committed
                 mirror.check()
                 _unused.append(mirror.schema)

@@ -79,10 +79,10 @@ class Guest(LinksOnly):
             if self.welcome is None and not welcome.invited and (files := welcome.host.older_files(self._role.card())):
                 log.warning(
                     "%s runs the workflows of %s with older code: %s was changed after that process had started. Restart it.",
-                    welcome.host, self._role.place, ", ".join(files),
+                    welcome.host, self._role.rendezvous, ", ".join(files),
                 )  # fmt: skip
             if self.welcome is None and not welcome.host.has_keyring and self._role.card().has_keyring:
-                log.warning("%s is not encrypted, because its host, %s, has no keyring", self._role.place, welcome.host)
+                log.warning("%s is not encrypted, because its host, %s, has no keyring", self._role.rendezvous, welcome.host)
             self.welcome = self.latest = welcome
             self._role.notify()
 
@@ -142,20 +142,20 @@ class Guest(LinksOnly):
                 break
         if in_doubt and request_id is not None:
             again = f"nobody can tell whether the request was recorded. Ask again with the same id, {request_id!r}"
-            raise OutcomeUnknown(f"{again}: {refusal or role.place.problem()}", request_id)
-        raise refusal or Unreachable(role.place.problem())
+            raise OutcomeUnknown(f"{again}: {refusal or role.rendezvous.problem()}", request_id)
+        raise refusal or Unreachable(role.rendezvous.problem())
 
     def _may_pass(self, refusal: DurableError, *, is_harmless: bool) -> bool:
         """Whether a refused request should wait. A new write that meets an overloaded host does not: its caller must slow down."""
-        return is_harmless if isinstance(refusal, Overloaded) else self.invited and self._role.running is None
+        return is_harmless if isinstance(refusal, Overloaded) else self.invited and self._role.worker is None
 
     def _has_host(self) -> bool:
-        running = self._role.running
-        return self.welcome is not None if running is None else not running.engine.closed
+        worker = self._role.worker
+        return self.welcome is not None if worker is None else not worker.engine.closed
 
     async def _ask_once(self, request: Request[Any], within_s: float) -> Any:
-        if self._role.running is not None:
-            return await request.of(self._role.running.desk)
+        if self._role.worker is not None:
+            return await request.of(self._role.worker.desk)
         assert self._link is not None
         if isinstance(request, Submit) and request.version is not None and self._submits.get(request.workflow) != request.version:
             self._submits[request.workflow] = request.version

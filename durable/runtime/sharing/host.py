@@ -34,13 +34,13 @@ class Welcome(msgspec.Struct, frozen=True):
 
 
 class FolderHost(LinksOnly, RpcServer):
-    """Answers guests from ``running``. ``describe`` returns this process's card; ``notify`` is called when a guest sends its
+    """Answers guests from ``worker``. ``describe`` returns this process's card; ``notify`` is called when a guest sends its
     own."""
 
-    def __init__(self, running: Worker, describe: Callable[[], HostCard], notify: Callable[[], None]) -> None:
-        super().__init__(running.desk, Counter())
+    def __init__(self, worker: Worker, describe: Callable[[], HostCard], notify: Callable[[], None]) -> None:
+        super().__init__(worker.desk, Counter())
         self.guests: dict[Link, HostCard] = {}
-        self._engine = running.engine
+        self._engine = worker.engine
         self._describe = describe
         self._notify = notify
         self._card = describe()

@@ -25,12 +25,12 @@ from durable.storage.host_file import (
     PROTOCOL,
     HostFile,
     Surroundings,
-    holders_card,
+    holders_host_file,
     is_stopped,
-    read_card,
-    remove_card,
+    read_host_file,
+    remove_host_file,
     say_busy,
-    write_card,
+    write_host_file,
 )
 from durable.storage.urls import engine_and_path, named_folder
 from durable.world import no_fork
@@ -60,8 +60,8 @@ class FolderRendezvous:
         return self.folder.exists() and not is_held(self.folder)  # if it was moved away, no empty store may take its place
 
     def heir(self) -> str | None:
-        card = self._card()
-        return card.heir if card is not None and not card.port else None
+        host = self._host_file()
+        return host.heir if host is not None and not host.port else None
 
     def take(self) -> Store:
         name = self._name
@@ -81,72 +81,72 @@ class FolderRendezvous:
 
     def _has_others(self) -> bool:
         """Whether the folder has a host, or may be between hosts."""
-        card = self._card()
-        return card is not None and (bool(card.port or card.heir) or is_held(self.folder))
+        host = self._host_file()
+        return host is not None and (bool(host.port or host.heir) or is_held(self.folder))
 
     async def listen(self, greet: Callable[[], Awaitable[Receiver]]) -> None:
-        say_busy(self.folder)  # at once: without a card, the folder looks unshared
+        say_busy(self.folder)  # at once: without a host file, the folder looks unshared
         key = self._entropy.random_bytes(KEY_BYTES)
         try:
-            write_card(self.folder, await self._listener.listen(key, greet), key)
+            write_host_file(self.folder, await self._listener.listen(key, greet), key)
         except Exception as error:  # test tools that forbid sockets raise errors of their own
-            remove_card(self.folder)
+            remove_host_file(self.folder)
             await self._listener.close()
             log.info("other processes cannot use %s: %s", self.folder, error)
 
     async def dial(self, receiver: Receiver) -> Link:
-        card = self._hosts_card()
-        if not card.port:
-            raise Unreachable(f"{card} is opening or closing {self.folder}")
-        key = bytes.fromhex(card.key)
-        if WINDOWS or card.surroundings.network == Surroundings.here().network:
-            return await self._listener.dial(card.port, key, receiver)
-        return await self._listener.ask_for_call(key, receiver, lambda: self._card() == card and is_held(self.folder))
+        host = self._holders_host_file()
+        if not host.port:
+            raise Unreachable(f"{host} is opening or closing {self.folder}")
+        key = bytes.fromhex(host.key)
+        if WINDOWS or host.surroundings.network == Surroundings.here().network:
+            return await self._listener.dial(host.port, key, receiver)
+        return await self._listener.ask_for_call(key, receiver, lambda: self._host_file() == host and is_held(self.folder))
 
     async def leave(self, heir: str) -> None:
         store, self._store = self._store, None
-        if isinstance(store, DiskStore) and store.is_at(self.folder):  # otherwise this would overwrite the card of another host
+        if isinstance(store, DiskStore) and store.is_at(self.folder):  # otherwise this would overwrite another host's file
             say_busy(self.folder, heir)
         await self._listener.close()
 
     def problem(self) -> str:
         try:
-            card = self._hosts_card()
+            host = self._holders_host_file()
         except (StoreLocked, Unreachable) as error:
             return str(error)
         if (refused := self._listener.bind_error) is not None:
             return (
-                f"{card} runs the workflows of {self.folder} in another container, and this process cannot put a socket into that "
+                f"{host} runs the workflows of {self.folder} in another container, and this process cannot put a socket into that "
                 f"folder to reach it ({refused}). Use a named volume, not a bind mount of Docker Desktop."
             )
-        return f"{card} runs the workflows of {self.folder}, and {'is stopped' if is_stopped(card) else 'does not answer'}"
+        return f"{host} runs the workflows of {self.folder}, and {'is stopped' if is_stopped(host) else 'does not answer'}"
 
-    def _card(self) -> HostFile | None:
+    def _host_file(self) -> HostFile | None:
         with suppress(PermissionError):
-            return read_card(self.folder)
+            return read_host_file(self.folder)
         return None
 
-    def _hosts_card(self) -> HostFile:
+    def _holders_host_file(self) -> HostFile:
         """Raises `Unreachable` if the folder has no host, and `StoreLocked` if this process cannot be its guest."""
         if not is_held(self.folder):
             raise Unreachable(self._nobody())
         try:
-            card = holders_card(self.folder)
+            host = holders_host_file(self.folder)
         except PermissionError:
             raise StoreLocked(f"{self.folder} is in use, and only users who may write to that folder can share it") from None
-        if card is None:
+        if host is None:
             raise locked(self.folder)
-        if not card.is_on_this_machine:
-            raise StoreLocked(f"{self.folder} is hosted by {card}. One folder serves one machine; several machines need a cluster.")
-        if card.protocol != PROTOCOL:
-            raise StoreLocked(f"{self.folder} is hosted by {card}, whose version of durable cannot share a folder with this one")
-        return card
+        if not host.is_on_this_machine:
+            raise StoreLocked(f"{self.folder} is hosted by {host}. One folder serves one machine; several machines need a cluster.")
+        if host.protocol != PROTOCOL:
+            raise StoreLocked(f"{self.folder} is hosted by {host}, whose version of durable cannot share a folder with this one")
+        return host
 
     def _nobody(self) -> str:
         if (moved := moved_notice(self.folder)) is not None:
             return f"{self.folder}: {moved}"
         text = f"nobody runs the workflows of {self.folder} now. Start the program that does, or `durable serve`."
-        if (card := self._card()) is not None:
-            end = "which did not close it" if card.port else f"until {datetime.fromtimestamp(card.at_ms // 1000)}"
-            text += f" The last to have it was {card}, {end}."
+        if (host := self._host_file()) is not None:
+            end = "which did not close it" if host.port else f"until {datetime.fromtimestamp(host.at_ms // 1000)}"
+            text += f" The last to have it was {host}, {end}."
         return text if self.failure is None else f"{text} This process cannot take over: {self.failure}"

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("durable")
 LOOK_S, LOOK_S_MAX = 0.01, 0.1
-"""The shortest and the longest pause between two checks of the place."""
+"""The shortest and the longest pause between two checks of the rendezvous."""
 UNSHARED_S = 1.0
 """How long a store must look unshared before `FolderRole.open` gives up. A host that has just taken the lock looks like that too.
 """
@@ -55,7 +55,7 @@ class FolderRole:
     """Implements `durable.runtime.worker.Backing` and `durable.client.desk.Desk`. Call `open` first.
 
     Args:
-        place: where the processes meet.
+        rendezvous: where the processes meet.
         describe: returns the current card of this process.
         run: starts the workflows of a store. None if this process never hosts.
         entropy: gives keys to messages that have none.
@@ -64,18 +64,18 @@ class FolderRole:
 
     def __init__(
         self,
-        place: Rendezvous,
+        rendezvous: Rendezvous,
         describe: Callable[[], HostCard],
         run: Callable[[Store], Awaitable[Worker]] | None,
         entropy: Entropy,
         patience_s: float,
     ) -> None:
-        self.place = place
+        self.rendezvous = rendezvous
         self.entropy = entropy
         self.patience_s = patience_s
         self.loop = asyncio.get_running_loop()
         self.desk: Desk = self
-        self.running: Worker | None = None
+        self.worker: Worker | None = None
         """The workflows, while they run here. It stays set after `close`."""
         self.closed = False
         self._describe = describe
@@ -98,16 +98,16 @@ class FolderRole:
     def _on_opened(self) -> None:
         """The caller of `open` has the runtime now."""
         self._opened = True
-        if self.running is not None:
-            self.running.engine.calls.release()
+        if self.worker is not None:
+            self.worker.engine.calls.release()
         self.notify()
 
     async def _wait_for_role(self) -> None:
         guest = self.guest
         self._begin()
-        if not await self.until(lambda: self.running or guest.welcome, self.patience_s):
-            raise (Unreachable if self._run is None else StoreLocked)(self.place.problem())
-        await self.until(lambda: self.running or not guest.invited, INVITED_S)  # otherwise older code would run its submits
+        if not await self.until(lambda: self.worker or guest.welcome, self.patience_s):
+            raise (Unreachable if self._run is None else StoreLocked)(self.rendezvous.problem())
+        await self.until(lambda: self.worker or not guest.invited, INVITED_S)  # otherwise older code would run its submits
 
     async def close(self) -> None:
         """Leave. A host first lets its functions finish, and names an heir."""
@@ -126,16 +126,16 @@ class FolderRole:
     async def ask(self, request: Request[A]) -> A:
         """Ask whichever process hosts. A request that a hand-over interrupts goes to the next host."""
         began = self.loop.time()
-        if self.running is not None:
+        if self.worker is not None:
             try:
-                return await request.of(self.running.desk)
+                return await request.of(self.worker.desk)
             except StoreClosed:
                 if not self._has_handed_over():
                     raise
         return await self.guest.ask(request, began)
 
     def _has_handed_over(self) -> bool:
-        return not self.closed and (self.running is None or self.running.engine.closed)
+        return not self.closed and (self.worker is None or self.worker.engine.closed)
 
     # --- the task
 
@@ -146,26 +146,26 @@ class FolderRole:
 
     async def _live(self) -> None:
         while True:
-            while self.running is None:
+            while self.worker is None:
                 await self._seek()
                 await self.guest.stay()
-            await self._host_until_relieved(self.running)
+            await self._host_until_relieved(self.worker)
             try:
                 await self._let_go()
             except StoreError as error:
                 log.error("the store could not be closed: %s", error)
-            self.running = self._host = None
+            self.worker = self._host = None
 
     async def _seek(self) -> None:
         """Return when this process hosts, or has a link to the host."""
         pause_s, unshared_s, taken_at = LOOK_S, 0.0, self.loop.time()
         while True:
-            if self.place.is_free():
+            if self.rendezvous.is_free():
                 if await self._inherit(free_for_s=self.loop.time() - taken_at):
                     return
             else:
                 try:
-                    self.guest.enter(await self.place.dial(self.guest))
+                    self.guest.enter(await self.rendezvous.dial(self.guest))
                     return
                 except Unreachable:
                     unshared_s = 0.0
@@ -178,20 +178,20 @@ class FolderRole:
             pause_s = min(2 * pause_s, LOOK_S_MAX)
 
     async def _inherit(self, free_for_s: float) -> bool:
-        """Take the free place if it is this process's turn."""
+        """Take the free store if it is this process's turn."""
         me, guest = self._describe(), self.guest
         lacks_code = guest.latest is not None and not me.covers(guest.latest.host)
-        turn_s = wait_s(me.id, self.place.heir(), invited=guest.invited, lacks_code=lacks_code)
+        turn_s = wait_s(me.id, self.rendezvous.heir(), invited=guest.invited, lacks_code=lacks_code)
         if (self._opened and not me.is_candidate) or free_for_s < turn_s:
             return False
-        failed_before = self.place.failure is not None
+        failed_before = self.rendezvous.failure is not None
         try:
             return await self._take()
         except StoreError as error:
             if not self._opened:
                 raise
             if not failed_before:
-                log.error("this process cannot take over %s: %s", self.place, error)
+                log.error("this process cannot take over %s: %s", self.rendezvous, error)
             await asyncio.sleep(RETRY_S)
             return False
 
@@ -200,46 +200,46 @@ class FolderRole:
         if self._run is None:
             return False
         try:
-            store = self.place.take()
+            store = self.rendezvous.take()
         except StoreLocked:
             return False
         try:
-            await self.place.listen(self._greet)
-            self.running = await self._run(store)
+            await self.rendezvous.listen(self._greet)
+            self.worker = await self._run(store)
         except BaseException as error:
             try:
-                await self.place.leave("")
+                await self.rendezvous.leave("")
             finally:
                 store.close()
             if isinstance(error, StoreError):
-                self.place.failure = error
+                self.rendezvous.failure = error
             raise
         if not self._opened:  # functions may need the runtime, and the caller of `open` has yet to store it
-            self.running.engine.calls.hold()
+            self.worker.engine.calls.hold()
         self.notify()
         return True
 
-    async def _host_until_relieved(self, running: Worker) -> None:
+    async def _host_until_relieved(self, worker: Worker) -> None:
         """Return when another process should host, and no function is running here."""
 
         def is_due() -> bool:
             return self._opened and self._host is not None and self._host.should_yield
 
-        while not (await self.until(is_due, RETRY_S) and await running.come_to_rest(is_due)):
+        while not (await self.until(is_due, RETRY_S) and await worker.come_to_rest(is_due)):
             pass
 
     async def _let_go(self) -> None:
         """End all links, and give up the store if this process has it."""
         try:
-            if self.running is not None:
-                await self.running.engine.close()
+            if self.worker is not None:
+                await self.worker.engine.close()
         finally:
             try:
                 heir = self._host.heir if self._host is not None else None
-                await self.place.leave(heir.id if heir else "")
+                await self.rendezvous.leave(heir.id if heir else "")
             finally:
-                if self.running is not None:
-                    await self.running.close()
+                if self.worker is not None:
+                    await self.worker.close()
 
     # --- the two ends of links
 
@@ -248,10 +248,10 @@ class FolderRole:
         with no_fork:
             from durable.runtime.sharing.host import FolderHost
 
-        while self.running is None:
+        while self.worker is None:
             await self._news.wait()
         if self._host is None:
-            self._host = FolderHost(self.running, self.card, self.notify)
+            self._host = FolderHost(self.worker, self.card, self.notify)
             self._begin()
         return self._host
 
@@ -280,7 +280,7 @@ class FolderRole:
         """Raises `StoreClosed`, `NotAllowedHere` on another event loop, or the error that ended the task."""
         check_loop(self.loop)
         if self.closed or (self._task is not None and self._task.cancelled()):
-            raise StoreClosed(f"{self.place} was closed in this process; what was accepted continues")
+            raise StoreClosed(f"{self.rendezvous} was closed in this process; what was accepted continues")
         if self._task is not None and self._task.done():
             self._task.result()
 
@@ -288,13 +288,13 @@ class FolderRole:
 
     def card(self) -> HostCard:
         """Describe this process. If it failed to open the store, it does not ask for a hand-over."""
-        return self._describe() if self.place.failure is None else replace(self._describe(), may_host=False)
+        return self._describe() if self.rendezvous.failure is None else replace(self._describe(), may_host=False)
 
     @property
     def host(self) -> HostCard | None:
         if self.closed:
             return None
-        if self.running is not None:
+        if self.worker is not None:
             return self.card()
         return self.guest.welcome.host if self.guest.welcome else None
 
@@ -305,7 +305,7 @@ class FolderRole:
     def standing(self) -> str:
         if self.closed:
             return "closed"
-        if self.running is None:
+        if self.worker is None:
             return f"guest of {host}" if (host := self.host) else "waiting for a host"
         count = len(self.guests())
         return f"hosted here, {count} guest{'s' * (count != 1)}" if count else "hosted here"

@@ -84,7 +84,7 @@ def test_a_node_of_a_cluster_keeps_little_too() -> None:
 @asynchronous
 async def test_as_a_guest(tmp_path: Path) -> None:
     async with durable.open(tmp_path), durable.connect(tmp_path) as guest:
-        assert guest._backing.running is None
+        assert guest._backing.worker is None
         await tour(guest)
 
 

@@ -143,8 +143,8 @@ async def test_no_place_is_lost_whatever_happens_to_the_callers(config: dict[str
             await handle.send("end", None)
         await asyncio.gather(*handles)
         await asyncio.sleep(5)
-        assert not node._engine.at_gate
-        assert not any(each.lanes for each in node._engine.calls.gate.limits._limiters.values())
+        assert not node._engine.awaiting_admission
+        assert not any(each.lanes for each in node._engine.calls.admission.limits._limiters.values())
     assert service.peak == 2
     assert all(later - earlier > 0.98 for earlier, later in zip(service.times, service.times[3:], strict=False))
 

@@ -46,7 +46,7 @@ from durable.net.transports.local_auth import LocalAuth
 from durable.net.transports.local_listener import LocalListener
 from durable.runtime.config import NodeConfig
 from durable.storage import open_store
-from durable.storage.host_file import HOST, Surroundings, read_card
+from durable.storage.host_file import HOST, Surroundings, read_host_file
 from durable.workflows.registry import REGISTRY
 from durable.world import SystemEntropy
 
@@ -253,7 +253,7 @@ async def test_while_a_folder_is_being_opened_it_does_not_look_unshared(tmp_path
     listen, seen = asyncio.start_server, []
 
     async def look_and_listen(*arguments: Any, **named: Any) -> asyncio.Server:
-        seen.append(read_card(tmp_path))
+        seen.append(read_host_file(tmp_path))
         return await listen(*arguments, **named)
 
     monkeypatch.setattr(asyncio, "start_server", look_and_listen)
@@ -455,7 +455,7 @@ NO_CARDS = [b"{}", b"null", b"\xff", b"[" * 9_999, b'{"port":1,"key":"?","pid":1
 def test_a_file_that_is_no_card_is_none(text: bytes) -> None:
     with TemporaryDirectory() as folder:
         (Path(folder) / HOST).write_bytes(text)
-        assert read_card(Path(folder)) is None
+        assert read_host_file(Path(folder)) is None
 
 
 # --- who is let in
@@ -497,7 +497,7 @@ def test_only_who_has_the_key_is_let_in(own: bytes, others: bytes, frame: bytes)
 def test_the_card_holds_no_arguments(command: str, shown: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "orig_argv", command.split())
     durable.open(tmp_path).start().close()
-    assert read_card(tmp_path).program == shown
+    assert read_host_file(tmp_path).program == shown
 
 
 @skip_marks.linux
