@@ -15,7 +15,7 @@ SCHEMES: dict[str, tuple[Callable[[int], ThreeReplicas], str]] = {
     "The real core": (Core, "This is the code that runs in production."),
 }
 ENTRIES = "ABCDEF"
-LETTERS_SHOWN = 3
+MESSAGES_SHOWN = 3
 DELIVERIES_MAX = 60  # in one go
 
 
@@ -66,12 +66,12 @@ class ByHand(Figure):
                         break
                     replicas.deliver()
                 return "Everything has arrived, and nobody has more to say."
-        letter = replicas.wire()[0]
+        message = replicas.wire()[0]
         if what == "d":
             replicas.deliver()
-            return f"{letter.target} has got “{letter.words}” from {letter.source}."
+            return f"{message.target} has got “{message.words}” from {message.source}."
         replicas.lose()
-        return f"Lost: “{letter.words}”, from {letter.source} to {letter.target}."
+        return f"Lost: “{message.words}”, from {message.source} to {message.target}."
 
     def _write(self, name: str) -> str:
         entry = ENTRIES[len(self.entries)]
@@ -203,13 +203,13 @@ class ByHand(Figure):
         return tag("div", head, tag("div", *cells, class_="hand-journal"), class_="hand-node" + " hand-owner" * owns)
 
     def _wire(self) -> Markup:
-        letters = self.replicas.wire()
+        in_flight = self.replicas.wire()
         rows = [
-            tag("li", f"{letter.source} → {letter.target} ", tag("b", letter.words), class_="hand-next" if not place else None)
-            for place, letter in enumerate(letters[:LETTERS_SHOWN])
+            tag("li", f"{message.source} → {message.target} ", tag("b", message.words), class_="hand-next" if not place else None)
+            for place, message in enumerate(in_flight[:MESSAGES_SHOWN])
         ]
-        if len(letters) > LETTERS_SHOWN:
-            rows.append(tag("li", f"and {len(letters) - LETTERS_SHOWN} more"))
+        if len(in_flight) > MESSAGES_SHOWN:
+            rows.append(tag("li", f"and {len(in_flight) - MESSAGES_SHOWN} more"))
         return tag("div", tag("b", "On its way"), tag("ul", *(rows or [tag("li", "nothing")])), class_="hand-wire")
 
     def _commits(self) -> Markup:

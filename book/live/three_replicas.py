@@ -36,7 +36,7 @@ ALONE = RING[0]  # whom a cut separates from the other two
 TURN_S, PATIENCE_S = 0.01, 2.0  # until a disk has synced; until a node has something to say, if it has
 
 
-class Letter(NamedTuple):
+class InFlight(NamedTuple):
     """A message that has been sent and has not arrived."""
 
     source: str
@@ -62,7 +62,7 @@ class ThreeReplicas:
     def passes(self, source: str, target: str) -> bool:
         return not self.is_cut or (source == ALONE) == (target == ALONE)
 
-    def wire(self) -> list[Letter]:
+    def wire(self) -> list[InFlight]:
         raise NotImplementedError
 
     def journal(self, name: str) -> list[str]:
@@ -107,8 +107,8 @@ class Copying(ThreeReplicas):
         while self.run.wire:
             self.run.deliver()
 
-    def wire(self) -> list[Letter]:
-        return [Letter(said.source, said.target, f"{said.what} {' '.join(said.journal) or '(empty)'}") for said in self.run.wire]
+    def wire(self) -> list[InFlight]:
+        return [InFlight(said.source, said.target, f"{said.what} {' '.join(said.journal) or '(empty)'}") for said in self.run.wire]
 
     def journal(self, name: str) -> list[str]:
         return self.run.nodes[name].journal
@@ -146,7 +146,7 @@ class Core(ThreeReplicas):
 
     def __init__(self, seed: int) -> None:
         super().__init__()
-        self.letters: list[tuple[Said, Callable[[], None]]] = []
+        self.in_flight: list[tuple[Said, Callable[[], None]]] = []
         self.replicas = Replicas(seed, len(RING))
         self.replicas.run_until(lambda: self.replicas.owner() == ALONE)
         self.replicas.run(TURN_S)
@@ -155,11 +155,11 @@ class Core(ThreeReplicas):
     def _carry(self, said: Said, arrive: Callable[[], None]) -> bool:
         """Keep what is said about the journal; what nodes say each second, whatever happens, arrives by itself."""
         if is_shown(said):
-            self.letters.append((said, arrive))
+            self.in_flight.append((said, arrive))
         return is_shown(said)
 
-    def wire(self) -> list[Letter]:
-        return [Letter(said.source, said.target, plain_words(said.message)) for said, _ in self.letters]
+    def wire(self) -> list[InFlight]:
+        return [InFlight(said.source, said.target, plain_words(said.message)) for said, _ in self.in_flight]
 
     def journal(self, name: str) -> list[str]:
         core = self.replicas.shells[NodeId(name)].core
@@ -180,12 +180,12 @@ class Core(ThreeReplicas):
         self._run(TURN_S)
 
     def deliver(self) -> None:
-        _, arrive = self.letters.pop(0)
+        _, arrive = self.in_flight.pop(0)
         arrive()
         self._run(TURN_S)
 
     def lose(self) -> None:
-        self.letters.pop(0)
+        self.in_flight.pop(0)
 
     def toggle_cut(self) -> None:
         self.is_cut = not self.is_cut
@@ -195,13 +195,13 @@ class Core(ThreeReplicas):
                 if self.is_cut:
                     self.replicas.cut(one, two)
                 self.replicas.tell(one, lambda core, two=two: core.seen(self.replicas.queue.now, two, not self.is_cut))  # type: ignore[misc]
-        self.letters = [letter for letter in self.letters if self.passes(letter[0].source, letter[0].target)]
+        self.in_flight = [message for message in self.in_flight if self.passes(message[0].source, message[0].target)]
         self.wait()
 
     def wait(self) -> None:
         queue = self.replicas.queue
         end = queue.now + PATIENCE_S
-        while not self.letters and queue.step(end):
+        while not self.in_flight and queue.step(end):
             pass
         self._run(TURN_S)
 

@@ -65,11 +65,11 @@ def add_commands(commands: Any, cluster: ArgumentParser, as_json: ArgumentParser
     waiting = ArgumentParser(add_help=False, parents=[seeds])
     what = "stop waiting after this long; the cluster carries on (default: 600)"
     waiting.add_argument("--timeout", type=patience_of, default=600, metavar="SECONDS", help=what)
-    text = "The node hands its work and its copies to the others, and ends. To restart a node, send it SIGTERM instead."
+    text = "The node hands its work and its replicas to the others, and ends. To restart a node, send it SIGTERM instead."
     leave = commands.add_parser("leave", parents=[waiting], help="take a running node out of a cluster for good", description=text)
     leave.add_argument("node", metavar="NODE", nargs="?", help="its name (default: the node at --seed, if that is one address)")
     leave.set_defaults(command=lambda options: _run(_leave(options)))
-    text = "The other nodes make new copies of what it held. A majority of the voters must be up."
+    text = "The other nodes make new replicas of what it held. A majority of the voters must be up."
     remove = commands.add_parser("remove", parents=[waiting], help="take a dead node out of a cluster", description=text)
     remove.add_argument("node", metavar="NODE", help="its name")
     remove.set_defaults(command=lambda options: _run(_remove(options)))
@@ -164,7 +164,7 @@ def _holds_up(order: Dismissal, views: list[NodeView], *, was_voter: bool) -> st
             if node in view.voters and view.report and not view.report.waits_for:
                 raise ClusterError(f"{node} is no longer leaving: it was stopped, or no node could take over. See its log")
             return (view.report and view.report.waits_for) or f"{node} is still running"
-    informed = [view for view in views if view.voters]  # a node without a storage knows no roster
+    informed = [view for view in views if view.voters]  # a node without a storage knows no voter set
     if not order.is_dead and informed and all(node in view.stopped for view in informed):
         raise ClusterError(f"{node} was stopped before it had left, and is still a voter. Start it, and give the order again")
     if any(node in view.voters for view in views):
@@ -175,7 +175,7 @@ def _holds_up(order: Dismissal, views: list[NodeView], *, was_voter: bool) -> st
 
 
 def _still_copying(node: NodeId, views: list[NodeView]) -> str:
-    """Say which voters have yet to take over the copies of a node that is out of the roster; empty if none."""
+    """Say which voters have yet to take over the replicas of a node that has left the voter set; empty if none."""
     short = sorted(view.node_id for view in views if view.node_id in view.voters and view.copies and view.copies.lacking)
     if not short:
         return ""

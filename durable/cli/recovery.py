@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 def add_commands(commands: Any, as_json: argparse.ArgumentParser) -> None:
     text = (
-        "Takes the most advanced copy of each partition, and applies its log. The old folders are only read. Their nodes must have "
-        "stopped, and must not be started again. Open the new store with durable.open or `durable node --bootstrap`."
+        "Takes the most advanced replica of each partition, and applies its log. The old folders are only read. Their nodes must "
+        "have stopped, and must not be started again. Open the new store with durable.open or `durable node --bootstrap`."
     )
     recovering = commands.add_parser(
         "recover", parents=[as_json], help="make one store of what is left after a cluster lost a majority", description=text

@@ -31,7 +31,7 @@ OLDER = "older"
 
 
 class Copies(msgspec.Struct, frozen=True):
-    """Counts of the partitions on one node."""
+    """Counts of the replicas on one node, and of the partitions that it owns."""
 
     owned: int
     whole: int

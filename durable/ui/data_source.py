@@ -59,7 +59,7 @@ class Folder:
         self._turn = asyncio.Lock()
         self._has_folder = False
         self._counts: dict[int, dict[bytes, int]] = {}
-        self._card: HostFile | None = None
+        self._host_file: HostFile | None = None
         """The card that the last visit left in the folder. While it is there, nobody else has written, and `_counts` hold."""
 
     @property
@@ -78,10 +78,10 @@ class Folder:
     async def _ask_alone(self, question: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
         self._has_folder = True
         try:
-            if self._card is None or read_host_file(self._folder) != self._card:
+            if self._host_file is None or read_host_file(self._folder) != self._host_file:
                 self._counts.clear()
             async with unattended(self._folder, self._keyring, self._counts) as client:
-                self._card = read_host_file(self._folder)
+                self._host_file = read_host_file(self._folder)
                 return await question(client)
         finally:
             self._has_folder = False

@@ -85,9 +85,9 @@ def test_a_later_message_does_not_overtake_those_that_start_anew() -> None:
         cluster = SharedStoreCluster()
         await begin(cluster, "a", 3)
         engine = cluster.nodes["a"].engine
-        letters = list(engine.storage.outbox(HERE))
+        envelopes = list(engine.storage.outbox(HERE))
         cluster.move(THERE, "b")
-        engine.deliver(*letters[-1])  # its batch is durable in this very moment
+        engine.deliver(*envelopes[-1])  # its batch is durable in this very moment
         await all_arrived(cluster)
 
     run(main())
@@ -142,7 +142,7 @@ def test_an_overtaken_node_refuses_nothing_in_the_name_of_the_owner() -> None:
         cluster.hide(RECEIVER)  # and its replica is behind: it has not seen the receiver
         await stale.desk.submit("letters-sends", 1, b"3", SENDER)
         with pytest.raises(NotOwner):
-            await stale.desk.post(letter(7))
+            await stale.desk.post(make_envelope(7))
         await asyncio.sleep(3)
         cluster.show()
         stale.engine.drop(THERE, cluster.elsewhere(THERE))
@@ -151,34 +151,34 @@ def test_an_overtaken_node_refuses_nothing_in_the_name_of_the_owner() -> None:
     run(main())
 
 
-def letter(number: int, previous: int = 0, **changes: Any) -> Envelope:
+def make_envelope(number: int, previous: int = 0, **changes: Any) -> Envelope:
     sender = Address("far-away", b"12345678", 0, number)
     return Envelope(EnvelopeKind.SEND, sender, RECEIVER, number, "box", previous, b"%d" % (number - 1), **changes)
 
 
-def test_the_same_letter_is_accepted_once_wherever_it_arrives_again() -> None:
+def test_the_same_envelope_is_accepted_once_wherever_it_arrives_again() -> None:
     async def main() -> None:
         cluster = SharedStoreCluster()
         cluster.give("a")
         node = cluster.nodes["a"]
         await node.desk.submit("letters-takes", 1, b"2", RECEIVER)
-        gap = await node.desk.post(letter(2, previous=1))
+        gap = await node.desk.post(make_envelope(2, previous=1))
         assert gap is not None
         assert isinstance(failures.rebuild(gap), MailRefused)
         cluster.hold(RECEIVER)
-        posted = [asyncio.ensure_future(node.desk.post(letter(n, n - 1))) for n in (1, 1, 2, 2)]
+        posted = [asyncio.ensure_future(node.desk.post(make_envelope(n, n - 1))) for n in (1, 1, 2, 2)]
         await asyncio.sleep(0.1)
         assert not any(each.done() for each in posted)
         assert node.engine.live[RECEIVER].status is Status.COMPLETED  # in memory only
-        posted.append(asyncio.ensure_future(node.desk.post(letter(2, 1))))
+        posted.append(asyncio.ensure_future(node.desk.post(make_envelope(2, 1))))
         posted[0].cancel()  # a caller that has gone does not take the answer from the other
         await asyncio.sleep(0.1)
         node.log.let(THERE)
         assert await asyncio.gather(*posted[1:]) == [None, None, None, None]
         assert await node.desk.outcome(RECEIVER, 5.0) is not None
         cluster.move(THERE, "b")
-        assert await cluster.nodes["b"].desk.post(letter(2, 1)) is None
-        refused = await cluster.nodes["b"].desk.post(letter(3, 2))
+        assert await cluster.nodes["b"].desk.post(make_envelope(2, 1)) is None
+        refused = await cluster.nodes["b"].desk.post(make_envelope(3, 2))
         assert refused is not None
         assert "has finished" in refused.message
         await cluster.close()
@@ -186,7 +186,7 @@ def test_the_same_letter_is_accepted_once_wherever_it_arrives_again() -> None:
     run(main())
 
 
-def test_a_letter_that_waits_for_long_waits_once() -> None:
+def test_an_envelope_that_waits_for_long_waits_once() -> None:
     async def main() -> None:
         cluster = SharedStoreCluster()
         cluster.give("a")
@@ -205,7 +205,7 @@ def test_a_letter_that_waits_for_long_waits_once() -> None:
     run(main())
 
 
-def test_where_there_is_too_much_to_do_a_letter_is_carried_again_and_nobody_is_alarmed(caplog: pytest.LogCaptureFixture) -> None:
+def test_where_there_is_too_much_to_do_an_envelope_is_carried_again_and_nobody_is_alarmed(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         cluster = SharedStoreCluster()
         cluster.give("a")
@@ -230,7 +230,7 @@ def test_where_there_is_too_much_to_do_a_letter_is_carried_again_and_nobody_is_a
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
 
 
-def test_letters_that_nobody_answers_do_not_hold_up_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_envelopes_that_nobody_answers_do_not_hold_up_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(remote_delivery, "CARRIED_AT_ONCE_MAX", 8)
     kept, under_way, most = [f"letters-kept-{n}" for n in range(40)], 0, 0
 
@@ -309,11 +309,11 @@ def test_a_child_that_was_purged_is_not_started_again() -> None:
 
 
 async def received_and_purged(cluster: SharedStoreCluster) -> None:
-    """Two letters and a request from outside were accepted; their receiver has finished, and is gone."""
+    """Two envelopes and a request from outside were accepted; their receiver has finished, and is gone."""
     node = cluster.nodes["a"]
     await node.desk.submit("letters-takes", 1, b"3", RECEIVER)
-    assert await node.desk.post(letter(1)) is None
-    assert await node.desk.post(letter(2, 1)) is None
+    assert await node.desk.post(make_envelope(1)) is None
+    assert await node.desk.post(make_envelope(2, 1)) is None
     await node.desk.send(RECEIVER, "box", b"2", "a request")
     assert await node.desk.outcome(RECEIVER, 5.0) is not None
     assert await node.desk.purge(None, 0, "first") == [RECEIVER]
@@ -326,10 +326,10 @@ def test_who_repeats_himself_after_a_purge_is_told_what_he_would_have_been_told_
         await received_and_purged(cluster)
         cluster.move(THERE, "b")
         node = cluster.nodes["b"]
-        assert await node.desk.post(letter(2, 1)) is None, "it was accepted, and received"
+        assert await node.desk.post(make_envelope(2, 1)) is None, "it was accepted, and received"
         await node.desk.send(RECEIVER, "box", b"2", "a request")
         assert await node.desk.purge(None, 0, "first") == [RECEIVER] and await node.desk.purge(None, 0, "second") == []
-        refused = await node.desk.post(letter(3, 2))
+        refused = await node.desk.post(make_envelope(3, 2))
         assert refused is not None, "this one never was"
         assert isinstance(failures.rebuild(refused), MailRefused)
         with pytest.raises(MailRefused):
@@ -347,12 +347,12 @@ def test_a_sender_goes_on_in_its_order_when_its_receiver_was_purged_and_begins_a
         node = cluster.nodes["a"]
         await asyncio.sleep(TOMBSTONE_MS / 1000 + 1)
         await node.desk.submit("letters-takes", 1, b"2", RECEIVER)
-        assert await node.desk.post(letter(2, 1)) is None
-        assert await node.desk.post(letter(3, 2)) is None
+        assert await node.desk.post(make_envelope(2, 1)) is None
+        assert await node.desk.post(make_envelope(3, 2)) is None
         await node.desk.send(RECEIVER, "box", b"9", "a request")
         row = await node.desk.outcome(RECEIVER, 5.0)
         assert row is not None
-        assert row.output_json == b"[2,9]", "the letter of the first life is not for the second, and the request is a new one"
+        assert row.output_json == b"[2,9]", "the envelope of the first life is not for the second, and the request is a new one"
         await cluster.close()
 
     run(main())

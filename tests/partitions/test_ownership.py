@@ -89,7 +89,7 @@ def idle(node: SharedStoreNode) -> bool:
     return (node.engine.scheduler.running, node.engine.scheduler.queued, len(node.engine.live)) == (0, 0, 0)
 
 
-def test_a_batch_that_is_durable_after_its_tenure_has_no_effect() -> None:
+def test_a_batch_that_is_durable_after_its_ownership_ended_has_no_effect() -> None:
     async def main() -> None:
         cluster, node, partition = cluster_of("w1")
         cluster.hold("w1")
@@ -110,7 +110,7 @@ def test_a_batch_that_is_durable_after_its_tenure_has_no_effect() -> None:
     run(main())
 
 
-def test_the_failure_of_an_old_batch_does_not_end_the_next_tenure() -> None:
+def test_the_failure_of_an_old_batch_does_not_end_the_next_ownership() -> None:
     async def main() -> None:
         cluster, node, partition = cluster_of("w2")
         cluster.hold("w2")

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from support.crash_and_resume import assert_all_alike, crash_and_resume
-from support.demo_workflows import NOTEBOOKS, SCENES, Staged, staged, take_out, uncovered
+from support.demo_workflows import NOTEBOOKS, SCENES, Staged, extract_workflows, staged, uncovered
 
 from durable.testing import crash_everywhere
 from durable.workflows.registry import REGISTRY
@@ -36,7 +36,7 @@ def own_names() -> Iterator[None]:
 @pytest.fixture(scope="module")
 def stage(own_names: None, tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, Staged]:
     folder = tmp_path_factory.mktemp("demos")
-    take_out(folder)
+    extract_workflows(folder)
     return staged(folder)
 
 
@@ -66,7 +66,7 @@ def test_a_new_workflow_asks_for_a_scene(cell: str, told: str, tmp_path: Path) -
 @pytest.mark.parametrize("group", GROUPS)
 def test_every_crash_ends_alike_in_another_process_with_another_hash_seed(group: str, tmp_path: Path) -> None:
     names = GROUPS[group]
-    take_out(code := tmp_path / "code")
+    extract_workflows(code := tmp_path / "code")
     finished = crash_and_resume(tmp_path, code, names, (sys.executable, 1), (sys.executable, 4_242))
     assert len(finished) > 4 * len(names)
     assert_all_alike(finished, names)
@@ -81,7 +81,7 @@ def test_it_survives_even_a_process_that_crashes_over_and_over(name: str, stage:
 
 def test_an_order_that_the_hash_seed_decides_is_caught(tmp_path: Path) -> None:
     code, name = tmp_path / "code", "05 no problem"
-    take_out(code, [path for path in NOTEBOOKS if path.stem == SCENES[name].demo])
+    extract_workflows(code, [path for path in NOTEBOOKS if path.stem == SCENES[name].demo])
     [saga] = code.iterdir()
     right = saga.read_text("utf8")
     saga.write_text(right.replace("for part in PARTS", "for part in set(PARTS)"), "utf8")

@@ -266,7 +266,7 @@ def test_a_guest_takes_over_the_same_folder_after_the_working_directory_has_chan
     assert not list(Path().iterdir())
 
 
-def test_a_version_that_does_not_share_is_named_at_once_although_another_host_left_its_card(tmp_path: Path) -> None:
+def test_a_version_that_does_not_share_is_named_at_once_although_another_host_left_its_host_file(tmp_path: Path) -> None:
     """Versions before this one neither write the file nor delete it."""
     with durable.open(tmp_path):
         pass

@@ -25,7 +25,7 @@ LOST = "every later owner has it", "committed stays", "written once"
 FOUND: dict[str, tuple[str, int, tuple[str, ...]]] = {
     "fsync skipped": (STORM, 1, ("answered means committed",)),
     "answered early": (STORM, 1, ("answered means committed", "executed after committed")),
-    "letters early": (STORM, 4, ("sent after committed",)),
+    "envelopes early": (STORM, 4, ("sent after committed",)),
     "bodies early": (STORM, 1, ("executed after committed",)),
     "reads unconfirmed": ("stale owner", 12, ("the story adds up",)),
     "one replica is enough": (STORM, 1, ("answered means committed", "sent after committed")),
@@ -37,9 +37,9 @@ FOUND: dict[str, tuple[str, int, tuple[str, ...]]] = {
     "a piece is enough": ("half a log", 15, LOST),
     "epochs resumed": ("back at once", 2, ("one owner an epoch",)),
     "disks known by name": ("empty voter", 3, LOST),
-    "appended to a closed log": ("lone close", 2, ("nothing behind a seal",)),
-    "moved before the log is closed": ("lone close", 3, LOST),
-    "a voter set decided alone": ("lone voter", 4, LOST),
+    "appended to a closed log": ("close alone", 2, ("nothing behind a seal",)),
+    "moved before the log is closed": ("close alone", 3, LOST),
+    "a voter set decided alone": ("decide alone", 4, LOST),
 }
 """What is played; so many seeds to find it in, several times as many as one takes on average; and the invariants that find it."""
 

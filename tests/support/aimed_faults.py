@@ -23,11 +23,11 @@ half a log    a replica that lags is sent the log in pieces by a new owner, whic
 back at once  an owner dies with appends under way, and is started at once         R6: no epoch is continued
 empty voter   one of the two that hold what is committed loses its disk, and       R7: a disk that lost everything does not
               the other is away: what is left is one that lags                     vote
-lone close    a node joins; the owner of a partition that moves is cut off         R8: the next generation begins when the
+close alone   a node joins; the owner of a partition that moves is cut off         R8: the next generation begins when the
               from its replicas just before it closes                              closing entry is committed
 stale owner   the owner is cut off; another is elected, and accepts a workflow     R10: an answer is given when a majority
               that the first one is asked for then                                 has confirmed the epoch
-lone voter    a node joins; who decides so is cut off when it has written it,      R8: a voter set is decided by a majority of
+decide alone  a node joins; its admission is written, and the writer is cut off,   R8: a voter set is decided by a majority of
               the node dies, and another joins                                     the one before
 ============  ===================================================================  ===========================================
 
@@ -354,7 +354,7 @@ def empty_voter(aim: Aim) -> Course:
     yield lambda: False, 1.0
 
 
-def lone_closing_entry(aim: Aim) -> Course:
+def close_alone(aim: Aim) -> Course:
     version = aim.core.voter_set.version
     FAULTS["grow"].begin(aim.storm)
 
@@ -384,7 +384,7 @@ def lone_closing_entry(aim: Aim) -> Course:
     yield lambda: False, 3.0
 
 
-def lone_voter_set(aim: Aim) -> Course:
+def decide_alone(aim: Aim) -> Course:
     version, names = aim.core.voter_set.version, list(aim.world.machines)
     FAULTS["grow"].begin(aim.storm)
     deciding: list[str] = []
@@ -460,9 +460,9 @@ PLOTS: dict[str, Plot] = {
     "half a log": half_a_log,
     "back at once": back_at_once,
     "empty voter": empty_voter,
-    "lone close": lone_closing_entry,
+    "close alone": close_alone,
     "stale owner": stale_owner,
-    "lone voter": lone_voter_set,
+    "decide alone": decide_alone,
 }
 AIMED = {name: Fault(2, aimed(name, plot), LASTS_S, LASTS_S) for name, plot in PLOTS.items()}
 
@@ -491,4 +491,4 @@ MIXED = Scene(make_world, workflows_too, followers_of, FAULTS | AIMED)
 
 def play_aimed(seed: int, name: str) -> Played:
     """One plot in a world as small as it can be."""
-    return play(seed, scene(name), nodes=3, seconds=40.0 if name.startswith("lone") else 25.0, faults=1)
+    return play(seed, scene(name), nodes=3, seconds=40.0 if name.endswith("alone") else 25.0, faults=1)

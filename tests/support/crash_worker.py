@@ -5,7 +5,7 @@
     python -m support.crash_worker journals FOLDER            the shapes' journals, exported: how tests/journals was made
 
 The first two run in different processes, with different hash seeds, and perhaps on different Pythons. CORPUS is "shapes", or
-the folder in which `demo_workflows.take_out` has put the code of the demonstrations.
+the folder in which `demo_workflows.extract_workflows` has put the code of the demonstrations.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """The workflows of the demonstrations, as shapes for the crash tests: taken out of the notebooks, and given the world they ask for.
 
-What a notebook registers, and whatever that needs, is copied word for word into a module (`take_out`); what else a notebook
-does (opening stores, killing processes, drawing) stays behind. `SCENES` says what the workflows are given, from the notebook
-or a smaller one like it, and how they must end. `WORLDS` has the rest: what stands outside of the workflows, outlives a crash,
-and is new in each run.
+What a notebook registers, and whatever that needs, is copied word for word into a module (`extract_workflows`); what else a
+notebook does (opening stores, killing processes, drawing) stays behind. `SCENES` says what the workflows are given, from the
+notebook or a smaller one like it, and how they must end. `WORLDS` has the rest: what stands outside of the workflows, outlives a
+crash, and is new in each run.
 
 A scene of several workflows is played by one more (`everybody`) that starts them under their ids, as the notebook does.
 """
@@ -97,7 +97,7 @@ def _read(table: symtable.SymbolTable) -> set[str]:
     return names.union(*map(_read, table.get_children()))
 
 
-def take_out(folder: Path, notebooks: Iterable[Path] = NOTEBOOKS) -> None:
+def extract_workflows(folder: Path, notebooks: Iterable[Path] = NOTEBOOKS) -> None:
     """A module for each notebook that has workflows, into a folder."""
     folder.mkdir(exist_ok=True)
     for notebook in notebooks:
@@ -125,7 +125,7 @@ def written_workflows(notebook: Path) -> int:
 
 def uncovered(notebook: Path, folder: Path) -> list[str]:
     """What a notebook's workflows want of `SCENES`: those without a scene, and those that could not be taken out."""
-    take_out(folder, [notebook])
+    extract_workflows(folder, [notebook])
     source = folder / f"{notebook.stem}.py"
     items = vars(load(source)).values() if source.exists() else ()
     found = [item.name for item in items if isinstance(item, Workflow)]
@@ -156,7 +156,7 @@ class World:
     prepare: Callable[[ModuleType], None] = _as_it_is
 
 
-def asking(answering: Mapping[str, Callable[[str, Any], tuple[int, Any] | None]]) -> SimpleNamespace:
+def fake_urllib(answering: Mapping[str, Callable[[str, Any], tuple[int, Any] | None]]) -> SimpleNamespace:
     """`urllib` without sockets: each server's name is its address."""
 
     def urlopen(url: str, data: bytes, timeout: float) -> io.BytesIO:
@@ -186,23 +186,23 @@ def shop(demo: Any) -> None:
 
         return SimpleNamespace(returncode=done.returncode, communicate=communicate)
 
-    demo.urllib = asking(answering)
+    demo.urllib = fake_urllib(answering)
     demo.asyncio = SimpleNamespace(subprocess=asyncio.subprocess, create_subprocess_exec=run)
 
 
 def office(demo: Any) -> None:
     demo.address = "http://bank"
-    demo.urllib = asking({"bank": demo.bank})
+    demo.urllib = fake_urllib({"bank": demo.bank})
 
 
-def opened(demo: ModuleType) -> None:
+def open_gate(demo: ModuleType) -> None:
     demo.gate.open()
 
 
 WORLDS = {
     "03-remote-commands": World(uses=("store_room", "bank"), outlives=("busy", "accounts"), prepare=shop),
     "05-saga": World(outlives=("booked",)),
-    "13-node-failure": World(prepare=opened),
+    "13-node-failure": World(prepare=open_gate),
     "14-agent-killed": World(uses=("bank",), outlives=("accounts",), prepare=office),
 }
 
@@ -232,7 +232,7 @@ class Scene:
         return [self.workflow] if isinstance(self.workflow, str) else [name for name, *_ in self.workflow.values()]
 
 
-def said(*lines: str) -> tuple[Send, ...]:
+def chat_lines(*lines: str) -> tuple[Send, ...]:
     """What is typed into the room, as soon as everybody is there."""
     parts = [line.split(": ") for line in lines]
     return tuple(Send("line", {"who": who, "text": text}, after=1.0, workflow_id="room") for who, text in parts)
@@ -242,7 +242,7 @@ def events(*names: str) -> tuple[Send, ...]:
     return tuple(Send("events", name) for name in names)
 
 
-def but_for_the_copied(expected: Any, got: Any) -> bool:
+def equal_but_for_progress(expected: Any, got: Any) -> bool:
     """How many pictures were left when the last process began: that is another number when one has died, by design."""
     texts = [re.sub(r"\b(?:0|100|200|300)\b", "so many", str(value), count=1) for value in (expected, got)]
     return texts[0] == texts[1]
@@ -260,7 +260,7 @@ SCENES = {
         "02-chat-session",
         {"room": ["room", "what to cook"], "ada": ["screen"], "cem": ["screen"]},
         result={"room": len(CHAT), "ada": CHAT, "cem": CHAT},
-        sends=said(*CHAT[1:]),
+        sends=chat_lines(*CHAT[1:]),
     ),
     "03 sold": Scene("03-remote-commands", "sell", {"item": "teapot", "city": "Lyon"}, "receipt 1, shelf 7, TO: Lyon"),
     "03 sold out": Scene("03-remote-commands", "sell", {"item": "lamp", "city": "Lyon"}, "not sold: the lamp is sold out"),
@@ -298,7 +298,7 @@ SCENES = {
         "archive",
         300,
         "done; the last process copied 300 of 300 pictures",
-        same=but_for_the_copied,
+        same=equal_but_for_progress,
     ),
     "10 a mailing": Scene("10-checkpoint-recovery", "mailing", 5, 250),
     "12 an order": Scene("12-distributed-execution", "order", "a teapot", "the notebook"),
@@ -346,7 +346,7 @@ class Staged(Shape):
 
 
 def staged(folder: Path) -> Mapping[str, Staged]:
-    """The scenes of the notebooks whose code is in the folder (`take_out`)."""
+    """The scenes of the notebooks whose code is in the folder (`extract_workflows`)."""
     modules = {source.stem: load(source) for source in sorted(folder.glob("*.py"))}
     return {name: _staged(name, scene, modules[scene.demo]) for name, scene in SCENES.items() if scene.demo in modules}
 

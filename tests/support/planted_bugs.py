@@ -5,7 +5,7 @@ broken             what it stands for
 =================  ==================================================================================================
 fsync skipped      promises and acknowledgements leave though nothing is on stable storage
 answered early     whoever waits for an append is told at once
-letters early      a letter leaves before its sender's step is committed
+envelopes early    an envelope leaves before its sender's step is committed
 bodies early       a function begins before the row of its call is committed
 reads unconfirmed  an owner answers without asking whether it still is one
 the others         rules of the core, see `replica_mutations`
@@ -48,7 +48,7 @@ class EveryPartition:
     __hash__ = None  # type: ignore[assignment]
 
 
-def a_rule_of_the_core(rule: str) -> Callable[[pytest.MonkeyPatch], None]:
+def break_core_rule(rule: str) -> Callable[[pytest.MonkeyPatch], None]:
     def plant(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(WatchedReplica, "apply", Replica.apply)  # the invariants are the world's
         patch.setattr(replica_mutations, "P", EveryPartition())
@@ -94,7 +94,7 @@ def early(waits_not: Callable[[Any], bool]) -> Callable[[pytest.MonkeyPatch], No
     return lambda patch: patch.setattr(PartitionBatch, "__init__", make)
 
 
-def is_letter(effect: Any) -> bool:
+def is_envelope(effect: Any) -> bool:
     return getattr(effect[0], "__name__", "") == "deliver"
 
 
@@ -156,7 +156,7 @@ def disks_by_name(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Stamps, "lacks", lambda *_: False)  # or its peers would notice
 
 
-def voter_sets_alone(patch: pytest.MonkeyPatch) -> None:
+def voter_set_decided_alone(patch: pytest.MonkeyPatch) -> None:
     """Whoever owns the voter set decides it alone."""
 
     def copies_needed(self: Replica) -> int:
@@ -168,19 +168,19 @@ def voter_sets_alone(patch: pytest.MonkeyPatch) -> None:
 PLANTED: dict[str, Callable[[pytest.MonkeyPatch], None]] = {
     "fsync skipped": fsync_skipped,
     "answered early": answered_early,
-    "letters early": early(is_letter),
+    "envelopes early": early(is_envelope),
     "bodies early": early(is_later_call),
     "reads unconfirmed": reads_unconfirmed,
-    "one replica is enough": a_rule_of_the_core("oneack"),
-    "appended to a closed log": a_rule_of_the_core("neverclosed"),
-    "the own log wins": a_rule_of_the_core("norecover"),
-    "on a log of another epoch": a_rule_of_the_core("nosync"),
-    "an owner of the past": a_rule_of_the_core("zombie"),
+    "one replica is enough": break_core_rule("oneack"),
+    "appended to a closed log": break_core_rule("neverclosed"),
+    "the own log wins": break_core_rule("norecover"),
+    "on a log of another epoch": break_core_rule("nosync"),
+    "an owner of the past": break_core_rule("zombie"),
     "promises forgotten": promises_forgotten,
-    "the longest log wins": a_rule_of_the_core("longest"),
-    "a piece is enough": a_rule_of_the_core("piece"),
+    "the longest log wins": break_core_rule("longest"),
+    "a piece is enough": break_core_rule("piece"),
     "epochs resumed": epochs_resumed,
     "disks known by name": disks_by_name,
-    "moved before the log is closed": a_rule_of_the_core("earlyinstall"),
-    "a voter set decided alone": voter_sets_alone,
+    "moved before the log is closed": break_core_rule("earlyinstall"),
+    "a voter set decided alone": voter_set_decided_alone,
 }

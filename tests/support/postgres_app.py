@@ -112,7 +112,7 @@ async def pg_transfer(ctx: Context, order: tuple[str, int]) -> int:
 
 @durable.workflow
 async def pg_everything(ctx: Context, schema: str) -> list[Any]:
-    """A call, a transaction, a timer, a child and letters."""
+    """A call, a transaction, a timer, a child and messages."""
     await ctx.call(pg_note, 1)
     moved = await ctx.call(pg_move, schema, 1)
     await ctx.sleep(0.01)

@@ -219,7 +219,7 @@ def moved(cluster: Cluster, partition: int) -> bool:
     return status is not None and status.members == owner.core.replica_set(partition)
 
 
-def copies(cluster: Cluster, partition: int) -> set[str]:
+def holders(cluster: Cluster, partition: int) -> set[str]:
     return {host.name for host in cluster.hosts.values() if host.rows(partition)}
 
 

@@ -14,7 +14,7 @@ oneack         R4     one replica is enough
 resume         R6     after a restart an owner goes on
 amnesia        R7     a disk that lost everything votes as before
 forgiven       R7     a disk that lost something after a failed fsync votes again when its process is started anew
-neverclosed    R8     entries are appended behind a closing entry
+neverclosed    R8     entries are appended after a closing entry
 earlyinstall   R8     the next generation begins before the closing entry is committed
 =============  =====  ============================================================================================
 """

@@ -22,7 +22,7 @@ HISTORY_MAX = 10_000
 PATIENCE_S = 30.0
 
 
-class Sighting(msgspec.Struct, frozen=True):
+class Observation(msgspec.Struct, frozen=True):
     """A change in what ``observer`` believes about a member, ``at_s`` seconds after the cluster was created."""
 
     at_s: float
@@ -45,7 +45,7 @@ class Observations:
     """
 
     def __init__(self, partitions: int, virtual_nodes_per_node: int) -> None:
-        self.history: deque[Sighting] = deque(maxlen=HISTORY_MAX)
+        self.history: deque[Observation] = deque(maxlen=HISTORY_MAX)
         self.deeds: deque[Deed] = deque(maxlen=HISTORY_MAX)
         self._partitions, self._virtual_nodes = partitions, virtual_nodes_per_node
         self._processes: dict[NodeId, NodeProcess] = {}
@@ -200,7 +200,7 @@ class Observations:
     def _heard(self, process: NodeProcess, member: Member | None, was: MemberStatus | None) -> None:
         if member is not None:
             at_s = asyncio.get_running_loop().time() - self._began_s
-            self.history.append(Sighting(at_s, process.node_id, member, was))
+            self.history.append(Observation(at_s, process.node_id, member, was))
         self._notify()
 
     def _notify(self) -> None:

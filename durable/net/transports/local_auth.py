@@ -38,19 +38,19 @@ class LocalAuth(Unsealed):
         super().welcome(hello)  # it is one of ours
         greeting = self.hello()
         both = hello + greeting
-        return greeting + self._proof(b"acceptor", both), _KeyedChannel(self._proof(b"caller", both), is_caller=False)
+        return greeting + self._proof(b"acceptor", both), _AuthenticatedChannel(self._proof(b"caller", both), is_caller=False)
 
     def enter(self, hello: bytes, welcome: bytes) -> Channel:
         both = hello + welcome[:HELLO_BYTES]
         if not compare_digest(welcome[HELLO_BYTES:], self._proof(b"acceptor", both)):
             raise Rejected("another key")
-        return _KeyedChannel(self._proof(b"caller", both), is_caller=True)
+        return _AuthenticatedChannel(self._proof(b"caller", both), is_caller=True)
 
     def _proof(self, who: bytes, both: bytes) -> bytes:
         return blake2b(both, key=self._key(), person=who, digest_size=TAG_BYTES).digest()
 
 
-class _KeyedChannel:
+class _AuthenticatedChannel:
     """The caller's first frame begins with its proof."""
 
     foreign = False

@@ -32,15 +32,15 @@ class Gate:
     """
 
     def __init__(self) -> None:
-        self._place = Path(temporary_folder("gate"))
-        self._place.mkdir()
+        self._folder = Path(temporary_folder("gate"))
+        self._folder.mkdir()
 
     def __repr__(self) -> str:
         return f"<gate, {'open' if self._opened.exists() else 'closed'}>"
 
     @property
     def _opened(self) -> Path:
-        return self._place / "open"
+        return self._folder / "open"
 
     def wait(self) -> None:
         """Block until the gate is open, or for 50 seconds. Call it in a plain `def` function, which has a thread to wait in."""
@@ -57,7 +57,7 @@ class Gate:
     def close(self) -> None:
         """Hold functions again, and forget the earlier ones. Call it while none is at the gate."""
         for name in ("open", "came", "went"):
-            (self._place / name).unlink(missing_ok=True)
+            (self._folder / name).unlink(missing_ok=True)
 
     async def came(self, times: int = 1, node: str | None = None) -> list[str]:
         """Wait until `times` functions have arrived, on one `node` or on any. Returns the node of each that has."""
@@ -68,10 +68,10 @@ class Gate:
         return await self._seen("went", times, node)
 
     def _note(self, what: str) -> None:
-        append(self._place / what, f"{current_node()}\n".encode())
+        append(self._folder / what, f"{current_node()}\n".encode())
 
     async def _seen(self, what: str, times: int, node: str | None) -> list[str]:
-        lines = self._place / what
+        lines = self._folder / what
         async with asyncio.timeout(PATIENCE_S):
             while True:
                 nodes = lines.read_text("utf-8").splitlines() if lines.exists() else []

@@ -145,9 +145,9 @@ class Journals(Law):
     def _was_sent(self, machine: Machine, key: bytes, sender: str, words: bytes) -> None:
         partition = partition_of(sender)
         enough = self.majority(partition)
-        copies = self.durable_on(partition, (of(partition, JOURNAL, sender),), enough, words)
-        if copies < enough:
-            raise LawBroken("sent after committed", self.world, machine.name, key, f"the step of {sender} is on {copies} disks")
+        disks = self.durable_on(partition, (of(partition, JOURNAL, sender),), enough, words)
+        if disks < enough:
+            raise LawBroken("sent after committed", self.world, machine.name, key, f"the step of {sender} is on {disks} disks")
 
     def _status(self, machine: Machine, key: bytes, value: bytes) -> None:
         row = STATUS_ROW.unpack(value)
@@ -217,10 +217,10 @@ class Journals(Law):
             if len({*applied.values()}) > 1:
                 return f"partition {partition} is applied up to {applied}"
         for partition, held in enumerate(sets):
-            copies = [world.machines[name].disk.rows(partition.to_bytes(2, "big")) for name in held]
-            if any(copy != copies[0] for copy in copies):
+            replicas = [world.machines[name].disk.rows(partition.to_bytes(2, "big")) for name in held]
+            if any(replica != replicas[0] for replica in replicas):
                 raise LawBroken("equal replicas", world, f"partition {partition}", *held)
-            if wrong := misindexed(copies[0].items()):
+            if wrong := misindexed(replicas[0].items()):
                 raise LawBroken("rows by time", world, *sorted(wrong))
         return None
 

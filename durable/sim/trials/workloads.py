@@ -163,13 +163,13 @@ async def parent(ctx: Context, n: int) -> int:
 
 @workflow("sim-postman")
 async def postman(ctx: Context, n: int) -> int:
-    letters = [f"{ctx.workflow_id}/{number}" for number in range(3)]
+    sent = [f"{ctx.workflow_id}/{number}" for number in range(3)]
     child = ctx.start(ledger, n, workflow_id=placed(f"{ctx.workflow_id}-ledger", FEW))
-    for word in [*letters, END]:
+    for word in [*sent, END]:
         await child.send("words", word)
         n = await ctx.call(add, n)
     words = await child
-    return n if words == letters else -1
+    return n if words == sent else -1
 
 
 KINDS: dict[str, tuple[Workflow[Any, Any], int]] = {

@@ -51,7 +51,7 @@ async def tour(client: Any) -> None:
 
 
 def test_through_a_cluster() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         configs = [ClusterConfig.lan(f"node-{n}", bind_address="127.0.0.1:0", rpc_timeout=120) for n in range(3)]
         nodes = [ClusterNode(config, NodeStorage.make(InMemoryStore.open())) for config in configs]
         try:
@@ -61,11 +61,11 @@ def test_through_a_cluster() -> None:
         finally:
             await asyncio.gather(*(node.close() for node in nodes))
 
-    asyncio.run(asyncio.wait_for(story(), 180))
+    asyncio.run(asyncio.wait_for(scenario(), 180))
 
 
 def test_a_node_of_a_cluster_keeps_little_too() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         config, storage = ClusterConfig.lan("alone", bind_address="127.0.0.1:0"), NodeStorage.make(InMemoryStore.open())
         node = ClusterNode(config, storage, node_config=NodeConfig(keep=0.001))
         try:
@@ -78,7 +78,7 @@ def test_a_node_of_a_cluster_keeps_little_too() -> None:
         finally:
             await node.close()
 
-    asyncio.run(asyncio.wait_for(story(), 180))
+    asyncio.run(asyncio.wait_for(scenario(), 180))
 
 
 @asynchronous
@@ -90,7 +90,7 @@ async def test_as_a_guest(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_as_a_client_of_a_database() -> None:
-    async def story(url: str) -> None:
+    async def scenario(url: str) -> None:
         async with durable.connect(url) as client:
             violins = await client.submit(stock, 5, "violins")  # no worker has taken it yet
             assert (await pages(client, 5, status="open"), await totals(client)) == (["violins"], (1, 1, 0))
@@ -98,7 +98,7 @@ def test_as_a_client_of_a_database() -> None:
             async with durable.open(url):
                 await tour(client)
 
-    asyncio.run(asyncio.wait_for(story(Schema().url), 180))
+    asyncio.run(asyncio.wait_for(scenario(Schema().url), 180))
 
 
 def test_without_await(tmp_path: Path) -> None:

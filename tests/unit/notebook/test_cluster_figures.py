@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from durable.address import NodeAddress
-from durable.cluster.local.observations import Sighting
+from durable.cluster.local.observations import Observation
 from durable.cluster.membership.member import Member, MemberStatus, NodeId
 from durable.cluster.routing.partitions import PartitionRing, first_hash
 from durable.cluster.routing.ring import HashRing, hash_of
@@ -276,9 +276,9 @@ def test_the_words_of_a_timeline_hold_an_order_and_no_times() -> None:
 
 
 def test_the_words_of_a_timeline_tell_the_lives_of_a_member_apart() -> None:
-    def noted(at: float, observer: str, boot: int, status: MemberStatus) -> Sighting:
+    def noted(at: float, observer: str, boot: int, status: MemberStatus) -> Observation:
         member = Member(NodeId("node-3"), NodeAddress("node-3"), status, 0, boot, at)
-        return Sighting(at, NodeId(observer), member, None)
+        return Observation(at, NodeId(observer), member, None)
 
     history = [
         noted(at + late, observer, boot, status)

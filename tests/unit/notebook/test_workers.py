@@ -17,7 +17,7 @@ import durable
 from durable import Context, RetryPolicy, current_call, notebook
 from durable.cluster.admin import NodeView
 from durable.notebook.playground import cluster_gates
-from durable.notebook.playground import worker as workers
+from durable.notebook.playground import worker as worker_module
 from durable.notebook.playground.breakpoints import Breakpoint, SteppedNode
 from durable.storage.memory import InMemoryStore
 
@@ -407,7 +407,7 @@ def test_in_a_browser_the_kill_is_simulated_and_the_folder_is_in_memory(monkeypa
         "durable.opening",
     ):
         monkeypatch.setattr(f"{module}.IN_BROWSER", True)
-    monkeypatch.setattr(workers, "_frozen", [])
+    monkeypatch.setattr(worker_module, "_frozen", [])
 
     async def main():
         store = notebook.temporary_folder()

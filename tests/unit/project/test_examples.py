@@ -15,7 +15,7 @@ PROGRAM = "durable.__main__"
 """To import it is to run it."""
 
 OPTIONAL = ("durable.notebook", "durable.postgres", "durable.storage.leveldb", "durable.storage.rocksdb")
-"""Rooms and modules that may need a package which is not there."""
+"""Packages and modules that may need a dependency which is not installed."""
 
 MODULES = ["durable", *(name for _, name, _ in pkgutil.walk_packages(durable.__path__, "durable.") if name != PROGRAM)]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 
 import pytest
-from support.replica_cluster import Cluster, cluster_with_data, copies, entries_of_all, join, moved, settle, write
+from support.replica_cluster import Cluster, cluster_with_data, entries_of_all, holders, join, moved, settle, write
 
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication.messages import AskChange, PlanReady
@@ -149,7 +149,7 @@ def test_a_newcomer_that_is_started_again_with_an_empty_disk_is_let_in_with_that
     wipe(cluster, "d", b"another disk")
     cluster.run(20)
     assert voters(cluster, "a") == set(old), "a disk that is no more is not let in"
-    assert all(copies(cluster, partition) == set(old) for partition in range(16))
+    assert all(holders(cluster, partition) == set(old) for partition in range(16))
     cluster.cuts.clear()
     settle(cluster, 2)
     assert cluster.core("a").voter_set.voters[NodeId("d")] == b"another disk"  # type: ignore[union-attr]

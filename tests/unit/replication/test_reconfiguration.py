@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from support.replica_cluster import Cluster, cluster_with_data, copies, entries_of_all, join, settle, write
+from support.replica_cluster import Cluster, cluster_with_data, entries_of_all, holders, join, settle, write
 
 from durable.address import NodeAddress
 from durable.cluster.founding import Founding
@@ -41,7 +41,7 @@ def test_who_is_no_member_any_more_deletes_its_replica_when_a_majority_of_the_ne
     settle(cluster, 2)
     cluster.run(10)
     for partition in range(4):
-        assert copies(cluster, partition) == set(cluster.core("a").replica_set(partition))
+        assert holders(cluster, partition) == set(cluster.core("a").replica_set(partition))
 
 
 def test_one_node_grows_to_two_and_three_and_what_it_had_before_it_was_a_cluster_goes_along() -> None:
@@ -66,7 +66,7 @@ def test_a_leaving_node_serves_until_others_hold_what_it_had() -> None:
     core.ask_out(cluster.now)
     settle(cluster, 2)
     cluster.run(10)
-    assert "a" not in core.voter_set.voters and all("a" not in copies(cluster, partition) for partition in range(4))  # type: ignore[union-attr]
+    assert "a" not in core.voter_set.voters and all("a" not in holders(cluster, partition) for partition in range(4))  # type: ignore[union-attr]
     assert entries_of_all(cluster) == {(b"1",)}
 
 
@@ -88,7 +88,7 @@ def test_a_dead_voter_is_replaced_after_five_minutes_if_enough_remain() -> None:
     settle(cluster, 2)
     cluster.run(10)
     for partition in range(4):
-        assert copies(cluster, partition) - {"b"} == {"a", "c", "d"}
+        assert holders(cluster, partition) - {"b"} == {"a", "c", "d"}
     assert entries_of_all(cluster) == {(b"1",)}
 
 
@@ -112,7 +112,7 @@ def test_a_voter_that_was_removed_while_it_was_dead_comes_back_as_a_newcomer() -
     cluster.run(10)
     assert entries_of_all(cluster) == {(b"1", b"2")}
     for partition in range(4):
-        assert copies(cluster, partition) == set(cluster.core("b").replica_set(partition))
+        assert holders(cluster, partition) == set(cluster.core("b").replica_set(partition))
 
 
 def test_a_wiped_disk_under_an_old_name_has_no_vote_until_the_voter_set_knows_it() -> None:

@@ -452,7 +452,7 @@ NO_CARDS = [b"{}", b"null", b"\xff", b"[" * 9_999, b'{"port":1,"key":"?","pid":1
 
 
 @given(st.binary(max_size=200) | st.sampled_from(NO_CARDS))
-def test_a_file_that_is_no_card_is_none(text: bytes) -> None:
+def test_a_file_that_is_no_host_file_is_none(text: bytes) -> None:
     with TemporaryDirectory() as folder:
         (Path(folder) / HOST).write_bytes(text)
         assert read_host_file(Path(folder)) is None

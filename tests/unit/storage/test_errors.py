@@ -431,10 +431,10 @@ def test_what_leveldb_was_given_is_with_the_system_when_write_returns(tmp_path: 
     store.close()
 
 
-# The room's door
+# Importing the package
 
 
-def test_importing_the_room_imports_no_engine() -> None:
+def test_importing_the_package_imports_no_engine() -> None:
     program = """
         import sys, durable.storage
         durable.storage.open_store("memory:").close()
