@@ -70,7 +70,7 @@ class Report(msgspec.Struct, frozen=True):
     """Whether peers reach it over TCP only."""
     replicas: int = 0
     roster: int = 0
-    """The version of the newest voter set that it knows."""
+    """The version of the newest voter set that it knows. The name is part of the wire format."""
     owned: Sequence[Progress] = ()
     adrift: Sequence[int] = ()
     """The partitions whose replicas on this node are not kept up to date."""

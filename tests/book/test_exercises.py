@@ -761,7 +761,7 @@ RIGHT["copies_needed"] = [f"{NEEDED}self.quorum()", f"{NEEDED}round(len(self.mem
 WRONG["copies_needed"] = {
     "1 of 3 disks is enough. So the customer of order-1 pays twice again": f"{NEEDED}len(self.members) // 2",
     "node-2 is dead, and order-1 is stuck: an entry must be on 3 of 3 disks": f"{NEEDED}len(self.members)",
-    "all 5 nodes keep the roster, and 2 of 5 are not a majority": f"{NEEDED}2",
+    "all 5 nodes keep the voter set, and 2 of 5 are not a majority": f"{NEEDED}2",
     "returns `2.0`, and not a number of disks": f"{NEEDED}(len(self.members) + 1) / 2",
     "returns `None`, and not a number of disks": "def copies_needed(self):\n    len(self.members) // 2 + 1",
     "Line 2, `return len(members) // 2 + 1`: NameError": f"{NEEDED}len(members) // 2 + 1",

@@ -81,15 +81,15 @@ class Chaos:
     def live(self, mortal: bool) -> bool:
         """One process: True when it came to the end, False when it was killed.
 
-        It is killed at a random instant after its birth, or (more often) after its first word, when it is at work.
+        It is killed at a random instant after its start, or (more often) after its first word, when it is at work.
         """
-        from_birth = self.draw.random() < 0.25
+        from_start = self.draw.random() < 0.25
         kill_after_s = self.draw.uniform(0.0, 0.5) if mortal else LIFE_S_MAX
         park_after = self.draw.choice([0.0, 0.0, 0.01, 1.0])
         command = [sys.executable, "-m", "chaos.node", self.url, str(self.effects), str(self.count), str(park_after)]
         environment = dict(os.environ, PYTHONPATH=str(TESTS), PYTHONHASHSEED=str(self.draw.randrange(2**32)))
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment, cwd=TESTS.parent)
-        deadline = time.monotonic() + (kill_after_s if from_birth or not mortal else LIFE_S_MAX)
+        deadline = time.monotonic() + (kill_after_s if from_start or not mortal else LIFE_S_MAX)
         assert process.stdout is not None
         told = b""
         killed = False
@@ -105,7 +105,7 @@ class Chaos:
                 chunk = os.read(process.stdout.fileno(), 65536)
                 if not chunk:
                     break
-                if not told and mortal and not from_birth:
+                if not told and mortal and not from_start:
                     deadline = time.monotonic() + kill_after_s
                 told += chunk
         rest, errors = process.communicate()

@@ -43,7 +43,7 @@ def main() -> int:
             print(f"seed {seed}: {played.broken}", flush=True)
         cpu_s += played.cpu_s
         faults += played.faults
-    print(f"{options.plot}: {options.seeds} seeds, {broken} broke a law, {cpu_s:.0f} s of CPU, {dict(faults)}")
+    print(f"{options.plot}: {options.seeds} seeds, {broken} broke an invariant, {cpu_s:.0f} s of CPU, {dict(faults)}")
     return 1 if broken else 0
 
 

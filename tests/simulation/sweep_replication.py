@@ -38,10 +38,10 @@ def main() -> int:
         except Violation as violation:
             broken.append((seed, str(violation)))
         counts.update(world.counts)
-        counts["rosters"] += max(world.invariants.voter_sets) - 1
+        counts["voter sets"] += max(world.invariants.voter_sets) - 1
         counts["moves"] += len(world.invariants.closings)
     took_s = time.process_time() - began
-    found = f"{options.seeds} seeds, {len(broken)} broke a law"
+    found = f"{options.seeds} seeds, {len(broken)} broke an invariant"
     print(f"{options.kind} {options.mutation}: {found}, {dict(counts)}, {took_s:.0f} s of CPU")
     for seed, why in broken[:5]:
         print(f"  seed {seed}: {why}")

@@ -80,7 +80,7 @@ def test_each_rule_is_needed(mutation: str) -> None:
             run(kind, seed, mutation)
         except Violation:
             return
-    pytest.fail(f"{mutation} broke no law in {seeds} seeds")
+    pytest.fail(f"{mutation} broke no invariant in {seeds} seeds")
 
 
 def test_a_seed_replays_to_the_byte() -> None:

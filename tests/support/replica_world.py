@@ -61,7 +61,7 @@ class Invariants:
         self._logs_are_prefixes(node, replica)
         self.commits_agree(node, replica)
         if core.voter_set is not None and self.voter_sets.setdefault(core.voter_set.version, core.voter_set) != core.voter_set:
-            raise Violation(f"two rosters of version {core.voter_set.version}")
+            raise Violation(f"two voter sets of version {core.voter_set.version}")
 
     def _logs_are_prefixes(self, node: NodeId, replica: Replica) -> None:
         log, epoch = replica.log, replica.log_epoch

@@ -179,12 +179,12 @@ def core_on(store: Store, name: NodeId, disk: bytes) -> Replication:
     return Replication(name, disk, tuning=TUNING, random=Random(1), rows=store.scan(PREFIX))
 
 
-def older_store(disk: bytes, voters: Members, *copies: ReplicaState) -> InMemoryStore:
+def older_store(disk: bytes, voters: Members, *replicas: ReplicaState) -> InMemoryStore:
     """What a version that kept no name has left."""
     store = InMemoryStore.open()
     voter_set = VoterSet(3, b"cluster", voters, (), TUNING.settings)
     store.write([(STORE_ID, disk), (VOTER_SET_KEY, encode_row(voter_set))])
-    store.write([(state_key(number), encode_row(copy)) for number, copy in enumerate(copies)])
+    store.write([(state_key(number), encode_row(replica)) for number, replica in enumerate(replicas)])
     return store
 
 
@@ -202,10 +202,10 @@ def whose(store: Store, disk: bytes) -> str | None:
 
 
 def test_an_older_store_is_whose_disk_the_voter_set_or_a_replica_knows() -> None:
-    copy = ReplicaState(2, {A: b"1", B: b"2"}, ready=True)
+    replica = ReplicaState(2, {A: b"1", B: b"2"}, ready=True)
     assert whose(older_store(b"1", {A: b"1", B: b"2"}), b"1") == "a"
-    assert whose(older_store(b"1", {B: b"2", C: b"3"}, copy), b"1") == "a", "it was replaced while it was dead"
+    assert whose(older_store(b"1", {B: b"2", C: b"3"}, replica), b"1") == "a", "it was replaced while it was dead"
     assert whose(older_store(b"1", {A: b"1", B: b"2"}), b"marked") == "a", "the voter set knows it by the id before the mark"
     assert whose(older_store(b"1", {A: b"marked", B: b"2"}), b"marked") == "a", "it was let back under the new one"
-    assert whose(older_store(b"3", {A: b"1", B: b"2"}, copy), b"3") is None, "a learner's"
-    assert whose(older_store(b"1", {B: b"2", C: b"1"}, copy), b"1") == "c", "it was renamed before, and the others know it so"
+    assert whose(older_store(b"3", {A: b"1", B: b"2"}, replica), b"3") is None, "a learner's"
+    assert whose(older_store(b"1", {B: b"2", C: b"1"}, replica), b"1") == "c", "it was renamed before, and the others know it so"
