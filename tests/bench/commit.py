@@ -1,13 +1,13 @@
 """What the time of a commit on three nodes consists of: ``python -m bench.commit RESULT.json`` adds it to a result file.
 
 One workflow, alone, on the three nodes of W8; each of its steps is a commit. The nodes note when it passes where
-(`bench.cluster_traced`). Of the two copies the one counts that the owner hears of first.
+(`bench.cluster_traced`). Of the two replicas the one counts that the owner hears of first.
 
 ==========  ============================================================================================================
 part        from, to
 ==========  ============================================================================================================
 turn        the owner's log is given the batch; the frame is handed to the links
-there       ... ; the copy has it in hand
+there       ... ; the replica has it in hand
 write       ... ; its fsync begins
 copy_fsync  ... ; that has ended
 back        ... ; the owner has the acknowledgement in hand: not before its own fsync has ended, which is on its loop too
@@ -16,7 +16,7 @@ next_step   ... ; the next batch
 ==========  ============================================================================================================
 
 Their sum is about the time of a step: each is a median for itself, in ms. Beside them lie ``own_fsync``, and ``waits_for_own``: how
-much later it ended than the copy's.
+much later it ended than the replica's.
 """
 
 from __future__ import annotations
@@ -69,14 +69,14 @@ def last(times: Sequence[float], after: float, before: float) -> float | None:
     return times[place] if place >= 0 and times[place] >= after else None
 
 
-def parts_of(owner: Lines, copies: Sequence[Lines], begin: float, following: float) -> dict[str, float] | None:
+def parts_of(owner: Lines, followers: Sequence[Lines], begin: float, following: float) -> dict[str, float] | None:
     """The parts of the commit that begins there, in seconds. None if it cannot be told: something else went on beside it."""
     committed = first(owner["committed"], begin, following)
     sent = first(owner["sent"], begin, following)
     if committed is None or sent is None:
         return None
     heard = last(owner["heard"], sent, committed)
-    ways = [way for copy in copies if (way := _way(copy, sent, committed)) is not None]
+    ways = [way for follower in followers if (way := _way(follower, sent, committed)) is not None]
     if heard is None or not ways:
         return None
     there, sync, synced = min(ways, key=lambda way: way[2])
@@ -88,19 +88,19 @@ def parts_of(owner: Lines, copies: Sequence[Lines], begin: float, following: flo
     return {**parts, "own_fsync": own_end - own, "waits_for_own": max(0.0, own_end - synced)}
 
 
-def _way(copy: Lines, sent: float, until: float) -> tuple[float, float, float] | None:
-    there = first(copy["heard"], sent, until)
-    sync = None if there is None else first(copy["sync"], there, until)
-    synced = None if sync is None else first(copy["synced"], sync, until)
+def _way(follower: Lines, sent: float, until: float) -> tuple[float, float, float] | None:
+    there = first(follower["heard"], sent, until)
+    sync = None if there is None else first(follower["sync"], there, until)
+    synced = None if sync is None else first(follower["synced"], sync, until)
     return None if there is None or sync is None or synced is None else (there, sync, synced)
 
 
 def medians_ms(nodes: Sequence[Lines]) -> dict[str, float]:
     """Medians of all commits that can be told; the owner is the node with most appends."""
     owner = max(nodes, key=lambda lines: len(lines.get("append", ())))
-    copies = [lines for lines in nodes if lines is not owner]
+    followers = [lines for lines in nodes if lines is not owner]
     appends = owner["append"]
-    found = [parts_of(owner, copies, begin, after) for begin, after in pairwise(appends)]
+    found = [parts_of(owner, followers, begin, after) for begin, after in pairwise(appends)]
     told = [parts for parts in found if parts is not None]
     if not told:
         raise ValueError("no commit can be told from what was noted")

@@ -1,4 +1,4 @@
-"""The library as a cluster: three nodes, three copies, a majority for each commit, all on this machine; one client beside them."""
+"""The library as a cluster: three nodes, three replicas, a majority for each commit, and one client, all on this machine."""
 
 from __future__ import annotations
 

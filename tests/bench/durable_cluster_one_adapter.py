@@ -1,4 +1,4 @@
-"""The library as a cluster of one node: what the machinery of a cluster costs beside `durable.open`, without any copy."""
+"""The library as a cluster of one node: what the machinery of a cluster costs beside `durable.open`, without any replica."""
 
 from __future__ import annotations
 

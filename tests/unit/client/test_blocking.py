@@ -412,7 +412,7 @@ FORKED_DURING_AN_IMPORT = """
     import os, socket, sys, threading, time
     from pathlib import Path
     import durable
-    from durable.storage.host_file import read_card
+    from durable.storage.host_file import read_host_file
 
     class Slow:
         def find_spec(self, name: str, path: object, target: object = None) -> None:
@@ -423,7 +423,7 @@ FORKED_DURING_AN_IMPORT = """
     importing = threading.Event()
     orders = durable.open(sys.argv[1]).start()
     sys.meta_path.insert(0, Slow())
-    asking = socket.create_connection(("127.0.0.1", read_card(Path(sys.argv[1])).port))  # the host imports what answers
+    asking = socket.create_connection(("127.0.0.1", read_host_file(Path(sys.argv[1])).port))  # the host imports what answers
     importing.wait()
     forked = os.fork()
     if forked == 0:

@@ -226,7 +226,7 @@ def test_the_profile_is_put_into_words_by_its_numbers() -> None:
     document = result(runs("W7", rows_per_s=1.0), profile=[["durable/runtime", 0.3]], profile_cluster=list(shares.items()))
     text = page.page(document, {})
     assert "No part takes more than 30% on one node" in text
-    assert "44% of the time is the copies' own work" in text
+    assert "44% of the time is the replicas' own work" in text
     assert "copies' own work" not in page.page(result(runs("W7", rows_per_s=1.0), profile=[["asyncio", 0.3]]), {})
 
 
