@@ -100,6 +100,7 @@ def _show(options: argparse.Namespace) -> int:
     rows: list[tuple[str, str | Status]] = [
         ("workflow", f"{one.workflow} (version {one.version})"),
         ("status", one.status),
+        *(("waits for", f"limit {name}") for name in one.waits_for_limits),
         ("input", one.input_json),
         ("result", one.output_json or "-"),
         ("error", error),

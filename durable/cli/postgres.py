@@ -66,7 +66,7 @@ def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> N
     moving = commands.add_parser("move", help="move a folder's executions to PostgreSQL", description=text)
     moving.add_argument("folder", metavar="FOLDER", help="the folder of the store")
     moving.add_argument("url", metavar="URL", help=what)
-    moving.add_argument("--ignore-limits", action="store_true", help="the folder has used limits, but the code no longer has any")
+    moving.add_argument("--ignore-limits", action="store_true", help="has no effect: limits move with the folder")
     moving.set_defaults(command=_move)
 
 
@@ -98,7 +98,7 @@ def _move(options: argparse.Namespace) -> int:
         from durable.postgres.move import move
 
         folder, database = named_folder(options.folder), Database(options.url)
-    inventory = move(folder, database, ignore_limits=options.ignore_limits, progress=_show_progress)
+    inventory = move(folder, database, progress=_show_progress)
     moved = f"{counted(inventory.executions, 'execution')} ({inventory.unfinished} unfinished)"
     put_lines([f"{folder} was moved to {database}, with {moved}. Start your workers there."])
     return 0

@@ -38,11 +38,14 @@ from durable.postgres import columns, schema
 from durable.postgres.database import BOUNDED, Database
 from durable.postgres.log import APPEND, GROUP_BYTES, PostgresLog
 from durable.postgres.worker_session import REGISTER
+from durable.runtime.limit_enforcement import as_tickets
+from durable.runtime.limit_tickets import key_of
+from durable.runtime.worker import UNRECORDED_MS
 from durable.storage import open_store
 from durable.storage.folder import MOVED, engine_of, typed_error
 from durable.storage.format import FORMAT_KEY, MOVED_FORMAT, MOVED_TO_KEY, is_sealed, moved_to
 from durable.storage.node import PURGE_ROW, NodeStorage
-from durable.world import SystemEntropy
+from durable.world import SystemClock, SystemEntropy
 
 BATCH_ROWS = 5_000
 BATCH_S = 300.0
@@ -83,7 +86,7 @@ class Inventory(msgspec.Struct, frozen=True):
     unfinished: int
 
 
-def move(folder: Path, database: Database, *, ignore_limits: bool, progress: Callable[[int, int], None]) -> Inventory:
+def move(folder: Path, database: Database, *, progress: Callable[[int, int], None]) -> Inventory:
     """Move a folder, or finish moving it. ``progress`` gets the number of rows that have been copied, and of all rows.
 
     Raises `StoreError` if the folder or the schema is unfit, and `Unreachable`.
@@ -93,15 +96,13 @@ def move(folder: Path, database: Database, *, ignore_limits: bool, progress: Cal
         raise StoreError(f"{folder} holds no store. Nothing was changed. Check the path.")
     with closing(open_store(f"{engine.lower()}:{folder}")) as store:
         inventory = _survey(folder, store)
-        if moved_to(store) is None and inventory.unfinished and not ignore_limits:
-            _refuse_limits(folder, store, inventory)
         target = _Target(database)
         note = target.begin(folder, store, inventory.digest)
         if not note.is_finished:
             for batch in _batches(store, note.last_key):
                 note = target.add(note, _converted(batch), replace(note, copied=note.copied + len(batch), last_key=max(batch)))
                 progress(note.copied, inventory.rows)
-            target.add(note, _clocks(NodeStorage(store)), note)
+            target.add(note, _of_the_node(NodeStorage(store)), note)
             _mark(folder, store, database)
             target.finish(note)
     return inventory
@@ -139,16 +140,6 @@ def _survey(folder: Path, store: Store) -> Inventory:
     return Inventory(digest.hexdigest(), rows, executions, sum(not row.status.finished for _, row in storage.statuses()))
 
 
-def _refuse_limits(folder: Path, store: Store, inventory: Inventory) -> None:
-    """A journal does not say which functions have a limit, or which will be called next. The folder knows only the limits."""
-    if names := [repr(key.removeprefix(keys.LIMIT).decode()) for key, _ in store.scan(keys.LIMIT)]:
-        raise StoreError(
-            f"the program of {folder} has used limits ({', '.join(names)}), which work only in a folder. On PostgreSQL, any of its "
-            f"unfinished executions ({inventory.unfinished:,}) would stop at a function that has one. Nothing was changed. Remove "
-            "the limits from the code, then add --ignore-limits."
-        )
-
-
 def _batches(store: Store, after: bytes) -> Iterator[dict[bytes, bytes]]:
     batch, size = {}, 0
     for key, value in _rows(store, after):
@@ -172,11 +163,16 @@ def _converted(batch: dict[bytes, bytes]) -> dict[bytes, bytes]:
     return rows
 
 
-def _clocks(storage: NodeStorage) -> dict[bytes, bytes]:
-    """Return a clock for each partition. In the folder they shared one, and none may go back."""
-    partitions = range(keys.PARTITIONS)
+def _of_the_node(storage: NodeStorage) -> dict[bytes, bytes]:
+    """Return rows for what the partitions shared in the folder: one clock, which must not go back, and the state of its limits."""
+    partitions, now_ms = range(keys.PARTITIONS), SystemClock().now_ms()
     last_ms = max(storage.old_clock_ms(), *map(storage.clock_ms, partitions))
-    return {keys.table(each, keys.CLOCK): keys.number(last_ms, 8) for each in partitions}
+    rows = {keys.table(each, keys.CLOCK): keys.number(last_ms, 8) for each in partitions}
+    for key, row in storage.scan(keys.LIMIT):
+        for ticket in as_tickets(key.removeprefix(keys.LIMIT).decode(), row, min(now_ms, last_ms + UNRECORDED_MS), now_ms):
+            envelope = ticket.envelope(to_holder=True)
+            rows[key_of(envelope)] = pack(envelope)
+    return rows
 
 
 def _mark(folder: Path, store: Store, database: Database) -> None:

@@ -50,6 +50,7 @@ from durable.runtime import inspection, purging, streams, time_index, watchers
 from durable.runtime.engine import Engine
 from durable.runtime.local_desk import LocalDesk
 from durable.runtime.time_slices import Slices
+from durable.storage.node import awaited_limits
 from durable.workflows.registry import REGISTRY
 from durable.world import SystemClock, check_loop
 
@@ -86,6 +87,9 @@ _COUNT = f"""
     select status, count(*) from durable.executions where {_AMONG} group by 1
     union all select 'PENDING', count(*) from {_UNBORN} where {_AMONG}"""
 _REPLY = "select value from durable.rows where workflow_id = %s and digest = sha256(%s)"
+_TICKETS = """
+    select workflow_id, array_agg(value) from durable.rows
+    where workflow_id = any(%s::text[]) and get_byte(key, 2) = ascii('o') and position(%s in key) > 0 group by 1"""
 _OWNERS = """
     select partition, name, epoch from durable.partitions join durable.workers using (session)
     where partition = any(%s::smallint[])"""
@@ -135,6 +139,7 @@ class PostgresDesk:
         self._heads = Gathering(background, partial(self._load, whole=False))
         self._journals = Gathering(background, partial(self._load, whole=True))
         self._owners = Gathering(background, self._load_owners)
+        self._tickets = Gathering(background, self._load_tickets)
         self._endings = Watch(background, self._ended)
 
     def ask(self, request: Request[A]) -> Awaitable[A]:
@@ -288,7 +293,8 @@ class PostgresDesk:
     async def _with_owner(self, found: WorkflowMetadata) -> WorkflowMetadata:
         partition = keys.partition_of(found.workflow_id)
         owner, epoch = (await self._owners.add(partition)).get(partition, (found.owner, 0))
-        return replace(found, owner=owner, epoch=epoch)
+        tickets = () if found.status.finished else (await self._tickets.add(found.workflow_id)).get(found.workflow_id, ())
+        return replace(found, owner=owner, epoch=epoch, waits_for_limits=awaited_limits(tickets))
 
     async def _own_writes(self, partitions: Iterable[int] = range(keys.PARTITIONS)) -> None:
         """Wait until this process's writes have committed, so that a query sees them. A client has none under way."""
@@ -299,6 +305,9 @@ class PostgresDesk:
 
     async def _load_owners(self, partitions: list[int]) -> dict[int, tuple[str, int]]:
         return {partition: (name, epoch) for partition, name, epoch in await self._connection.run(_OWNERS, [partitions])}
+
+    async def _load_tickets(self, ids: list[str]) -> dict[str, list[bytes]]:
+        return dict(await self._connection.run(_TICKETS, [ids, keys.TICKETS]))
 
     async def _ended(self, ids: list[str]) -> dict[str, None]:
         return {workflow_id: None for (workflow_id,) in await self._connection.run(_ENDED, [ids])}

@@ -11,12 +11,12 @@ from __future__ import annotations
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
-from durable.errors import ReplayError, WorkflowError
+from durable.errors import WorkflowError
 from durable.journal import failures, keys
 from durable.journal.entries import EntryType
 from durable.runtime.crash_loops import CrashLoopDetector, CrashWatch
 from durable.runtime.execution import Execution
-from durable.runtime.limit_enforcement import Limits, Ticket
+from durable.runtime.limit_enforcement import Limits, Route
 from durable.runtime.operations import Answer
 from durable.runtime.state import NodeState
 from durable.workflows.operation import Operation
@@ -28,24 +28,24 @@ if TYPE_CHECKING:
 class Permit:
     """The places that one attempt holds or waits for. Implements `durable.runtime.executors.runner.BodyWatcher`."""
 
-    __slots__ = ("_admission", "_has_begun", "crash_watch", "is_held", "ticket")
+    __slots__ = ("_admission", "_has_begun", "crash_watch", "is_held", "route")
 
     def __init__(self, admission: Admission) -> None:
         self._admission = admission
         self._has_begun = False
         self.is_held = False
         """Whether only `Admission` may wake the call. Its timer, if it has one, is not armed meanwhile."""
-        self.ticket: Ticket | None = None
+        self.route: Route | None = None
         self.crash_watch: CrashWatch | None = None
 
     def began(self) -> None:
-        if self.ticket is not None and not self._has_begun:
+        if self.route is not None and not self._has_begun:
             self._has_begun = True
-            self._admission.limits.began(self.ticket)
+            self._admission.limits.began(self.route)
 
     def hold_off(self, for_s: float) -> None:
-        if self.ticket is not None:
-            self._admission.limits.hold_off(self.ticket, for_s)
+        if self.route is not None:
+            self._admission.limits.hold_off(self.route, for_s)
 
     def ended(self) -> None:
         self.began()  # a short body may end before its beginning is reported
@@ -53,8 +53,8 @@ class Permit:
         self._admission.crashes.ended(self)
 
     def give_back(self) -> None:
-        if self.ticket is not None:
-            self._admission.limits.leave(self.ticket)
+        if self.route is not None:
+            self._admission.limits.leave(self.route, has_begun=self._has_begun)
         self.end_crash_watch()
 
     def end_crash_watch(self) -> None:
@@ -76,7 +76,12 @@ class Admission:
 
     @cached_property
     def limits(self) -> Limits:
-        return Limits(self._engine, self._calls.alone_since_ms or 0)
+        return Limits(self._engine, self._calls.alone_since_ms)
+
+    def awaited(self, workflow_id: str) -> tuple[str, ...]:
+        """Return the names of the limits for which the calls of an execution wait."""
+        routes = [permit.route for permit in self._permits.get(workflow_id, {}).values()]
+        return tuple(sorted({str(route.limits[route.passed].name) for route in routes if route and not route.is_admitted}))
 
     def concerns(self, execution: Execution) -> bool:
         """Whether even its calls without a limit need admission. A waiting call loses its limit if its function is redefined."""
@@ -131,17 +136,10 @@ class Admission:
         return permit
 
     def _is_within_limits(self, execution: Execution, operation: Operation[Any], permit: Permit) -> bool:
-        if permit.ticket is None and operation.payload.limits:
-            if self._calls.alone_since_ms is None:
-                operation.machine.divergence = ReplayError(
-                    f"{operation.name} has a limit, and limits need a store in a folder: in a cluster or on PostgreSQL, each "
-                    "process would allow the full rate. Nothing is lost: remove the limit, and the execution continues."
-                )
-                self._engine.scheduler.wake(execution)
-                return False
+        if permit.route is None and operation.payload.limits:
             resume = partial(self._engine.loop.call_soon, self._resume, execution.workflow_id, operation.sequence_number)
-            permit.ticket = self.limits.ask(operation, execution.now_ms(), resume)
-        return permit.ticket is None or permit.ticket.is_admitted
+            permit.route = self.limits.ask(operation, execution.now_ms(), resume)
+        return permit.route is None or permit.route.is_admitted
 
     def _is_bystander(self, execution: Execution, number: int, permit: Permit) -> bool:
         if not self.crashes.suspects or permit.crash_watch in self.crashes.suspects:

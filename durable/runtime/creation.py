@@ -63,8 +63,8 @@ def create(engine: NodeState, start: Start, workflow_id: str, *, is_unused: bool
     ``is_unused`` saves a read, if the caller has just seen that the id has no tombstone.
     """
     execution = _in_memory(engine, start, workflow_id, start.timestamp)
-    if engine.scheduler.has_slots and start.workflow in REGISTRY.workflows:  # its code runs at once
-        execution.unfold()  # one that has to queue stays `execution.Folded`, which takes less memory
+    if engine.scheduler.has_slots and start.workflow in REGISTRY.workflows and start.workflow not in REGISTRY.limited:
+        execution.unfold()  # its code runs at once; one that has to queue stays `execution.Folded`, which takes less memory
         execution.move(Trigger.STEP)
     batch = engine.batches.of(execution.partition)
     if not is_unused:

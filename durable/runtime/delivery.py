@@ -12,6 +12,7 @@ START   the child's recorded parent          none; if the id is taken, its CHILD
 RESULT  the parent's completed CHILD         none
 CANCEL  nothing: a second one has no effect  none; an execution that is not the sender's child is left alone
 RETRY   the parent's count of retries        none; if the child cannot be retried, its CHILD fails with the reason
+TICKET  see `durable.runtime.limit_tickets`  none; a grant that nobody waits for is refused
 ======  ===================================  ======================================================================
 
 These records outlive a purge (`purging.bury`), so a duplicate still gets the original answer.
@@ -29,7 +30,7 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from durable.errors import (
     DurableError,
@@ -51,6 +52,9 @@ from durable.runtime.remote_delivery import Carrier, Courier
 from durable.runtime.state import NodeState, Ownership
 from durable.runtime.time_slices import Slices
 from durable.world import outcome_of
+
+if TYPE_CHECKING:
+    from durable.runtime.limit_holder import StoredLimits
 
 log = logging.getLogger("durable")
 FROM_OUTSIDE = 2**32 - 1
@@ -83,12 +87,29 @@ class PostOffice:
             EnvelopeKind.RESULT: self._result,
             EnvelopeKind.CANCEL: self._cancel,
             EnvelopeKind.RETRY: self._retry,
+            EnvelopeKind.TICKET: self._ticket,
         }
+        self._courier = courier
+        self._limits: StoredLimits | None = None
         self._carrier = Carrier(engine, courier, self.receive, self._answered)
         self._receiving: dict[tuple[EnvelopeKind, Address, str], asyncio.Future[Failure | None]] = {}
         self._left: dict[int, None] = {}
         self._slice: Slices | None = None
         self._later: deque[tuple[bytes, Envelope]] = deque()
+
+    @property
+    def limits(self) -> StoredLimits:
+        """The limits that are kept in the store. They carry their own envelopes."""
+        if self._limits is None:
+            from durable.runtime.limit_holder import StoredLimits
+
+            self._limits = StoredLimits(self._engine, self._courier, self.receive)
+        return self._limits
+
+    def stopped(self, execution: Execution) -> None:
+        """An execution has finished or is paused, and may have places to give back."""
+        if self._limits is not None:
+            self._limits.stopped(execution.workflow_id, is_finished=execution.status.finished)
 
     # --- the sender's side
 
@@ -106,7 +127,9 @@ class PostOffice:
 
     def recover(self, key: bytes, envelope: Envelope) -> None:
         """Deliver an envelope that an earlier owner has left. A cancel from outside must arrive before the execution runs."""
-        if envelope.sender.sequence_number == FROM_OUTSIDE:
+        if envelope.kind is EnvelopeKind.TICKET:
+            self.limits.recover(envelope)
+        elif envelope.sender.sequence_number == FROM_OUTSIDE:
             self._deliver(key, envelope)
         else:
             self._engine.loop.call_soon(self.deliver, key, envelope)
@@ -171,6 +194,8 @@ class PostOffice:
     def drop(self, partition: int) -> None:
         """The partition has left: stop carrying its outbox, and deliver again what others had sent to it."""
         self._carrier.drop(partition)
+        if self._limits is not None:
+            self._limits.drop(partition)
         if not self._left:
             self._engine.loop.call_soon(self._deliver_again)
         self._left[partition] = None
@@ -181,11 +206,13 @@ class PostOffice:
         left, self._left = self._left, {}
         for partition in list(engine.ownerships):
             for key, envelope in list(engine.storage.outbox(partition)):
-                if keys.partition_of(envelope.receiver) in left:
+                if keys.partition_of(envelope.receiver) in left and envelope.kind is not EnvelopeKind.TICKET:
                     self.deliver(key, envelope)
 
     def close(self) -> None:
         self._carrier.close()
+        if self._limits is not None:
+            self._limits.close()
 
     # --- the receiver's side
 
@@ -338,6 +365,13 @@ class PostOffice:
         if child is None or start is None or not (start.parent == sender or is_own):
             return _DONE  # it has finished, or it is not this sender's child
         self._engine.answer(child, Answer(CANCEL, recorded=partial(told, None), at_ms=child.time_of(envelope.at_ms)))
+        return None
+
+    def _ticket(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+        batches, partition = self._engine.batches, keys.partition_of(envelope.receiver)
+        if (refusal := self.limits.receive(envelope)) is not None or partition not in batches.opened():
+            return Unwritten(refusal)
+        batches.after(partition, told, None)
         return None
 
     def _retry(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:

@@ -25,6 +25,8 @@ def metadata(engine: Engine, workflow_id: str, row: StatusRow) -> WorkflowMetada
     if execution is not None and not status.finished and not execution.status.finished:
         status = execution.status
     epoch = engine.epoch(keys.partition_of(workflow_id))
+    if workflow_id in engine.awaiting_admission:  # a limit that is counted in memory has no rows
+        found = msgspec.structs.replace(found, waits_for_limits=engine.calls.admission.awaited(workflow_id))
     return msgspec.structs.replace(found, status=status, owner=engine.config.node_id, epoch=epoch)
 
 

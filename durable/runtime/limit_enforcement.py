@@ -1,6 +1,10 @@
-"""Leads each call of a limited function through the limiters of its limits, one after another.
+"""Leads each call of a limited function through its limits, one after another.
 
-Places are counted in memory, so a crash cannot leak one. Rates must also hold across a restart, so each limit has one row:
+Where several processes run functions, a limit is kept in the store: see `durable.runtime.limit_tickets`. So is a limit with an
+hourly rate, because an hour is too long to wait after a crash. The rest of this text is about the other limits of a folder, which
+cost no write per call.
+
+Their places are counted in memory, so a crash cannot leak one. Rates must also hold across a restart, so each limit has one row:
 
 =============== ================================================ ==============================================
 the row         means                                            the next process
@@ -18,18 +22,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 from itertools import count
 from math import inf, isnan
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
+from msgspec.structs import replace
 
 from durable.errors import WorkflowError
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, RowType, encode_value, pack
+from durable.runtime.limit_tickets import EVERY_KEY, SHORT_WINDOW_S, Phase, Ticket, digest
 from durable.runtime.limiter import Limiter
 from durable.runtime.state import NodeState
 from durable.workflows.limit import Limit
@@ -48,98 +55,149 @@ class Saved(msgspec.Struct, array_like=True):
     """For each key: when it reopens, and when its latest bodies began."""
 
 
-class Ticket(msgspec.Struct, eq=False):
+class Place(Protocol):
+    """The place of one attempt in one limit."""
+
+    def ask(self, on_grant: Callable[[], object]) -> None: ...
+    def prepare(self) -> bool:
+        """The attempt has passed the later limits too. Return whether that has caused a write, for which it must wait."""
+
+    def began(self) -> None: ...
+    def hold_off(self, for_s: float) -> None: ...
+    def leave(self, *, has_begun: bool) -> None: ...
+
+
+class _PlaceInMemory(msgspec.Struct, eq=False):
+    limits: Limits
+    limiter: Limiter[_PlaceInMemory]
+    key: bytes
+    rank: tuple[float, ...]
+    route: Route
+    on_grant: Callable[[], object] = object
+
+    def ask(self, on_grant: Callable[[], object]) -> None:
+        self.on_grant = on_grant
+        self.limiter.ask(self.key, self, self.rank)
+        self.limits.look(self.limiter, self.key)
+
+    def prepare(self) -> bool:
+        return False
+
+    def began(self) -> None:
+        self.limiter.began(self.key, self, self.limits.now())
+        self.limits.look(self.limiter, self.key)
+
+    def hold_off(self, for_s: float) -> None:
+        self.limiter.close(self.key, self.limits.now() + for_s)
+
+    def leave(self, *, has_begun: bool) -> None:
+        self.limiter.leave(self.key, self)
+        self.limits.look(self.limiter, self.key)
+
+
+class Route(msgspec.Struct, eq=False):
     """One attempt on its way through the limits of its function."""
 
-    route: list[tuple[Limiter[Ticket], bytes, tuple[float, ...]]]
-    """The limiters to pass, each with the call's key and rank there."""
+    limits: tuple[Limit, ...]
+    places: list[Place]
+    """One for each limit. It is empty once the attempt has left."""
     resume: Callable[[], object]
     """Called when it has passed them all."""
     asked_at: float
     """When it joined the first queue, on the event loop's clock."""
     call: tuple[str, int]
     """The workflow id and the sequence number."""
-    place: tuple[int, int]
+    order: tuple[int, int]
     """When the workflow made the call, and its order within that millisecond."""
     passed: int = 0
 
     @property
     def is_admitted(self) -> bool:
-        return self.passed == len(self.route)
+        return self.passed == len(self.limits)
 
 
 class Limits:
-    """The limits of a store that one process runs. No earlier process began a function after ``alone_since_ms``."""
+    """The limited calls of one node. If it runs its store alone, no earlier process began a function after ``alone_since_ms``."""
 
-    def __init__(self, engine: NodeState, alone_since_ms: int) -> None:
+    def __init__(self, engine: NodeState, alone_since_ms: int | None) -> None:
         self._engine = engine
-        self._now = engine.loop.time
-        self._alone_since_s = alone_since_ms / 1000
-        self._limiters: dict[str, Limiter[Ticket]] = {}
+        self.now = engine.loop.time
+        self._is_alone = alone_since_ms is not None
+        self._alone_since_s = (alone_since_ms or 0) / 1000
+        self._limiters: dict[str, Limiter[_PlaceInMemory]] = {}
         self._serials: dict[str, int] = {}
         """For each name, the `Limit.serial` of the definition that applies."""
-        self._alarms: dict[tuple[Limiter[Ticket], bytes], tuple[float, asyncio.TimerHandle]] = {}
+        self._alarms: dict[tuple[Limiter[_PlaceInMemory], bytes], tuple[float, asyncio.TimerHandle]] = {}
         """When each lane is looked at next."""
+        self._waiting: dict[Route, Limit] = {}
+        """The limit for which each attempt waits."""
         self._asked = count()
 
     def waiting(self) -> dict[str, int]:
         """Return how many calls wait at each limit. Any thread may ask."""
-        limiters = list(self._limiters.items())
-        return {name: sum(len(lane.waiting) for lane in list(each.lanes.values())) for name, each in limiters}
+        return Counter(str(limit.name) for limit in list(self._waiting.values()))
 
     def longest_wait_s(self) -> float:
-        """Return the age of the oldest waiting ticket, or 0 if there is none. Any thread may ask."""
-        now, lanes = self._now(), [lane for each in list(self._limiters.values()) for lane in list(each.lanes.values())]
-        return max((now - ticket.asked_at for lane in lanes for ticket in list(lane.waiting)), default=0.0)
+        """Return the age of the oldest waiting call, or 0 if there is none. Any thread may ask."""
+        return max((self.now() - route.asked_at for route in list(self._waiting)), default=0.0)
 
-    # --- one ticket
+    # --- one attempt
 
-    def ask(self, operation: Operation[Any], now_ms: int, resume: Callable[[], object]) -> Ticket:
+    def ask(self, operation: Operation[Any], now_ms: int, resume: Callable[[], object]) -> Route:
         """Queue a call. Raises `WorkflowError` if a ``key`` or a ``priority`` fails."""
         number, recorded = operation.sequence_number, operation.machine.cursor.recorded
         call = operation.machine.workflow_id, number
         if number < len(recorded):  # it keeps its place across a restart; if it was not waiting then, it was running
-            place = recorded[number].timestamp, self._saved_order.pop(call, -1)
+            order = recorded[number].timestamp, self._saved_order.pop(call, -1)
         else:
-            place = now_ms, _AFTER_THE_SAVED + next(self._asked)
-        ticket = Ticket([], resume, self._now(), call, place)
-        for limit in operation.payload.limits:
-            key, priority = _key_and_priority(limit, operation)
-            ticket.route.append((self._limiter(limit), key, (-priority, *place)))
-        self._advance(ticket)
-        return ticket
+            order = now_ms, _AFTER_THE_SAVED + next(self._asked)
+        route = Route(operation.payload.limits, [], resume, self.now(), call, order)
+        for limit in route.limits:
+            key, priority = _of_call(limit, operation)
+            if self._is_alone and limit.per_hour is None:
+                route.places.append(_PlaceInMemory(self, self._limiter(limit), key, (-priority, *order), route))
+            else:
+                route.places.append(claim := self._engine.post.limits.claim(call[0], limit, key, (-priority, *order), is_call=True))
+                claim.ticket.may_begin = limit is route.limits[-1]
+        self._advance(route, 0)
+        return route
 
-    def began(self, ticket: Ticket) -> None:
-        for limiter, key, _ in ticket.route:
-            limiter.began(key, ticket, self._now())
-            self._look(limiter, key)
+    def began(self, route: Route) -> None:
+        for place in route.places:
+            place.began()
 
-    def hold_off(self, ticket: Ticket, for_s: float) -> None:
+    def hold_off(self, route: Route, for_s: float) -> None:
         """Close every lane that this running call has passed."""
-        for limiter, key, _ in ticket.route:
-            limiter.close(key, self._now() + for_s)
+        for place in route.places:
+            place.hold_off(for_s)
 
-    def leave(self, ticket: Ticket) -> None:
-        for limiter, key, _ in reversed(ticket.route[: ticket.passed + 1]):
-            limiter.leave(key, ticket)
-            self._look(limiter, key)
+    def leave(self, route: Route, *, has_begun: bool) -> None:
+        self._waiting.pop(route, None)
+        places, route.places = route.places, []
+        for place in reversed(places[: route.passed + 1]):
+            place.leave(has_begun=has_begun)
 
-    def _advance(self, ticket: Ticket) -> None:
-        if ticket.is_admitted:
-            ticket.resume()
+    def _advance(self, route: Route, passed: int) -> None:
+        if passed < len(route.limits):
+            route.passed, self._waiting[route] = passed, route.limits[passed]
+            route.places[passed].ask(partial(self._advance, route, passed + 1))
+        elif passed > 1 and sum(place.prepare() for place in route.places[:-1]):
+            self._engine.batches.after(keys.partition_of(route.call[0]), self._admit, route)
         else:
-            limiter, key, rank = ticket.route[ticket.passed]
-            limiter.ask(key, ticket, rank)
-            self._look(limiter, key)
+            self._admit(route)
 
-    # --- one lane
+    def _admit(self, route: Route) -> None:
+        if self._waiting.pop(route, None) is not None:
+            route.passed = len(route.limits)
+            route.resume()
 
-    def _look(self, limiter: Limiter[Ticket], key: bytes, due_at: float = -inf) -> None:
+    # --- one lane in memory
+
+    def look(self, limiter: Limiter[_PlaceInMemory], key: bytes, due_at: float = -inf) -> None:
         if self._engine.closed or self._engine.failure is not None:
             return
-        for ticket in limiter.admit(key, max(self._now(), due_at)):  # a timer may fire one clock tick early
-            ticket.passed += 1
-            self._advance(ticket)
+        for place in limiter.admit(key, max(self.now(), due_at)):  # a timer may fire one clock tick early
+            place.on_grant()
         look_at = limiter.next_look(key)
         rings_at, alarm = self._alarms.get((limiter, key), (inf, None))
         if look_at < rings_at:
@@ -147,12 +205,12 @@ class Limits:
                 alarm.cancel()
             self._alarms[limiter, key] = look_at, self._engine.loop.call_at(look_at, self._ring, limiter, key)
 
-    def _ring(self, limiter: Limiter[Ticket], key: bytes) -> None:
-        self._look(limiter, key, self._alarms.pop((limiter, key))[0])
+    def _ring(self, limiter: Limiter[_PlaceInMemory], key: bytes) -> None:
+        self.look(limiter, key, self._alarms.pop((limiter, key))[0])
 
-    # --- one limit, across restarts
+    # --- one limit in memory, across restarts
 
-    def _limiter(self, limit: Limit) -> Limiter[Ticket]:
+    def _limiter(self, limit: Limit) -> Limiter[_PlaceInMemory]:
         name = str(limit.name)
         limiter = self._limiters.get(name)
         if limiter is None:
@@ -180,53 +238,78 @@ class Limits:
     @cached_property
     def _saved_order(self) -> dict[tuple[str, int], int]:
         """The place of each call that was waiting at the last close. Only a folder has this row, so it is read on demand."""
+        if not self._is_alone:
+            return {}
         with suppress(CorruptRow):
             calls = RowType(list[tuple[str, int]]).unpack(self._engine.storage.get(keys.LIMIT_QUEUE) or b"")
             return {call: index for index, call in enumerate(calls)}
         return {}
 
-    def _restore(self, limiter: Limiter[Ticket], saved: Saved) -> None:
+    def _restore(self, limiter: Limiter[_PlaceInMemory], saved: Saved) -> None:
         if self._engine.recovering:
             self._engine.after_recovery.append(partial(self._restore, limiter, saved))
             return
-        shift = self._now() - self._engine.clock.now_ms() / 1000
+        shift = self.now() - self._engine.clock.now_ms() / 1000
         limiter.closed_until = saved.closed_until + shift
         for key, (closed_until, begun) in saved.lanes.items():
             limiter.close(key, closed_until + shift)
-            limiter.lanes[key].begun.extend(min(at + shift, self._now()) for at in begun)
+            limiter.lanes[key].begun.extend(min(at + shift, self.now()) for at in begun)
         for key in list(limiter.lanes):
-            self._look(limiter, key)
+            self.look(limiter, key)
 
     def close(self) -> None:
         """Write the windows and the order of the queues for the next process."""
         if self._limiters and not self._engine.recovering:
             lanes = [lane for limiter in self._limiters.values() for lane in limiter.lanes.values()]
-            tickets = sorted({ticket for lane in lanes for ticket in lane.waiting | lane.admitted}, key=lambda each: each.place)
-            self._engine.batches.of(0).writes.append((keys.LIMIT_QUEUE, pack([ticket.call for ticket in tickets])))
+            routes = sorted({place.route for lane in lanes for place in lane.waiting | lane.admitted}, key=lambda each: each.order)
+            self._engine.batches.of(0).writes.append((keys.LIMIT_QUEUE, pack([route.call for route in routes])))
         for _, alarm in self._alarms.values():
             alarm.cancel()
-        now = self._now()
+        now = self.now()
         shift = self._engine.clock.now_ms() / 1000 - now
         for name, limiter in self._limiters.items():
             if limiter.closed_until < inf:  # otherwise it was not restored, and the empty row is the safe one
                 saved = Saved(limiter.closed_until + shift)
                 for key, lane in limiter.lanes.items():
                     # a thread may not have reported its start
-                    begun = [*lane.begun, *(now for ticket in lane.admitted if ticket.is_admitted)]
+                    begun = [*lane.begun, *(now for place in lane.admitted if place.route.is_admitted)]
                     saved.lanes[key] = lane.closed_until + shift, [at + shift for at in begun]
                 self._engine.batches.of(0).writes.append((keys.LIMIT + name.encode(), pack(saved)))
 
 
-def _key_and_priority(limit: Limit, operation: Operation[Any]) -> tuple[bytes, float]:
+def as_tickets(name: str, row: bytes, last_ms: int, now_ms: int) -> Iterator[Ticket]:
+    """Turn the row of a limit into ended tickets, for a store in which all limits have tickets. No body began after ``last_ms``."""
+    ended = Ticket(0, "-", True, name, EVERY_KEY, (), None, (), -1, Phase.ENDED, began_ms=last_ms, ended_ms=last_ms)
+    if now_ms - last_ms < SHORT_WINDOW_S * 1000:
+        yield replace(ended, windows=((SHORT_WINDOW_S, 1),))
+    with suppress(CorruptRow):
+        for token, (key, (closed_until, _)) in enumerate(RowType(Saved).unpack(row).lanes.items(), start=1):
+            if closed_until * 1000 > now_ms:
+                yield replace(ended, token=token, key=digest(key), hold_off_s=closed_until - last_ms / 1000)
+
+
+def _of_call(limit: Limit, operation: Operation[Any]) -> tuple[bytes, float]:
     if limit.key is None and limit.priority is None:
         return b"", 0
-    try:
+
+    def arguments() -> tuple[Sequence[Any], Mapping[str, Any]]:
         given = operation.payload.function.bind(operation.input_json)
-        key = encode_value(limit.key(*given.args, **given.kwargs), "the key") if limit.key else b""
-        priority = float(limit.priority(*given.args, **given.kwargs)) if limit.priority else 0
+        return given.args, given.kwargs
+
+    return key_and_priority(limit, operation.name, arguments, "the same arguments as the function")
+
+
+def key_and_priority(
+    limit: Limit, name: str, arguments: Callable[[], tuple[Sequence[Any], Mapping[str, Any]]], expected: str
+) -> tuple[bytes, float]:
+    """Run the author's ``key`` and ``priority``. Raises `WorkflowError`, which says what they are ``expected`` to take."""
+    try:
+        args, kwargs = arguments()
+        key = encode_value(limit.key(*args, **kwargs), "the key") if limit.key else b""
+        priority = float(limit.priority(*args, **kwargs)) if limit.priority else 0
     except Exception as error:
         raise WorkflowError(
-            f"{operation.name} did not run, because the key or the priority of its limit failed: {type(error).__name__}: {error}. "
-            "Both must take the same arguments as the function."
+            f"{name} did not run, because the key or the priority of its limit failed: {type(error).__name__}: {error}. "
+            f"Both must take {expected}."
         ) from error
     return key, 0 if isnan(priority) else priority

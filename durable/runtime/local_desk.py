@@ -296,6 +296,7 @@ class LocalDesk:
             execution.paused = True
             execution.move(Trigger.PAUSE)
             engine.calls.pause(execution)
+            engine.post.stopped(execution)
             batch = engine.put_down(execution)
             execution.status_write(batch, execution.now_ms())
             execution.set_active(batch, True)

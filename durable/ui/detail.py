@@ -11,7 +11,7 @@ from markupsafe import Markup
 from durable.journal.entries import EntryType, Status, WorkflowMetadata
 from durable.journal.journal import Journal
 from durable.notebook.formatting import duration
-from durable.ui.formatting import badge, doing, failure, plan_of, value, wakes_at, when
+from durable.ui.formatting import badge, doing, failure, plan_of, queued, value, wakes_at, when
 from durable.ui.markup import Visit, confirming, el, join
 from durable.ui.steps import Steps
 
@@ -67,6 +67,8 @@ class ExecutionPage:
         for step in waits[-WAITS_MAX:]:
             timer = self._steps.timeouts.get(step.sequence_number)
             lines.append(el("p", doing(step, now_ms), join(", and gives up ", when(wakes_at(timer), now_ms)) if timer else None))
+        if self._one.waits_for_limits:
+            lines.append(el("p", queued(self._one)))
         return el("div.now", *lines, el("small", f"and {len(waits) - WAITS_MAX:,} more") if len(waits) > WAITS_MAX else None)
 
     def _error(self) -> Markup | None:

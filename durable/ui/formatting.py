@@ -111,6 +111,14 @@ def doing(step: Command | JournalEntry, now_ms: int) -> Markup:
     return join()
 
 
+def queued(one: WorkflowMetadata) -> Markup | None:
+    """Say for which limits an execution waits, if any."""
+    if not one.waits_for_limits:
+        return None
+    words = "waits for the limit " if len(one.waits_for_limits) == 1 else "waits for the limits "
+    return join(words, el("b", brief(", ".join(one.waits_for_limits), 120)))
+
+
 def plan_of(one: WorkflowMetadata, now_ms: int) -> Markup | None:
     """Describe an execution that is a schedule. Its steps are the library's own, and would tell an operator little."""
     if one.workflow != SCHEDULE_WORKFLOW or one.error is not None:

@@ -1,4 +1,4 @@
-"""`Limit`: how many calls of a function may run at once, and how many may begin in a second or a minute."""
+"""`Limit`: how many calls or executions may run at once, and how many may begin in a second, a minute or an hour."""
 
 from __future__ import annotations
 
@@ -12,18 +12,19 @@ from durable.workflows.operation import plain
 from durable.workflows.signatures import is_async
 
 T = TypeVar("T", bound=type)
+_NUMBERS = "at_once", "per_second", "per_minute", "per_hour"
 
 
 def _explaining_rates(kind: T) -> T:
-    """Replace Python's error for a rate such as ``per_hour`` with one that says what to do."""
+    """Replace Python's error for a rate such as ``per_day`` with one that says what to do."""
     init = vars(kind)["__init__"]
 
     @wraps(init)
     def explain(*args: Any, **settings: Any) -> None:
-        if unknown := [name for name in settings if name not in ("name", "at_once", "per_second", "per_minute", "key", "priority")]:
+        if unknown := [name for name in settings if name not in ("name", *_NUMBERS, "key", "priority")]:
             raise TypeError(
-                f"Limit has no setting {', '.join(map(repr, unknown))}: use at_once, per_second or per_minute. For a longer "
-                "period, spread the calls with per_minute, or raise durable.TryAgain(after=…) when the quota is used up."
+                f"Limit has no setting {', '.join(map(repr, unknown))}: use at_once, per_second, per_minute or per_hour. For a "
+                "longer period, spread the calls with per_hour, or raise durable.TryAgain(after=…) when the quota is used up."
             )
         init(*args, **settings)
 
@@ -34,40 +35,46 @@ def _explaining_rates(kind: T) -> T:
 @_explaining_rates
 @dataclass(frozen=True, eq=False)
 class Limit:
-    """A limit for ``@function(limit=…)``. A call that would exceed it waits for its turn; no call is dropped.
+    """A limit for ``@function(limit=…)`` or ``@workflow(limit=…)``. Work that would exceed it waits for its turn; none is dropped.
 
-    A limit holds for a whole store, and counts every attempt. It needs a store in a folder or in memory.
+    A limit holds for a whole store, across all of its workers or nodes. On a function it counts every attempt. On a workflow it
+    counts executions, each from its first line to its end.
 
     >>> Limit("stripe", at_once=5, per_minute=100).windows
     ((60.0, 100),)
     """
 
     name: str | None = None
-    """Limits with the same name are one limit. By default it is named after the first function that uses it."""
+    """Limits with the same name are one limit. By default it is named after the first function or workflow that uses it.
+    Calls and executions are counted apart, even under one name."""
     _: KW_ONLY
     at_once: int | None = None
-    """How many calls may run at the same time."""
+    """How many may run at the same time."""
     per_second: int | None = None
-    """How many calls may begin within any one second."""
+    """How many may begin within any one second."""
     per_minute: int | None = None
-    """How many calls may begin within any sixty seconds."""
+    """How many may begin within any sixty seconds."""
+    per_hour: int | None = None
+    """How many may begin within any sixty minutes."""
     key: Callable[..., Hashable] | None = None
-    """Takes the function's arguments. The limit applies separately to each value that it returns, such as a customer's id."""
+    """Takes the function's arguments, or the workflow's input. The limit applies separately to each value that it returns, such
+    as a customer's id."""
     priority: Callable[..., float] | None = None
-    """Takes the function's arguments. The waiting call with the highest number goes first; among equals, the oldest."""
+    """Takes the same as ``key``. The highest number goes first; among equals, the oldest."""
     serial: int = field(default_factory=count().__next__, init=False, repr=False)
     """Grows with each definition. If two limits have the same name, the numbers of the later one apply."""
 
     def __post_init__(self) -> None:
         if self.name is not None:
             plain("the name of a Limit", self.name, "a str; numbers need a keyword, as in Limit(at_once=5)")
-        for name in ("at_once", "per_second", "per_minute"):
+        for name in _NUMBERS:
             number = getattr(self, name)
             if number is not None and (type(number) is not int or number < 1):
-                hint = " (for a lower rate, use per_minute)" if name == "per_second" else ""
+                slower = {"per_second": "per_minute", "per_minute": "per_hour"}.get(name)
+                hint = f" (for a lower rate, use {slower})" if slower else ""
                 raise ValueError(f"Limit: {name} is {number!r}; it must be an int of at least 1{hint}")
         if self.at_once is None and not self.windows:
-            raise ValueError("a Limit needs at_once, per_second or per_minute")
+            raise ValueError("a Limit needs at_once, per_second, per_minute or per_hour")
         for name in ("key", "priority"):
             given = getattr(self, name)
             if given is not None and (not callable(given) or is_async(given)):
@@ -76,11 +83,12 @@ class Limit:
     @property
     def windows(self) -> tuple[tuple[float, int], ...]:
         """The rates, each as a length in seconds and the number of calls that may begin within it."""
-        return tuple((length_s, most) for length_s, most in ((1.0, self.per_second), (60.0, self.per_minute)) if most)
+        rates = (1.0, self.per_second), (60.0, self.per_minute), (3600.0, self.per_hour)
+        return tuple((length_s, most) for length_s, most in rates if most)
 
 
-def in_order(function: str, given: Limit | Sequence[Limit]) -> tuple[Limit, ...]:
-    """Check and name the limits of a function, and return them in the order in which a call passes them.
+def in_order(user: str, given: Limit | Sequence[Limit], kind: str = "function") -> tuple[Limit, ...]:
+    """Check and name the limits of a function or a workflow, and return them in the order in which they are passed.
 
     Limits with a key come first, so that one customer's backlog cannot fill a limit that all customers share. The order is the same
     for every function, so two calls never wait for each other's places.
@@ -88,9 +96,9 @@ def in_order(function: str, given: Limit | Sequence[Limit]) -> tuple[Limit, ...]
     limits: Sequence[Limit] = given if isinstance(given, Sequence) else [given]
     for index, limit in enumerate(limits):
         if not isinstance(limit, Limit):
-            raise TypeError(f"function {function!r}: limit is {given!r}; it must be a Limit, such as Limit(at_once=5), or a list")
+            raise TypeError(f"{kind} {user!r}: limit is {given!r}; it must be a Limit, such as Limit(at_once=5), or a list")
         if limit.name is None:
-            object.__setattr__(limit, "name", f"{function}#{index + 1}")
+            object.__setattr__(limit, "name", f"{user}#{index + 1}")
     if len({limit.name for limit in limits}) < len(limits):
-        raise ValueError(f"function {function!r} has two limits with the same name: give each its own")
+        raise ValueError(f"{kind} {user!r} has two limits with the same name: give each its own")
     return tuple(sorted(limits, key=lambda limit: (limit.key is None, limit.name)))

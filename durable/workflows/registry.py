@@ -60,6 +60,8 @@ class Registry:
     def __init__(self) -> None:
         self.workflows: dict[str, Workflow[Any, Any]] = {}
         self.functions: dict[str, Function[..., Any]] = {}
+        self.limited: set[str] = set()
+        """The names under which a workflow with a limit has been registered."""
         self.schedules: dict[str, Declaration | None] = {}
         """The declared schedules, by workflow id. None ends one."""
         self._of_modules: dict[tuple[type, str], dict[tuple[str, int], Any]] = {}
@@ -70,6 +72,8 @@ class Registry:
         """One listener for each node in this process."""
 
     def add(self, item: Workflow[Any, Any] | Function[..., Any]) -> None:
+        if isinstance(item, Workflow) and item.limits:
+            self.limited.add(item.name)
         others = self._of_modules.get((type(item), item.name), {}).items()  # it is copied, because a thread may be reading it
         self._of_modules[type(item), item.name] = {at: each for at, each in others if at != _place(item)} | {_place(item): item}
         if not isinstance(item, Workflow):

@@ -19,6 +19,7 @@ from durable.workflows.signatures import (
 
 if TYPE_CHECKING:
     from durable.workflows.context import Context
+    from durable.workflows.limit import Limit
 
 I = TypeVar("I")  # noqa: E741
 O = TypeVar("O")  # noqa: E741
@@ -40,6 +41,8 @@ class Workflow(Generic[I, O]):
         """Recorded with each execution, which stays on this version for as long as it is registered."""
         self.keep_s: float | None = None
         """How long its finished executions are kept. None leaves that to `NodeConfig.keep`."""
+        self.limits: tuple[Limit, ...] = ()
+        """Its limits, in the order in which an execution passes them."""
         self.body = run
         self.__doc__ = run.__doc__
         self.__name__ = getattr(run, "__name__", name)
@@ -71,7 +74,7 @@ class Workflow(Generic[I, O]):
 
     def recipe(self) -> Recipe:
         """Return what another process needs to make this workflow again."""
-        attributes = {"module": self.module, "keep_s": self.keep_s, "spells_name": self.spells_name}
+        attributes = {"module": self.module, "keep_s": self.keep_s, "limits": self.limits, "spells_name": self.spells_name}
         return Recipe(self.body, (self.name, self.version), self._signature.resolved(), attributes)
 
     @cached_property

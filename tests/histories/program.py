@@ -37,8 +37,8 @@ class Outside:
 OUTSIDE = Outside()
 
 
-def draw(random: Random, *, has_limits: bool) -> list[Step]:
-    kinds = [kind for kind in (*CALLS, *WAITS) if has_limits or kind != "limited"]
+def draw(random: Random) -> list[Step]:
+    kinds = [*CALLS, *WAITS]
     steps = []
     for _ in range(random.randint(2, 7)):
         steps.append(Step(random.choice(kinds), random.randint(1, 5)))
@@ -69,7 +69,7 @@ async def hog(ctx: Context) -> None:
     await ctx.call(block)
 
 
-@workflow("histories-child")
+@workflow("histories-child", limit=Limit(at_once=1_000))  # never full, since the model knows no queues
 async def child(ctx: Context, job: tuple[str, datetime, bool]) -> None:
     order, until, is_flaky = job
     await ctx.sleep_until(until)

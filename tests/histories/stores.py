@@ -32,7 +32,6 @@ INTO_TICK_S = 3
 
 
 class Store(ExitStack, ABC):
-    has_limits = False
     while_down: tuple[str, ...] = ()
     """The events that it records while no process runs the workflows."""
     patience_s = 10.0
@@ -78,7 +77,6 @@ class Store(ExitStack, ABC):
 class Folder(Store):
     """A real folder, in virtual time. While it has no host, events are recorded as the command line does it."""
 
-    has_limits = True
     while_down = ("send", "wrong", "again", "ask", "wrong question", "pause", "resume", "cancel")
 
     def __init__(self, seed: int) -> None:

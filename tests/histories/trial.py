@@ -38,7 +38,7 @@ class Trial:
         self._store = store
         self._random = random = Random(seed)
         self._values = count(1)
-        self._orders = [Order(f"order-{n}", Model(program.draw(random, has_limits=store.has_limits))) for n in range(orders)]
+        self._orders = [Order(f"order-{n}", Model(program.draw(random))) for n in range(orders)]
         self._config = NodeConfig(max_concurrent_workflows=1, drain=0, keep=KEPT_TICKS * TICK_S, **PARKING[seed % len(PARKING)])
         self._trouble = ""
         """The interruption under way: "stopped", "killed" or "full"."""

@@ -39,11 +39,11 @@ def server() -> Iterator[Callable[..., postgres_servers.Server]]:
 
 
 @pytest.fixture
-def spawn() -> Iterator[Callable[[str], subprocess.Popen[str]]]:
+def spawn() -> Iterator[Callable[..., subprocess.Popen[str]]]:
     started: list[subprocess.Popen[str]] = []
 
-    def start(url: str) -> subprocess.Popen[str]:
-        command = [sys.executable, "-m", "durable", "worker", "--store", url, "--app", "support.postgres_app.py"]
+    def start(url: str, app: str = "postgres_app") -> subprocess.Popen[str]:
+        command = [sys.executable, "-m", "durable", "worker", "--store", url, "--app", f"support.{app}.py"]
         environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
         started.append(worker := subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True))
         assert "worker" in (line := worker.stdout.readline()) and "hunter2" not in line

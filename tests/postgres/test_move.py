@@ -184,7 +184,6 @@ def unpacked(release: str, name: str, folder: Path) -> Path:
     [
         ("v2", "cluster", "node-1", "node of a cluster"),
         ("v2", "encrypted", "shop.db", "is encrypted"),
-        ("v2", "folder", "shop.db", "has used limits ('app.serve"),
         ("v2", "folder", "missing", "holds no store"),
     ],
 )
@@ -244,7 +243,6 @@ CONTINUES = """
         if check.HERE.name == "v1":
             seen = {"at rest": check.at_rest(url), store["ways"][0]: asyncio.run(check.alone(store, url, 60))}
         else:
-            app.charge.limits = app.serve.limits = ()
             seen = check.at_rest(url)
             seen |= asyncio.run(check.today(url, seen))
         seen = check.shortened(json.loads(json.dumps(seen, default=str)))

@@ -10,7 +10,6 @@ from support.memory_nodes import Gate, asynchronous, open_node, own_schedules, r
 from durable import (
     Context,
     Limit,
-    ReplayError,
     RetryPolicy,
     Status,
     TryAgain,
@@ -78,17 +77,10 @@ async def test_try_again_is_not_an_attempt(once: bool) -> None:
 
 
 @asynchronous
-async def test_a_limit_is_refused_where_several_processes_run_functions_and_nothing_is_lost(request: pytest.FixtureRequest) -> None:
+async def test_calls_that_must_not_run_twice_wait_for_a_limit() -> None:
     function("later-body", limit=Limit(at_once=1), once=True)(lambda: 7)
-    async with await open_node() as runtime:
-        handle = await runtime.submit(calls)
-        if request.node.callspec.id == "postgres":
-            with pytest.raises(ReplayError, match="limits need a store in a folder"):
-                await handle
-            function("later-body", once=True)(lambda: 7)
-            runtime.register(calls)
-            await reached(handle, Status.COMPLETED)
-        assert await handle == 7
+    async with await open_node(park_after=0.0) as runtime:
+        assert await asyncio.gather(*[await runtime.submit(calls) for _ in range(4)]) == [7] * 4
 
 
 @asynchronous

@@ -1,4 +1,4 @@
-"""In a cluster, a schedule and a delayed start survive their owner, and a limit is refused."""
+"""In a cluster, a schedule and a delayed start survive their owner."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from weakref import WeakSet
 import pytest
 from support.memory_nodes import own_schedules
 
-from durable import Context, Limit, ReplayError, Status, function, schedule, workflow
+from durable import Context, Limit, Status, function, schedule, workflow
 from durable.sim.trials.workloads import make_runner
 from durable.sim.world import SimWorld
 from durable.workflows.registry import REGISTRY
@@ -48,8 +48,7 @@ def test_three_nodes_keep_one_schedule_through_the_death_of_its_owner(monkeypatc
         times = sorted(float(each.output_json) for each in world.call(other, node.list(workflow=tick.name, status="COMPLETED")))
         assert len(times) >= before + 5 and times == [times[0] + 10 * n for n in range(len(times))]
         assert [each.name for each in world.call(other, node.schedules())] == ["often"]
-        with pytest.raises(ReplayError, match="limits need a store in a folder"):
-            world.call(other, delayed.result())
+        world.call(other, delayed.result())
         sleep, call = world.call(other, delayed.journal())
         assert call.timestamp - sleep.timestamp >= 39_000
 

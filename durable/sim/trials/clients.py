@@ -21,7 +21,7 @@ the end                   every accepted workflow finishes
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from durable.cluster.node import ClusterNode
     from durable.sim.process import SimProcess
     from durable.sim.world import SimWorld
+    from durable.workflows.workflow_definition import Workflow
 
 CLIENTS = 3
 PAUSE_S = (0.05, 1.5)
@@ -69,8 +70,9 @@ STEER_S = (0.2, 8.0)
 class Clients(Law):
     """Runs `CLIENTS` clients, and checks the invariants in the table above."""
 
-    def __init__(self, world: SimWorld, journals: Journals) -> None:
+    def __init__(self, world: SimWorld, journals: Journals, kinds: Mapping[str, tuple[Workflow[Any, Any], int]] = KINDS) -> None:
         super().__init__(world)
+        self._kinds = kinds
         self.accepted: dict[str, str] = {}
         """For each accepted workflow, the client that waits for its result. If a node submitted it, that is the first client."""
         self.operations: list[ClientCall] = []
@@ -95,7 +97,7 @@ class Clients(Law):
         """The kind of workflow and the input that every client submits under this id."""
         if workflow_id not in self._asked:
             dice = Random(f"{self.world.seed}/{workflow_id}")
-            self._asked[workflow_id] = dice.choice(list(KINDS)), dice.randrange(1_000)
+            self._asked[workflow_id] = dice.choice(list(self._kinds)), dice.randrange(1_000)
         return self._asked[workflow_id]
 
     # As an invariant
@@ -202,7 +204,7 @@ class Clients(Law):
     async def _submit(self, client: ClusterClient | ClusterNode, me: str, workflow_id: str) -> None:
         kind, n = self.asked(workflow_id)
         for _ in range(TRIES):
-            submitting = client.submit(KINDS[kind][0], n, workflow_id=workflow_id)
+            submitting = client.submit(self._kinds[kind][0], n, workflow_id=workflow_id)
             if await self._do(me, "submit", workflow_id, (kind,), submitting, lambda _: CREATED):
                 self.accepted.setdefault(workflow_id, me if me in self._clients else next(iter(self._clients)))
                 self._holds("answered means committed", workflow_id, (of(partition_of(workflow_id), STATUS, workflow_id),))
@@ -256,7 +258,7 @@ class Clients(Law):
             await asyncio.sleep(0.5)
         self._ended(workflow_id, Status.CANCELLED if told == CANCELLED else Status.COMPLETED)
         self._results[workflow_id] = told
-        right = kind == "ledger" or told in (CANCELLED, repr(n + KINDS[kind][1]))  # the history checks ledgers and cancels
+        right = kind == "ledger" or told in (CANCELLED, repr(n + self._kinds[kind][1]))  # the history checks ledgers and cancels
         if not right and self._broken is None:
             self._broken = LawBroken("one result", self.world, workflow_id, kind, n, told)
 

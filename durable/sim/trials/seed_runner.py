@@ -74,6 +74,14 @@ def workflows_too(world: SimWorld) -> Invariants:
     return [*members_only(world), Clients(world, journals), journals]  # the most expensive check comes last
 
 
+def limits_too(world: SimWorld) -> Invariants:
+    """The same, with workflows that have limits, and the invariants of those."""
+    from durable.sim.trials.limit_invariants import KINDS, WithinLimits  # it registers workflows that no other scene needs
+
+    journals = Journals(world, partitions_in(world))
+    return [*members_only(world), Clients(world, journals, KINDS), WithinLimits(world), journals]
+
+
 def followers_of(world: SimWorld, name: str) -> Sequence[str]:
     """The followers of one of a node's partitions. Cut off from them, it loses its majority but still looks alive to others."""
     host = world.node(name)._host
@@ -93,6 +101,7 @@ SCENES: dict[str, Scene] = {
     "workflows": Scene(
         lambda seed: SimWorld(seed, make_node=make_runner, drift=1e-3, config=preset(seed)), workflows_too, company=followers_of
     ),
+    "limits": Scene(lambda seed: SimWorld(seed, make_node=make_runner, drift=1e-3), limits_too, company=followers_of),
 }
 
 

@@ -138,10 +138,10 @@ async def test_common_slips_are_told_what_to_write() -> None:
     @workflow("bounds-without-context")
     async def sign_up(email: Any) -> None: ...
 
-    with pytest.raises(TypeError, match="no setting 'per_hour': use at_once, per_second or per_minute"):
-        Limit(per_hour=5)
+    with pytest.raises(TypeError, match="no setting 'per_day': use at_once, per_second, per_minute or per_hour"):
+        Limit(per_day=5)
     with pytest.raises(TypeError, match="belongs to a function"):
-        workflow(limit=Limit(at_once=1))
+        workflow(retry=None)
     with pytest.raises(TypeError, match="takes one input"):
         durable.open("memory:").submit(passes_on, email="a@example.org")
     async with await open_node() as node:

@@ -1,0 +1,208 @@
+"""The holder's side of `durable.runtime.limit_tickets`, and the way from each side to the other.
+
+A node loads this module with the first ticket that it needs, receives or finds in its store.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from durable.errors import JournalCorrupted, Overloaded, WorkflowError
+from durable.journal import failures, keys
+from durable.journal.codec import pack
+from durable.journal.entries import Envelope, Failure
+from durable.runtime.limit_owner import LimitOwner
+from durable.runtime.limit_tickets import TICKET_ROW, Phase, Ticket, digest, key_of
+from durable.runtime.remote_delivery import Carrier, Courier
+from durable.runtime.state import NodeState, Ownership
+from durable.workflows.limit import Limit
+from durable.workflows.registry import REGISTRY
+
+
+class Claim:
+    """A ticket at its holder. Implements `durable.runtime.limit_enforcement.Place`."""
+
+    __slots__ = ("_limits", "is_inherited", "on_grant", "ownership", "ticket")
+
+    def __init__(self, limits: StoredLimits, ownership: Ownership, ticket: Ticket) -> None:
+        self._limits = limits
+        self.ownership = ownership
+        self.ticket = ticket
+        self.on_grant: Callable[[], object] = lambda: None
+        """Called once the row says GRANTED."""
+        self.is_inherited = False
+        """Whether it was for an attempt of an earlier holder."""
+
+    def ask(self, on_grant: Callable[[], object]) -> None:
+        self.on_grant = on_grant
+        self._limits.tell(self, Phase.WAITING)
+
+    def prepare(self) -> bool:
+        self.ticket.may_begin, self.on_grant = True, lambda: None
+        self._limits.tell(self, Phase.GRANTED)
+        return True
+
+    def began(self) -> None:
+        if self.ticket.windows or not self.ticket.is_call:
+            self._limits.tell(self, Phase.BEGUN)
+
+    def hold_off(self, for_s: float) -> None:
+        self.ticket.hold_off_s = for_s
+
+    def leave(self, *, has_begun: bool) -> None:
+        self._limits.tell(self, Phase.ENDED if has_begun else Phase.WITHDRAWN)
+
+
+class StoredLimits:
+    """The tickets that one node holds, and the limits that it owns. ``here(envelope)`` receives on this node."""
+
+    def __init__(self, engine: NodeState, courier: Courier | None, here: Callable[[Envelope], Awaitable[Failure | None]]) -> None:
+        self._engine = engine
+        self._carrier = Carrier(engine, courier, here, self._answered)
+        self._one_clock = courier is None
+        self._owners: dict[str, LimitOwner] = {}
+        """By `Ticket.limit_id`."""
+        self._claims: dict[str, dict[int, Claim]] = {}
+        """The claims that have a row, by workflow id and token."""
+        self._latest: dict[tuple[bool, str], Limit] = {}
+        """The last definition of each limit that was asked for, by `Ticket.is_call` and name."""
+
+    # --- for calls and executions
+
+    def claim(self, workflow_id: str, limit: Limit, key: bytes, rank: tuple[float, ...], *, is_call: bool) -> Claim:
+        """Return a new claim. Nothing happens before `Claim.ask`."""
+        ownership, limit = self._engine.ownerships[keys.partition_of(workflow_id)], self.latest(limit, is_call=is_call)
+        token = int.from_bytes(self._engine.entropy.random_bytes(8)) >> 1
+        numbers = limit.at_once, limit.windows, ownership.now_ms()
+        return Claim(self, ownership, Ticket(token, workflow_id, is_call, str(limit.name), digest(key), rank, *numbers))
+
+    def latest(self, limit: Limit, *, is_call: bool) -> Limit:
+        """Return the definition whose numbers apply to this limit."""
+        name = is_call, str(limit.name)
+        if limit.serial > self._latest.setdefault(name, limit).serial:
+            self._latest[name] = limit
+        return self._latest[name]
+
+    def of_execution(self, workflow_id: str) -> list[Claim]:
+        """Return the claims that an execution has for itself, and has not given up."""
+        claims = self._claims.get(workflow_id, {}).values()
+        return [claim for claim in claims if not claim.ticket.is_call and claim.ticket.phase < Phase.ENDED]
+
+    def tell(self, claim: Claim, phase: Phase) -> None:
+        """Record the next phase of a ticket, and then tell the owner. If this node has stopped running it, the next one does."""
+        engine, ticket = self._engine, claim.ticket
+        if not self._runs(claim.ownership) or ticket.phase >= Phase.ENDED:
+            return
+        ticket.phase = phase
+        self._claims.setdefault(ticket.holder, {})[ticket.token] = claim
+        batch, envelope = engine.batches.of(claim.ownership.partition), ticket.envelope(to_holder=False)
+        batch.writes.append((key_of(envelope), pack(envelope)))
+        batch.effects.append((self._granted, claim) if phase is Phase.GRANTED else (self._send, claim.ownership, envelope))
+
+    def _granted(self, claim: Claim) -> None:
+        if claim.ticket.phase is Phase.GRANTED:
+            claim.on_grant()
+
+    def stopped(self, workflow_id: str, *, is_finished: bool) -> None:
+        """An execution has finished, or is paused. A paused one keeps its places if it has begun, and leaves the queue if not."""
+        self._end_inherited(workflow_id)
+        for claim in self.of_execution(workflow_id):
+            has_begun = claim.ticket.phase is Phase.BEGUN
+            if is_finished or not has_begun:
+                claim.leave(has_begun=has_begun)
+
+    # --- messages
+
+    def _runs(self, ownership: Ownership) -> bool:
+        engine = self._engine
+        return not engine.closed and engine.failure is None and engine.ownerships.get(ownership.partition) is ownership
+
+    def _send(self, ownership: Ownership, envelope: Envelope) -> None:
+        if self._runs(ownership):
+            self._carrier.add(ownership, envelope.body_json, envelope)
+
+    def receive(self, envelope: Envelope) -> Failure | None:
+        """Accept a ticket from the other side, or return the reason for refusing it. Raises `Overloaded` if it must come again."""
+        told = TICKET_ROW.unpack(envelope.body_json)
+        if envelope.receiver != told.holder:
+            self._owner(told).hear(told)
+        elif (claim := self._claims.get(told.holder, {}).get(told.token)) is None:
+            return failures.record(WorkflowError(f"{told.holder!r} no longer waits for the limit {told.limit!r}"))
+        elif claim.ticket.phase >= Phase.ENDED:  # an accepted grant must be followed by an end, and this one may have passed it
+            raise Overloaded(f"{told.holder!r} is leaving the limit {told.limit!r}")
+        elif claim.ticket.phase is Phase.WAITING and not claim.is_inherited:
+            self.tell(claim, Phase.GRANTED)
+        return None
+
+    def _answered(self, ownership: Ownership, _: bytes, envelope: Envelope, refusal: Failure | None) -> None:
+        if not self._runs(ownership):
+            return
+        ticket = TICKET_ROW.unpack(envelope.body_json)
+        if refusal is not None:
+            ticket.phase = Phase.WITHDRAWN
+            self._owner(ticket).hear(ticket)
+        elif ticket.phase >= Phase.ENDED:
+            claims = self._claims[ticket.holder]
+            del claims[ticket.token]
+            if not claims:
+                del self._claims[ticket.holder]
+            self._engine.batches.of(ownership.partition).writes.append((key_of(envelope), None))
+
+    def _owner(self, ticket: Ticket) -> LimitOwner:
+        if (limit_id := ticket.limit_id) not in self._owners:
+            ownership = self._engine.ownerships[keys.partition_of(limit_id)]
+            self._owners[limit_id] = LimitOwner(self._engine, ownership, self._send, one_clock=self._one_clock)
+        return self._owners[limit_id]
+
+    # --- partitions
+
+    def recover(self, envelope: Envelope) -> None:
+        """Take over a row from the outbox of a partition that is being adopted."""
+        engine, ticket = self._engine, TICKET_ROW.unpack(envelope.body_json)
+        if envelope.receiver == ticket.holder:
+            self._owner(ticket).restore(ticket)
+            return
+        workflow_id = ticket.holder
+        claim = Claim(self, engine.ownerships[keys.partition_of(workflow_id)], ticket)
+        self._claims.setdefault(workflow_id, {})[ticket.token] = claim
+        if ticket.phase >= Phase.ENDED:
+            self._send(claim.ownership, envelope)
+        elif ticket.is_call and workflow_id in engine.recovering:  # its replay asks again first, so that no call overtakes it
+            claim.is_inherited = True
+            engine.after_replay[workflow_id] = partial(self._end_inherited, workflow_id)
+        elif ticket.is_call or not self._is_wanted(ticket):
+            claim.leave(has_begun=_may_have_begun(ticket))
+        else:
+            self._send(claim.ownership, envelope)
+
+    def _is_wanted(self, ticket: Ticket) -> bool:
+        """Whether an execution still needs its ticket. It may have been stopped while the folder had no host, or lost its limit."""
+        try:
+            row = self._engine.storage.status(ticket.holder)
+        except JournalCorrupted:
+            return False
+        if row is None or row.status.finished:
+            return False
+        return ticket.phase is Phase.BEGUN or (not row.paused and row.workflow in REGISTRY.limited)
+
+    def _end_inherited(self, workflow_id: str) -> None:
+        for claim in self._claims.get(workflow_id, {}).values():
+            if claim.is_inherited:
+                claim.leave(has_begun=_may_have_begun(claim.ticket))
+
+    def drop(self, partition: int) -> None:
+        self._carrier.drop(partition)
+        for limit_id in [limit_id for limit_id, owner in self._owners.items() if owner.ownership.partition == partition]:
+            self._owners.pop(limit_id).close()
+        for workflow_id in [each for each in self._claims if keys.partition_of(each) == partition]:
+            del self._claims[workflow_id]
+
+    def close(self) -> None:
+        self._carrier.close()
+        for owner in self._owners.values():
+            owner.close()
+
+
+def _may_have_begun(ticket: Ticket) -> bool:
+    return ticket.phase is not Phase.WAITING and ticket.may_begin

@@ -1,0 +1,114 @@
+"""Holds back the executions of a workflow that has a `Limit`, until each has a place in all of its limits.
+
+Such an execution is PENDING, as if it waited for a slot. Its journal says nothing about the wait, so a limit can be added or
+removed without upsetting a replay. It keeps its places until it finishes, also while it is parked or paused, has diverged, or
+continues as new. A retry queues again. An execution that began before its workflow had a limit is not counted.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import islice
+from typing import Any
+
+from durable.errors import EncodingError, ReplayError
+from durable.journal import keys
+from durable.journal.entries import Start, Status
+from durable.runtime import creation
+from durable.runtime.execution import Execution
+from durable.runtime.limit_enforcement import key_and_priority
+from durable.runtime.limit_holder import Claim, StoredLimits
+from durable.runtime.limit_tickets import Phase
+from durable.runtime.state import NodeState
+from durable.workflows.limit import Limit
+from durable.workflows.registry import REGISTRY
+from durable.workflows.workflow_definition import Workflow
+
+
+def _is_new(engine: NodeState, execution: Execution, start: Start) -> bool:
+    """Whether an execution has yet to begin, or to begin again after a retry. The sleep of a delayed start does not count."""
+    if engine.request(execution.workflow_id, _admitted_key(execution)) == _attempt(start):
+        return False
+    rows = engine.storage.rows_from(execution.workflow_id, execution.incarnation, execution.run, 1)
+    return bool(start.retries or start.forked_at) or len(list(islice(rows, 2))) <= bool(start.begins_at)
+
+
+def admits(engine: NodeState, execution: Execution) -> bool:
+    """Return whether an execution's code may be loaded. If not, it is cancelled, or is woken when it gets its next place.
+
+    Raises `WorkflowError` if a ``key`` or a ``priority`` fails.
+    """
+    start = execution.start = creation.start_of(engine, execution.workflow_id)
+    assert start is not None
+    if not _is_new(engine, execution, start) or start.begins_at > execution.now_ms():
+        return True
+    workflow = REGISTRY.workflow(start.workflow, start.module, start.version)
+    if execution.cancelled and workflow.limits:
+        return False
+    claims = _take_places(engine, execution, start, workflow)
+    batch = engine.batch(execution)
+    if claims is None:
+        if execution.status is not Status.PENDING:
+            execution.status = Status.PENDING
+            execution.status_write(batch, execution.now_ms())
+        execution.set_active(batch, True)
+        return False
+    execution.write_request(_admitted_key(execution), _attempt(start), batch)
+    for claim in claims:
+        if claim.ticket.at_once is None:  # a rate needs no place while the execution runs
+            claim.leave(has_begun=True)
+        else:
+            claim.began()
+    return True
+
+
+def queues_after_delay(engine: NodeState, execution: Execution) -> bool:
+    """The first timer of an execution is due. If that ends a delayed start, have it loaded again, so that it passes `admits`."""
+    start = execution.start
+    if start is None or not start.begins_at or not _is_new(engine, execution, start):
+        return False
+    if not execution.cancelled:  # otherwise the cancel comes next, and ends the sleep
+        execution.due.clear()
+        engine.put_down(execution).effects.append((engine.scheduler.wake, execution))
+    return True
+
+
+def _take_places(engine: NodeState, execution: Execution, start: Start, workflow: Workflow[Any, Any]) -> list[Claim] | None:
+    """Ask for the first place that is missing, and return None. If none is missing, return all claims."""
+    limits: StoredLimits = engine.post.limits
+    workflow_id = execution.workflow_id
+    claims = {claim.ticket.limit: claim for claim in limits.of_execution(workflow_id)}
+    for name in sorted(claims.keys() - {str(limit.name) for limit in workflow.limits}):  # a deploy has removed it
+        claims.pop(name).leave(has_begun=False)
+    wake = partial(engine.scheduler.wake, execution)
+    for limit in workflow.limits:
+        claim = claims.get(str(limit.name))
+        if claim is None:
+            key, priority = _key_and_priority(limit, workflow, start)
+            rank = -priority, max(start.timestamp, start.begins_at)
+            limits.claim(workflow_id, limit, key, rank, is_call=False).ask(wake)
+            return None
+        if (ticket := claim.ticket).phase is Phase.WAITING:
+            claim.on_grant, latest = wake, limits.latest(limit, is_call=False)
+            if (ticket.at_once, ticket.windows) != (latest.at_once, latest.windows):  # a deploy has changed it
+                ticket.at_once, ticket.windows, ticket.asked_ms = latest.at_once, latest.windows, execution.now_ms()
+                claim.ask(wake)
+            return None
+    return list(claims.values())
+
+
+def _key_and_priority(limit: Limit, workflow: Workflow[Any, Any], start: Start) -> tuple[bytes, float]:
+    try:
+        given = (workflow.decode_input(start.input_json),) if workflow.takes_input and (limit.key or limit.priority) else ()
+    except EncodingError as error:
+        raise ReplayError(f"the input of workflow {workflow.name!r} cannot be read any more: {error}") from error
+    return key_and_priority(limit, workflow.name, lambda: (given, {}), "the workflow's input, without the context")
+
+
+def _admitted_key(execution: Execution) -> bytes:
+    return keys.request(execution.workflow_id, b"\0admitted\0")
+
+
+def _attempt(start: Start) -> bytes:
+    """The value of the row that records an admission. Each retry needs its own."""
+    return start.incarnation + keys.number(start.run) + keys.number(start.retries)

@@ -1,0 +1,116 @@
+"""Queues: a limit holds for all workers together, on functions and on whole workflows."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+from collections import Counter
+
+import pytest
+from support.deployments import PATIENCE_S, Deployment, until
+
+from durable import Context, Limit, Status, WorkflowCancelled, function, workflow
+
+
+class Counted:
+    """A service that counts its callers, and keeps them until it is opened."""
+
+    def __init__(self) -> None:
+        self.open = threading.Event()
+        self.order: list[int] = []
+        self.running, self.peak = Counter[int](), Counter[int]()
+
+    async def serve(self, n: int, lane: int = 0) -> None:
+        self.order.append(n)
+        self.running[lane] += 1
+        self.peak |= self.running
+        try:
+            while not self.open.is_set():
+                await asyncio.sleep(0.01)
+            await asyncio.sleep(0.02)
+        finally:
+            self.running[lane] -= 1
+
+
+def limited(name: str, whole: bool, limit: Limit, lanes: int = 1) -> Counted:
+    """Register the workflow ``name``, with the limit on itself or on its one function."""
+    service = Counted()
+
+    @function(f"{name}-step", limit=None if whole else limit)
+    async def step(n: int) -> None:
+        await service.serve(n, n % lanes)
+
+    @workflow(name, limit=limit if whole else None)
+    async def flow(ctx: Context, n: int) -> int:
+        await ctx.call(step, n)
+        return n
+
+    return service
+
+
+def waiting(store: Deployment, name: str) -> int:
+    return sum(one.waits_for_limits == (name,) for one in store.client.list(workflow=name))
+
+
+WHOLE = pytest.mark.parametrize("whole", [False, True], ids=["function", "workflow"])
+
+
+@WHOLE
+@pytest.mark.parametrize("lanes", [1, 2])
+def test_no_more_run_at_once_than_each_key_allows_and_the_rest_say_why_they_wait(
+    store: Deployment, whole: bool, lanes: int
+) -> None:
+    name = f"peers-at-once-{whole}-{lanes}"
+    service = limited(name, whole, Limit(name, at_once=2, key=lambda n: n % lanes), lanes)
+    handles = [store.client.submit(name, n) for n in range(10)]
+    until(lambda: len(service.order) == 2 * lanes and waiting(store, name) == 10 - 2 * lanes)
+    service.open.set()
+    assert [handle.result(PATIENCE_S) for handle in handles] == list(range(10))
+    assert service.peak == dict.fromkeys(range(lanes), 2)
+
+
+@WHOLE
+def test_the_most_urgent_goes_first_and_then_the_oldest_and_a_cancelled_one_never(store: Deployment, whole: bool) -> None:
+    name, handles = f"peers-priority-{whole}", []
+    service = limited(name, whole, Limit(name, at_once=1, priority=lambda n: n % 3 == 0))
+    for n in range(7):
+        handles.append(store.client.submit(name, n))
+        until(lambda n=n: service.order and waiting(store, name) == n)
+    handles[2].cancel()
+    with pytest.raises(WorkflowCancelled):
+        handles.pop(2).result(PATIENCE_S)
+    service.open.set()
+    assert [handle.result(PATIENCE_S) for handle in handles] == [0, 1, 3, 4, 5, 6]
+    assert service.order == [0, 3, 6, 1, 4, 5]
+
+
+def test_no_more_calls_begin_in_a_second_than_the_rate_allows(store: Deployment) -> None:
+    @function("peers-rate-step", limit=Limit(per_second=4))
+    async def step() -> float:
+        return time.monotonic()
+
+    @workflow("peers-rate")
+    async def flow(ctx: Context) -> float:
+        return await ctx.call(step)
+
+    times = sorted(handle.result(PATIENCE_S) for handle in [store.client.submit(flow) for _ in range(8)])
+    assert all(later - earlier > 0.99 for earlier, later in zip(times, times[4:], strict=False))
+
+
+def test_a_sleeping_execution_keeps_its_place_across_a_restart_of_everything(deploy) -> None:
+    @workflow("peers-mutex", limit=Limit("peers-mutex", at_once=1))
+    async def mutex(ctx: Context) -> None:
+        await ctx.receive("leave")
+
+    store = deploy()
+    first = store.client.submit(mutex, workflow_id="first")
+    until(lambda: first.status() is Status.WAITING)
+    store.client.submit(mutex, workflow_id="second").send("leave", None)
+    until(lambda: waiting(store, mutex.name) == 1)
+    store.restart()
+    first, second = store.client.handle("first"), store.client.handle("second")
+    until(lambda: waiting(store, mutex.name) == 1)
+    first.send("leave", None)
+    second.result(PATIENCE_S)
+    assert first.status() is Status.COMPLETED
