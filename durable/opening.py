@@ -238,7 +238,7 @@ async def _share(name: str | bytes | os.PathLike[str], config: NodeConfig, host:
     await role.open()
     _roles[role] = rendezvous.folder
     runtime = NodeRuntime(role, config, role.worker.engine.entropy if role.worker else entropy, rendezvous.folder)
-    return runtime._send_schedules(lambda: role.worker.engine if role.worker else None)
+    return runtime._serve_calls()._send_schedules(lambda: role.worker.engine if role.worker else None)
 
 
 def _host_here(folder: Path) -> FolderRole | None:

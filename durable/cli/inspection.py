@@ -110,18 +110,20 @@ def _show(options: argparse.Namespace) -> int:
         ("updated", when(one.updated_at)),
         ("owner", one.owner),
         ("run", str(one.run)),
-        *_set_aside(options),
+        *_remarks(options, one),
     ]
     put_table(one.workflow_id, ("", ""), rows)
     return OK
 
 
-def _set_aside(options: argparse.Namespace) -> list[tuple[str, str]]:
-    """A row for each message of the current run that did not fit."""
+def _remarks(options: argparse.Namespace, one: WorkflowMetadata) -> list[tuple[str, str]]:
+    """A row for each message of the current run that did not fit, and for each call that no worker serves."""
     with contextlib.suppress(JournalCorrupted):  # `show` must still say where the execution stands
         _, journal = ask_remote(options, lambda cluster: _look(cluster, options.id)) if is_remote(options) else _entries(options)
         aside = [(entry.name, each) for entry in journal for each in entry.set_aside]
-        return [("set aside", f"{each.message_json} in channel {channel!r}: {each.error.message}") for channel, each in aside]
+        rows = [("set aside", f"{each.message_json} in channel {channel!r}: {each.error.message}") for channel, each in aside]
+        unserved = [] if one.status.finished else [entry for entry in journal if entry.unserved]
+        return rows + [("waits", f"{entry.name} (step {entry.sequence_number}): {entry.unserved}") for entry in unserved]
     return []
 
 

@@ -50,6 +50,7 @@ def add_serving(commands: Any) -> None:
     serving.add_argument("--app", metavar="MODULE,...", required=True, help="modules with its workflows, e.g. package.module")
     serving.add_argument("--max-crashes", type=int, metavar="N", help=postgres.MAX_CRASHES)
     serving.add_argument("--config", metavar="MODULE:NAME", help=postgres.CONFIG)
+    postgres.add_serves(serving)
     serving.set_defaults(command=run_server)
     asking = commands.add_parser("who", help="say which process runs the workflows of a store")
     asking.add_argument("--store", metavar="PATH", help="folder of the store (default: durable-data)")
@@ -70,6 +71,7 @@ def add_cluster(commands: Any, as_json: argparse.ArgumentParser) -> None:
     node.add_argument("--data", metavar="PATH", help="folder of its store, or leveldb:PATH; without it, the node runs no workflows")
     node.add_argument("--app", metavar="MODULE,...", help="modules whose workflows the node runs, e.g. package.module")
     node.add_argument("--config", metavar="MODULE:NAME", help=postgres.CONFIG)
+    postgres.add_serves(node)
     node.add_argument("--witness", action="store_true", help="keep journals and vote, but run nothing; needs --data")
     node.add_argument("--bootstrap", action="store_true", help="found a new cluster with this node alone; others can then join it")
     node.add_argument("--insecure", action="store_true", help="listen beyond this machine without a key")
@@ -84,7 +86,8 @@ def run_server(options: argparse.Namespace) -> int:
     sys.path.insert(0, str(Path.cwd()))
     try:
         import_app(options.app)
-        run(serve(options.store, given_config(options.config, options.max_crashes)), for_database=is_database(options.store))
+        config = given_config(options.config, options.max_crashes, options.serves)
+        run(serve(options.store, config), for_database=is_database(options.store))
     except (ValueError, ImportError) as error:
         raise UsageError(str(error)) from error
     return OK
@@ -131,10 +134,10 @@ def _node(options: argparse.Namespace) -> int:
             engine_and_path(options.data)
         if options.app:
             import_app(options.app)
-        node_config = given_config(options.config)
+        node_config = given_config(options.config, serves=options.serves)
     except ValueError as error:
         raise UsageError(str(error)) from error
-    if (options.config or options.app or options.witness or options.bootstrap) and not options.data:
-        raise UsageError("--config, --app, --witness and --bootstrap need a store: name its folder with --data")
+    if (options.config or options.serves or options.app or options.witness or options.bootstrap) and not options.data:
+        raise UsageError("--serves, --config, --app, --witness and --bootstrap need a store: name its folder with --data")
     asyncio.run(run_node(config, options.data, bootstrap=options.bootstrap, node_config=node_config))
     return OK

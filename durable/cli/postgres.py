@@ -58,6 +58,7 @@ def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> N
     worker.add_argument("--app", metavar="MODULE,...", required=True, type=_modules, help=what_app)
     worker.add_argument("--max-crashes", type=int, metavar="N", help=MAX_CRASHES)
     worker.add_argument("--config", metavar="MODULE:NAME", help=CONFIG)
+    add_serves(worker)
     worker.set_defaults(command=serve)
     migrating = commands.add_parser("migrate", help="create or upgrade durable's schema in PostgreSQL")
     migrating.add_argument("store", metavar="URL", help=what)
@@ -68,6 +69,11 @@ def add_commands(commands: Any, serve: Callable[[argparse.Namespace], int]) -> N
     moving.add_argument("url", metavar="URL", help=what)
     moving.add_argument("--ignore-limits", action="store_true", help="has no effect: limits move with the folder")
     moving.set_defaults(command=_move)
+
+
+def add_serves(parser: argparse.ArgumentParser) -> None:
+    what = "run the functions that are declared with on=LABEL, e.g. gpu"
+    parser.add_argument("--serves", metavar="LABEL,...", type=lambda text: text.split(","), action="extend", default=[], help=what)
 
 
 def _url(text: str) -> str:

@@ -26,6 +26,7 @@ from durable.client.following import Position, Recorded, StreamPage
 from durable.client.listing import Executions, Found, Mark, Purged, Totals, merge
 from durable.errors import DurableError
 from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
+from durable.workflows.call_messages import CallOrder, CallReply, Progress, WaitingCall
 
 if TYPE_CHECKING:
     from durable.ports import Entropy
@@ -271,6 +272,46 @@ class Post(OfOne[Failure | None], frozen=True, tag="post"):
     @property
     def about(self) -> str:
         return self.envelope.receiver
+
+
+# --- calls that run on another worker: see `durable.runtime.routing`
+
+
+class OfferCalls(Change[list[str]], frozen=True, tag="offer_calls"):
+    """Replace a dispatcher's calls on a board. The answer names those of their functions that some server has."""
+
+    workflow_id: str
+    dispatcher: str
+    calls: list[WaitingCall]
+
+
+class TakeCalls(Wait[list[WaitingCall] | None], frozen=True, tag="take_calls"):
+    """Wait at a board for at most ``most`` calls of the functions with these names. With 0, only say that this server is alive."""
+
+    server: str
+    names: list[str]
+    most: int
+
+
+class ClaimCall(Change[CallOrder | None], frozen=True, tag="claim_call"):
+    """Begin an attempt, which the caller is to run. The answer is None if it no longer waits. ``token`` names the claim."""
+
+    workflow_id: str
+    call: WaitingCall
+    token: str
+
+
+class ReportCall(Change[bool | None], frozen=True, tag="report_call"):
+    """Tell how far a claimed attempt has come. The answer says whether it is still wanted; None asks for no further reports."""
+
+    workflow_id: str
+    token: str
+    number: int
+    """Counts from 1, so that a repeated report is recognised."""
+    progress: list[Progress]
+    reply: CallReply | None = None
+    is_over: bool = False
+    """Whether the body has ended. If no reply has come by then, it was interrupted."""
 
 
 # --- many

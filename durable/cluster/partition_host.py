@@ -69,6 +69,7 @@ from durable.ports import Batch, Clock, Entropy, Link, Transport
 from durable.runtime.config import NodeConfig
 from durable.runtime.engine import Engine
 from durable.runtime.local_desk import LocalDesk
+from durable.runtime.routing.server import CallServer
 from durable.runtime.schedule_registration import Declarer
 from durable.storage.diskstore import on_disk
 from durable.storage.folder import distrust
@@ -195,6 +196,8 @@ class Host:
             owners=self.owners,
         )
         self.engine.retention.start(local.ask, self.desk.ask)
+        self.engine.calls.desk = self.desk
+        self._serving = CallServer(self.desk, self.engine.config, self._entropy) if self.engine.config.serves else None
         self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final, relay=self._relay)
 
     # Events from the transport
@@ -437,6 +440,8 @@ class Host:
 
         Batches in flight have `GRACE_S` to be committed.
         """
+        if self._serving is not None:
+            await self._serving.close()
         if self._declarer is not None:
             await self._declarer.close(GRACE_S)
         await self.server.close()

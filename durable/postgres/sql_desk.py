@@ -32,6 +32,7 @@ from durable.client.requests import (
     Request,
     Search,
     Submit,
+    TakeCalls,
 )
 from durable.errors import ClusterError, JournalCorrupted, OutcomeUnknown, Unreachable
 from durable.journal import forks, keys
@@ -319,6 +320,11 @@ class PostgresDesk:
         async with self._patiently():
             why: Failure | None = await self._ask(Post(envelope), keys.partition_of(envelope.receiver), envelope.receiver, token)
         return why
+
+    async def take_calls(self, *fields: Any) -> Any:
+        request = TakeCalls(*fields)
+        async with self._patiently():
+            return await self._ask(request, keys.partition_of(request.about), request.about)
 
     async def purge(self, *fields: Any) -> Purged:
         request = Purge(*fields)

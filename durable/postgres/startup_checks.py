@@ -61,7 +61,7 @@ async def check_workflows(connection: ReconnectingConnection, session: int, *, w
             raise StoreError(
                 f"the worker {name!r} of {connection.database} has none of this process's workflows, and each would get "
                 "executions that only the other can run. Give each application its own schema, with schema=NAME in the URL, or "
-                "stop that worker."
+                "stop that worker. A process that only serves functions should import no workflows, or be opened with host=False."
             )
         if warn and (different := own.symmetric_difference(workflows)):
             what = "this worker and %r differ in the workflows %s. An execution waits for as long as its worker lacks its code."

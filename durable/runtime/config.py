@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from durable.workflows.function_definition import check_label
 from durable.workflows.observer import Observer, Observers
 
 if TYPE_CHECKING:
@@ -62,6 +63,9 @@ class NodeConfig:
     crash_window: float = 10.0
     """With ``max_crashes``: a crash counts against a call only this soon after the call began, and a suspect runs alone for at most
     this long."""
+    serves: Sequence[str] = ()
+    """The labels whose functions this process runs: see ``on`` in `function`. It runs at most ``max_threads`` of them at once for
+    other processes. If it has no workflows when it starts, it takes no share of the executions."""
 
     def __post_init__(self) -> None:
         for name, kept_s in zip(("keep", "keep_failed"), self.keep_s, strict=True):
@@ -79,6 +83,11 @@ class NodeConfig:
                 raise ValueError(f"NodeConfig: {name} must not be negative, and is {getattr(self, name)}")
         if self.keyring is not None and not hasattr(self.keyring, "seal"):
             raise TypeError(f"NodeConfig: keyring must be a durable.Keyring, not {type(self.keyring).__name__}")
+        if not isinstance(self.serves, list | tuple | set | frozenset):
+            raise TypeError(f"NodeConfig: serves must be a list of labels, such as ['gpu'], and is {self.serves!r}")
+        for label in self.serves:
+            check_label("NodeConfig: serves", label)
+        object.__setattr__(self, "serves", tuple(sorted(set(self.serves))))
         Observers.of(self.observer)
 
     @property

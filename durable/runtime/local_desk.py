@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.listing import Found, Totals
-from durable.client.requests import A, Purge, Request, Search
+from durable.client.requests import A, Purge, ReportCall, Request, Search
 from durable.errors import (
     ClusterError,
     EncodingError,
@@ -65,6 +65,7 @@ from durable.runtime.operations import Answer
 from durable.runtime.state import Ownership
 from durable.runtime.time_slices import Slices
 from durable.runtime.transitions import Trigger
+from durable.workflows.call_messages import CallOrder, WaitingCall
 from durable.workflows.registry import REGISTRY
 
 T = TypeVar("T")
@@ -393,6 +394,28 @@ class LocalDesk:
 
     async def post(self, envelope: Envelope) -> Failure | None:
         return await self._engine.post.receive(envelope)
+
+    # --- calls that run on another worker
+
+    async def offer_calls(self, workflow_id: str, dispatcher: str, calls: list[WaitingCall]) -> list[str]:
+        self._check(workflow_id)
+        return self._engine.calls.dispatcher.board(workflow_id, self).offer(dispatcher, calls)
+
+    async def take_calls(self, workflow_id: str, timeout_s: float | None, *others: Any) -> list[WaitingCall] | None:
+        self._check(workflow_id)
+        return await self._engine.calls.dispatcher.board(workflow_id, self).take(timeout_s or 0.0, *others)
+
+    async def claim_call(self, workflow_id: str, call: WaitingCall, token: str) -> CallOrder | None:
+        partition = self._check(workflow_id)
+        order = self._engine.calls.dispatcher.claim(call, token)
+        await self._recorded(partition, token)
+        return order
+
+    async def report_call(self, *fields: Any) -> bool | None:
+        partition = self._check((report := ReportCall(*fields)).workflow_id)
+        is_wanted = self._engine.calls.dispatcher.report(report)
+        await self._engine.batches.barrier(partition)  # which holds back a body that emits faster than the store writes
+        return is_wanted
 
     # --- many
 

@@ -94,6 +94,8 @@ def wakes_at(sleep: Command | JournalEntry) -> int:
 def doing(step: Command | JournalEntry, now_ms: int) -> Markup:
     """Say what an execution is doing while this step has no answer."""
     name = el("b", brief(step.name, 60))
+    if isinstance(step, JournalEntry) and step.unserved:
+        return join("waits to call ", name, f": {step.unserved}")
     if isinstance(step, JournalEntry) and step.attempts and (next_ms := step.attempts[-1].next_at_ms) > now_ms:
         return join("tries ", name, " again ", when(next_ms, now_ms))
     match step.entry_type:

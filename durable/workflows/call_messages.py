@@ -1,4 +1,4 @@
-"""What passes between an execution and a body that runs in another process: an order goes out, and a reply comes back."""
+"""What passes between an execution and a body that runs in another process: an order goes out, progress and a reply come back."""
 
 from __future__ import annotations
 
@@ -12,6 +12,24 @@ from durable.journal import failures
 from durable.journal.entries import Address, Failure
 from durable.journal.retry import RetryPolicy, class_name
 
+BEAT_S = 1.0
+"""How often offers and reports are repeated: see `durable.runtime.routing`."""
+
+
+def board_of(label: str) -> str:
+    """The id whose owner keeps the board of a label. No execution needs to have it."""
+    return f"calls:{label}"
+
+
+class WaitingCall(msgspec.Struct, frozen=True, order=True, array_like=True):
+    """An attempt that waits for a process which serves its label. Older ones sort first."""
+
+    since_ms: int
+    workflow_id: str
+    sequence_number: int
+    label: str
+    name: str
+
 
 class CallOrder(msgspec.Struct, frozen=True, array_like=True):
     """One attempt to run. The function is found by its module and name."""
@@ -23,6 +41,13 @@ class CallOrder(msgspec.Struct, frozen=True, array_like=True):
     attempt: int
     epoch: int
     last_heartbeat_json: bytes
+
+
+class Progress(msgspec.Struct, frozen=True, array_like=True, tag=True):
+    """A sign of life from a body. One that holds nothing says that the body has begun."""
+
+    heartbeat_json: bytes | None = None
+    emitted_json: bytes | None = None
 
 
 class CallReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

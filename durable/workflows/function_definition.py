@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import logging
+import re
 import sys
 import typing
 from asyncio import events
@@ -70,6 +71,8 @@ class Function(Generic[P, R_co]):
         """Its limits, in the order in which a call passes them."""
         self.heartbeat_timeout: float | None = None
         """The longest silence of an attempt, in seconds."""
+        self.on: str | None = None
+        """The label that a process must serve to run it."""
         self.__doc__ = body.__doc__
         self.__name__ = getattr(body, "__name__", name)
         self.__wrapped__ = body
@@ -125,7 +128,7 @@ class Function(Generic[P, R_co]):
     def recipe(self) -> Recipe:
         """Return what another process needs to make this function again."""
         settings = (self.name, self.retry, self.timeout, self.once, self.executor)
-        attributes = {name: getattr(self, name) for name in ("module", "limits", "heartbeat_timeout")}
+        attributes = {name: getattr(self, name) for name in ("module", "limits", "heartbeat_timeout", "on")}
         return Recipe(self.body, settings, self._signature.resolved(), attributes)
 
     @cached_property
@@ -219,6 +222,12 @@ class Function(Generic[P, R_co]):
     @property
     def is_async(self) -> bool:
         return is_async(self.body)
+
+
+def check_label(what: str, label: object) -> None:
+    """Raises `ValueError` unless this is a label for ``on`` and ``serves``."""
+    if not isinstance(label, str) or not re.fullmatch(r"\w[\w.:/-]{0,99}", label):
+        raise ValueError(f"{what}: {label!r} is not a label. Give up to 100 letters, digits and _ . : / -, such as 'gpu'.")
 
 
 _OPENS_OBJECT = ord("{")

@@ -95,6 +95,11 @@ class Registry:
         elif item not in self.functions:
             self.workflow(item)
 
+    @property
+    def has_own_workflows(self) -> bool:
+        """Whether the program has registered a workflow."""
+        return bool(self.workflows.keys() - {SCHEDULE_WORKFLOW})
+
     def listen(self, listener: Any) -> None:
         self._listeners.add(listener)
 

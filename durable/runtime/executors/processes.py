@@ -34,7 +34,7 @@ from durable.journal.codec import ANY, encode_value
 from durable.journal.retry import NO_RETRY, RetryPolicy
 from durable.os_compat import STOP_SIGNALS, Process, die_with_parent, inherited_pipe, read_pipe, start_python
 from durable.workflows.call_context import CURRENT_CALL, Call
-from durable.workflows.call_messages import CallOrder, CallReply
+from durable.workflows.call_messages import CallOrder, CallReply, Progress
 from durable.workflows.definition import function as register
 from durable.workflows.function_definition import Function
 from durable.workflows.registry import REGISTRY
@@ -57,13 +57,6 @@ class _Order(msgspec.Struct):
     path: list[str]
     """The parent's ``sys.path``."""
     value_bytes_max: int
-
-
-class Progress(msgspec.Struct, array_like=True, tag=True):
-    """A sign of life from a body. The first one holds nothing, and says that the body begins."""
-
-    heartbeat_json: bytes | None = None
-    emitted_json: bytes | None = None
 
 
 async def run_in_process(

@@ -43,10 +43,10 @@ from durable.os_compat import children_ended
 from durable.runtime.executors.django import recycle_async_connections
 from durable.runtime.executors.exit_detection import LAST_WORD_S, LIVES_ON_S, BodyTask, is_doubtful, sleeps_until, was_closed
 from durable.runtime.executors.outlet import Outlet
-from durable.runtime.executors.processes import Progress, run_in_process, unencodable
+from durable.runtime.executors.processes import run_in_process, unencodable
 from durable.runtime.executors.threads import ThreadPool
 from durable.workflows.call_context import CURRENT_CALL, Call
-from durable.workflows.call_messages import CallOrder, CallReply
+from durable.workflows.call_messages import CallOrder, CallReply, Progress
 from durable.workflows.function_definition import Function
 from durable.workflows.observer import ObservedCall, Observers
 from durable.workflows.operation import CallWork, Operation, SideEffectWork
@@ -181,9 +181,14 @@ class FunctionRunner:
     # --- starting
 
     def start(
-        self, execution: Caller, operation: Operation[Any], heartbeat_json: bytes | None = None, watcher: BodyWatcher | None = None
+        self,
+        execution: Caller,
+        operation: Operation[Any],
+        heartbeat_json: bytes | None = None,
+        watcher: BodyWatcher | None = None,
+        elsewhere: Callable[[], Awaitable[CallReply]] | None = None,
     ) -> None:
-        """Start the next attempt of a call."""
+        """Start the next attempt of a call. If another worker runs its body, ``elsewhere`` waits for the reply."""
         number = operation.sequence_number
         last = execution.attempts.get(number)
         attempt = 1 if last is None else last.attempt + 1
@@ -204,7 +209,9 @@ class FunctionRunner:
                 self._start_side_effect(running, work, context)
                 return
             function = work.function
-            if function.executor == "loop":  # the default for an ``async def``
+            if elsewhere is not None:
+                self._run_task(running, partial(_replied, running, elsewhere), context)
+            elif function.executor == "loop":  # the default for an ``async def``
                 self._run_task(running, running.body, context)
             elif function.executor == "process":
                 self._start_process(running, function, context)
@@ -212,8 +219,8 @@ class FunctionRunner:
                 args, kwargs = function.decode_arguments(operation.input_json, work.positional)
                 self._run_thread(running, partial(function.body, *args, **kwargs), context)
             if work.timeout_s is not None and running.call is not None and running.timer is None:  # it has not ended already
-                running.timer = self._loop.call_later(work.timeout_s, self._expire, running, work.timeout_s)
-            if function.heartbeat_timeout is not None and running.call is not None:
+                running.timer = self._loop.call_later(work.timeout_s, self.expire, running, work.timeout_s)
+            if function.heartbeat_timeout is not None and running.call is not None and elsewhere is None:
                 call._heard_s = self._loop.time() if function.executor == "loop" else call._heard_s
                 self._check_pulse(running, function.heartbeat_timeout)
         except KeyboardInterrupt:
@@ -223,7 +230,7 @@ class FunctionRunner:
 
     def _start_process(self, running: RunningCall, function: Function[..., Any], context: contextvars.Context) -> None:
         call = cast(Call, running.call)
-        body = partial(run_in_process, function, self.order_of(running), self._value_bytes_max, partial(self.hear, call))
+        body = partial(run_in_process, function, self.order_of(running), self._value_bytes_max, partial(self._hear_and_wait, call))
         self._run_task(running, partial(_replied, running, body), context)
 
     def order_of(self, running: RunningCall) -> CallOrder:
@@ -332,7 +339,7 @@ class FunctionRunner:
             running.timer.cancel()
         if error is None:
             try:
-                output_json = self._encode(operation, result)
+                output_json = self._encode(operation, result, running.reply)
             except KeyboardInterrupt:
                 raise
             except BaseException as problem:
@@ -343,12 +350,12 @@ class FunctionRunner:
                 return
         self._raised(running, error)
 
-    def _encode(self, operation: Operation[Any], result: Any) -> bytes:
+    def _encode(self, operation: Operation[Any], result: Any, reply: CallReply | None) -> bytes:
         work, declared = operation.payload, operation.result_type
         kind = type(result)
         if kind is declared.annotation and kind in SCALARS and (scalar_json := encode_scalars(result, self._value_bytes_max)):
             return scalar_json
-        if type(work) is CallWork and work.function.executor == "process":
+        if reply is not None or (type(work) is CallWork and work.function.executor == "process"):
             output_json: bytes = result
             if len(output_json) > self._value_bytes_max:
                 raise ValueTooLarge(f"{operation.name}: result is larger than value_bytes_max ({self._value_bytes_max:,})")
@@ -411,9 +418,10 @@ class FunctionRunner:
         if left_s > 0:
             running.pulse = self._loop.call_later(max(left_s, 0.001), self._check_pulse, running, timeout_s)
         else:
-            self._expire(running, timeout_s, "sent no heartbeat for")
+            self.expire(running, timeout_s, "sent no heartbeat for")
 
-    def _expire(self, running: RunningCall, timeout_s: float, what: str = "took longer than") -> None:
+    def expire(self, running: RunningCall, timeout_s: float, what: str = "took longer than") -> None:
+        """End an attempt that has passed a timeout."""
         execution, operation = running.execution, running.operation
         if execution.calls.get(operation.sequence_number) is not running:
             return
@@ -434,6 +442,11 @@ class FunctionRunner:
             running.timer.cancel()
         self._stop(running)
         self._take_out(running, asyncio.CancelledError())
+
+    def lose(self, running: RunningCall) -> None:
+        """End an attempt whose worker is gone."""
+        self.drop(running)
+        self._lost(running)
 
     def _take_out(self, running: RunningCall, error: BaseException | None = None) -> None:
         """End an attempt, and clear its references: otherwise every call would leave a cycle for the garbage collector."""
@@ -521,13 +534,18 @@ class FunctionRunner:
         outlet: Outlet = call._outlet
         return outlet.put(value_json)
 
-    async def hear(self, call: Call, progress: Progress) -> None:
-        """Handle the progress of a body in another process. Waits while the store is behind."""
+    def hear(self, call: Call, progress: Progress) -> None:
+        """Handle the progress of a body in another process."""
         call._heard_s = self._loop.time()
         if progress.heartbeat_json is not None:
             contextvars.Context().run(self._beat, call, progress.heartbeat_json)
         if progress.emitted_json is not None:
-            await self._put(call, progress.emitted_json)
+            self._put(call, progress.emitted_json)
+
+    async def _hear_and_wait(self, call: Call, progress: Progress) -> None:
+        self.hear(call, progress)
+        if call._outlet is not None:
+            await call._outlet
 
 
 async def _replied(running: RunningCall, body: Callable[[], Awaitable[CallReply]]) -> bytes:

@@ -1,0 +1,353 @@
+"""`Dispatcher`: the side of the execution's owner.
+
+A call that waits for a server has not begun. It stays among its execution's ``working`` calls, so a pause or a hand-over puts it
+off like any other, and its timeout has not started. Neither then nor while it runs elsewhere does it hold a slot. Once it is
+claimed, it is an ordinary attempt of the `FunctionRunner`, whose body waits for the server's reply.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import OrderedDict
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Any
+
+from msgspec.structs import replace
+
+from durable.client.desk import Desk
+from durable.client.requests import OfferCalls, ReportCall, random_key
+from durable.errors import DurableError, Unreachable, WorkflowError
+from durable.journal import failures
+from durable.journal.entries import Attempt, Status
+from durable.runtime import operations
+from durable.runtime.execution import Execution
+from durable.runtime.executors.runner import BodyWatcher, FunctionRunner, RunningCall
+from durable.runtime.routing.board import Board
+from durable.runtime.state import NodeState
+from durable.runtime.transitions import Trigger
+from durable.storage.node import ATTEMPT_ROW, attempt_write
+from durable.workflows.call_messages import BEAT_S, CallOrder, CallReply, WaitingCall, board_of
+from durable.world import begin_later
+
+log = logging.getLogger("durable")
+OFFERED_MAX = 100
+"""How many calls of one function are on the board at a time."""
+UNSERVED_S = 2.0
+"""How long a call waits without a server before the log and the store say so."""
+LEASE_S = 10.0
+"""A server that has not reported for this long is taken for dead."""
+
+
+@dataclass(slots=True, eq=False)
+class _Waiting:
+    execution: Execution
+    operation: Any
+    heartbeat_json: bytes | None
+    permit: BodyWatcher | None
+    is_marked: bool = False
+    """Whether its attempt number 0 says that no worker serves it: see `JournalEntry.unserved`."""
+
+
+@dataclass(slots=True)
+class _Queue:
+    """The waiting calls of one function, oldest first."""
+
+    calls: OrderedDict[WaitingCall, _Waiting] = field(default_factory=OrderedDict)
+    doubt: asyncio.TimerHandle | None = None
+    """Set while no server is known. It fires after `UNSERVED_S`."""
+    is_unserved: bool = False
+
+
+class _Claimed:
+    """An attempt that a server has. It stands between the runner and the call's permit, so that a limit counts from when the body
+    begins there until it has ended there."""
+
+    running: RunningCall
+    order: CallOrder
+    watchdog: asyncio.Task[None]
+
+    def __init__(self, permit: BodyWatcher | None, ended: Callable[[], None]) -> None:
+        self.permit = permit
+        self.reply: asyncio.Future[CallReply] = asyncio.get_running_loop().create_future()
+        self.reports = 0
+        """The number of the last report that was applied."""
+        self.silent_s = 0.0
+        self.is_over = False
+        """Whether the body has ended on the server, or the server is gone."""
+        self._ended = ended
+
+    async def body(self) -> CallReply:
+        return await self.reply
+
+    def began(self) -> None:
+        """The runner's word does not count: the body begins when the server says so."""
+
+    def ended(self) -> None:
+        self._ended()
+
+    def hold_off(self, for_s: float) -> None:
+        if self.permit is not None:
+            self.permit.hold_off(for_s)
+
+
+class Dispatcher:
+    """The routed calls of one node, and the boards that it keeps. ``put_off`` is `Calls.put_off`, and ``may_begin`` says whether a
+    function of an execution may begin now."""
+
+    def __init__(
+        self,
+        engine: NodeState,
+        runner: FunctionRunner,
+        desk: Desk | None,
+        put_off: Callable[[Execution, Any, Exception], None],
+        may_begin: Callable[[Execution], bool],
+    ) -> None:
+        self._engine = engine
+        self._runner = runner
+        self._desk = desk
+        """Reaches the boards. On a folder it is None until a server has come, so that nothing is offered to nobody."""
+        self._put_off = put_off
+        self._may_begin = may_begin
+        self._name = random_key(engine.entropy)
+        self._queues: dict[str, dict[str, _Queue]] = {}
+        """By label, and then by the function's name."""
+        self._waiting: dict[Execution, dict[int, WaitingCall]] = {}
+        self._offering: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
+        """For each label with waiting calls: the task that offers them, and the event that says that they have changed."""
+        self._claimed: dict[str, _Claimed] = {}
+        """By the token of the claim."""
+        self._boards: dict[str, Board] = {}
+
+    def board(self, board_id: str, desk: Desk) -> Board:
+        """Return a board whose partition this node owns. ``desk`` is this node's own."""
+        if self._desk is None:
+            self._desk = desk
+            for label in self._queues:
+                self._changed(label)
+        if board_id not in self._boards:
+            self._boards[board_id] = Board(self._engine, board_id)
+        return self._boards[board_id]
+
+    # --- waiting
+
+    def run(self, execution: Execution, operation: Any, heartbeat_json: bytes | None, permit: BodyWatcher | None) -> None:
+        """Start the next attempt here, or let it wait for a server."""
+        label, waiting = operation.payload.function.on, _Waiting(execution, operation, heartbeat_json, permit)
+        waiting.is_marked = (first := self._first_attempt(waiting)) is not None and first.is_unserved
+        if label in self._engine.config.serves:
+            self._mark(waiting, is_unserved=False)
+            self._runner.start(execution, operation, heartbeat_json, permit)
+            return
+        call = WaitingCall(execution.now_ms(), execution.workflow_id, operation.sequence_number, label, operation.name)
+        self._waiting.setdefault(execution, {})[call.sequence_number] = call
+        queue = self._queues.setdefault(label, {}).setdefault(call.name, _Queue())
+        queue.calls[call] = waiting
+        self._put_off(execution, operation, _had_to_wait(label))
+        if queue.is_unserved:
+            self._mark(waiting, is_unserved=True)
+        elif len(queue.calls) == 1:
+            self._heard(queue, is_served=False)
+        if len(queue.calls) <= OFFERED_MAX:
+            self._changed(label)
+        execution.lends += 1
+        self._engine.scheduler.settle(execution)
+
+    def is_waiting(self, execution: Execution, number: int) -> bool:
+        return number in self._waiting.get(execution, ())
+
+    def withdraw(self, execution: Execution, number: int | None = None) -> None:
+        """Forget a call that waits, or all such calls of an execution."""
+        for each in list(self._waiting.get(execution, ())) if number is None else [number]:
+            waiting = self._take(self._waiting[execution][each])
+            execution.lends -= 1
+            self._mark(waiting, is_unserved=False)
+            if waiting.permit is not None:
+                waiting.permit.ended()
+
+    def _take(self, call: WaitingCall) -> _Waiting:
+        queues = self._queues[call.label]
+        waiting = (queue := queues[call.name]).calls.pop(call)
+        del self._waiting[waiting.execution][call.sequence_number]
+        if not self._waiting[waiting.execution]:
+            del self._waiting[waiting.execution]
+        if not queue.calls:
+            self._heard(queues.pop(call.name), is_served=True)
+        if len(queue.calls) >= OFFERED_MAX:
+            self._changed(call.label)
+        return waiting
+
+    def _changed(self, label: str) -> None:
+        if label in self._offering:
+            self._offering[label][1].set()
+        elif self._desk is not None and not self._engine.closed:
+            changed = asyncio.Event()
+            self._offering[label] = begin_later(self._offer(self._desk, label, changed)), changed
+
+    async def _offer(self, desk: Desk, label: str, changed: asyncio.Event) -> None:
+        try:
+            while queues := dict(self._queues[label]):
+                changed.clear()
+                calls = [call for queue in queues.values() for call in islice(queue.calls, OFFERED_MAX)]
+                try:
+                    served = await desk.ask(OfferCalls(board_of(label), self._name, calls))
+                except DurableError as error:
+                    log.debug("the calls for %r could not be offered: %s", label, error)
+                else:
+                    for name, queue in queues.items():
+                        self._heard(queue, is_served=name in served or not queue.calls)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(BEAT_S):
+                        await changed.wait()
+        finally:
+            del self._offering[label]
+
+    # --- saying that nobody serves a call
+
+    def _heard(self, queue: _Queue, *, is_served: bool) -> None:
+        if not is_served:
+            queue.doubt = queue.doubt or self._engine.loop.call_later(UNSERVED_S, self._tell_unserved, queue)
+        elif queue.doubt is not None:
+            queue.doubt.cancel()
+            queue.doubt, queue.is_unserved = None, False
+            for waiting in queue.calls.values():
+                self._mark(waiting, is_unserved=False)
+
+    def _tell_unserved(self, queue: _Queue) -> None:
+        queue.is_unserved, oldest = True, next(iter(queue.calls))
+        log.warning(
+            "CALL %r of execution %r waits, and so will others: no worker serves %r and has that function. Start one with "
+            "--serves %s, or with NodeConfig(serves=[%r]).", oldest.name, oldest.workflow_id, *[oldest.label] * 3,
+        )  # fmt: skip
+        for waiting in queue.calls.values():
+            self._mark(waiting, is_unserved=True)
+
+    def _first_attempt(self, waiting: _Waiting) -> Attempt | None:
+        """Return the call's attempt number 0, which records why it was put off."""
+        execution = waiting.execution
+        last = execution.attempts.get(waiting.operation.sequence_number)
+        if last is None or not last.attempt:
+            return last
+        key, _ = attempt_write(execution.workflow_id, execution.incarnation, execution.run, replace(last, attempt=0))
+        return None if (data := self._engine.storage.get(key)) is None else ATTEMPT_ROW.unpack(data)
+
+    def _mark(self, waiting: _Waiting, *, is_unserved: bool) -> None:
+        """Record that nobody serves a call, or that this is over. The execution is WAITING meanwhile, unless it has other work."""
+        execution, number, label = waiting.execution, waiting.operation.sequence_number, waiting.operation.payload.function.on
+        engine = self._engine
+        is_owner = (
+            not engine.closed and engine.failure is None and engine.ownerships.get(execution.partition) is execution.ownership
+        )
+        if not is_owner or not (is_unserved or waiting.is_marked):
+            return
+        waiting.is_marked, batch, last = is_unserved, engine.batch(execution), execution.attempts.get(number)
+        reason = Unreachable(f"no worker serves {label!r} and has this function") if is_unserved else _had_to_wait(label)
+        first = self._first_attempt(waiting) or operations.not_begun(execution, number, reason)
+        execution.record_attempt(replace(first, error=failures.record(reason)), batch)
+        if last is not None and last.attempt:
+            execution.attempts[number] = last
+        if execution.status in (Status.RUNNING, Status.WAITING) and execution.machine is not None:
+            is_idle = execution.working.keys() <= self._waiting.get(execution, {}).keys()
+            execution.move(Trigger.WAIT if is_unserved and is_idle else Trigger.STEP)
+            execution.status_write(batch, execution.now_ms())
+
+    # --- running elsewhere
+
+    def claim(self, call: WaitingCall, token: str) -> CallOrder | None:
+        """See `ClaimCall`. The answer may leave once the partition's writes are durable."""
+        queue = self._queues.get(call.label, {}).get(call.name)
+        waiting = None if queue is None else queue.calls.get(call)
+        if token not in self._claimed and waiting is not None and self._may_begin(waiting.execution):
+            machine = waiting.execution.machine
+            if machine is not None and call.sequence_number in machine.pending:
+                self._begin(self._take(call), machine.pending[call.sequence_number], token)
+        return self._claimed[token].order if token in self._claimed else None
+
+    def _begin(self, waiting: _Waiting, operation: Any, token: str) -> None:
+        execution, number = waiting.execution, operation.sequence_number
+        execution.working[number] = operation
+        self._mark(waiting, is_unserved=False)
+        if (timer := execution.timers.pop(number, None)) is not None:  # it has proved that a call with ``once`` had not begun
+            self._engine.batch(execution).writes.append((timer, None))
+
+        def ended() -> None:
+            execution.lends -= 1
+            if claimed.permit is None or claimed.is_over:
+                self._forget(token)
+
+        claimed = self._claimed[token] = _Claimed(waiting.permit, ended)
+        claimed.watchdog = begin_later(self._watch(token, claimed, execution.partition))
+        self._runner.start(execution, operation, waiting.heartbeat_json, claimed, claimed.body)
+        claimed.running = execution.calls[number]
+        claimed.order = self._runner.order_of(claimed.running)
+
+    def report(self, report: ReportCall) -> bool | None:
+        """See `ReportCall`. The answer may leave once the partition's writes are durable."""
+        if (claimed := self._claimed.get(report.token)) is None:
+            return None
+        claimed.silent_s, call = 0.0, claimed.running.call
+        if report.number > claimed.reports:
+            claimed.reports = report.number
+            if report.progress and claimed.permit is not None:
+                claimed.permit.began()
+            if call is not None and not claimed.reply.done():
+                for progress in report.progress:
+                    self._runner.hear(call, progress)
+                if report.reply is not None:
+                    claimed.reply.set_result(report.reply)
+            if report.is_over:
+                self._give_up(report.token, claimed)
+        return call is not None
+
+    async def _watch(self, token: str, claimed: _Claimed, partition: int) -> None:
+        """Count the server's silence. An outage of the store does not count, because no report could have come."""
+        timeout_s = claimed.running.operation.payload.function.heartbeat_timeout
+        while claimed.silent_s < LEASE_S:
+            await asyncio.sleep(BEAT_S)
+            if claimed.silent_s >= BEAT_S:
+                with suppress(DurableError):
+                    await self._engine.log.confirm(partition)
+            claimed.silent_s += BEAT_S
+            if timeout_s is not None and claimed.silent_s > timeout_s + 2 * BEAT_S and not claimed.reply.done():
+                self._runner.expire(claimed.running, timeout_s, "sent no heartbeat for")
+        self._give_up(token, claimed)
+
+    def _give_up(self, token: str, claimed: _Claimed) -> None:
+        """Nothing more will be heard of an attempt. Without a reply, it was interrupted."""
+        running = claimed.running
+        if running.call is not None and not claimed.reply.done():
+            who = running.operation.name, running.execution.workflow_id
+            log.warning("CALL %r of execution %r was interrupted: the worker that ran it is gone", *who)
+            self._runner.lose(running)
+        claimed.is_over = True
+        if running.call is None:  # otherwise the runner has yet to see the reply, which may hold a limit off
+            self._forget(token)
+
+    def _forget(self, token: str) -> None:
+        if (claimed := self._claimed.pop(token, None)) is not None:
+            claimed.watchdog.cancel()
+            if claimed.permit is not None:
+                claimed.permit.ended()
+
+    # --- the end of the node
+
+    async def drain(self, within_s: float) -> None:
+        """Wait for the replies to the attempts that run elsewhere."""
+        if tasks := [each.running.task for each in self._claimed.values() if each.running.task is not None]:
+            await asyncio.wait(tasks, timeout=within_s)
+
+    def close(self) -> None:
+        """Give up the attempts that run elsewhere. The next owner treats them as after a crash."""
+        for task, _ in self._offering.values():
+            task.cancel()
+        for token, claimed in list(self._claimed.items()):
+            if claimed.running.call is not None:
+                self._runner.drop(claimed.running)
+            self._forget(token)
+
+
+def _had_to_wait(label: str) -> WorkflowError:
+    return WorkflowError(f"the function had to wait for a worker that serves {label!r}")
