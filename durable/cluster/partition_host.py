@@ -79,6 +79,8 @@ from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
 GRACE_S = 1.0
+SETTLE_LOOK_S, SETTLE_MAX_S = 1.0, 30.0
+"""How long the partitions must stand still before a new node serves calls, and how long it waits for that at most."""
 
 
 class Host:
@@ -197,8 +199,20 @@ class Host:
         )
         self.engine.retention.start(local.ask, self.desk.ask)
         self.engine.calls.desk = self.desk
-        self._serving = CallServer(self.desk, self.engine.config, self._entropy) if self.engine.config.serves else None
+        serves = self.engine.config.serves
+        self._serving = CallServer(self.desk, self.engine.config, self._entropy, self._settled) if serves else None
         self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final, relay=self._relay)
+
+    async def _settled(self) -> None:
+        """Wait until the partitions have stopped moving after this node's start. A move interrupts the calls of a partition."""
+        before = None
+        for _ in range(round(SETTLE_MAX_S / SETTLE_LOOK_S)):
+            await asyncio.sleep(SETTLE_LOOK_S)
+            owners, (_, _, lacking) = self.owners(), self.core.replica_counts
+            is_balanced = all(owner in self.router.candidates(partition, 1) for partition, owner, _ in owners)
+            if self.core.voter and not lacking and is_balanced and owners == before:
+                return
+            before = owners
 
     # Events from the transport
 

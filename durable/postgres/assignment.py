@@ -102,7 +102,8 @@ class Assignment:
         functions have ended, or after `NodeConfig.drain` seconds."""
         engine, leaving = self._engine, self._engine.calls.leaving
         if not leaving:
-            leaving.update(sorted(engine.ownerships, key=engine.busy().__contains__)[:count])
+            busy, running = engine.busy(), {each.partition for each in engine.live.values() if each.calls}
+            leaving.update(sorted(engine.ownerships, key=lambda each: (each in running, each in busy))[:count])
             self._leave_by_s = monotonic_s() + engine.config.drain
         executions = [each for each in engine.live.values() if each.partition in leaving]
         staying = {each.partition for each in executions if each.calls} if monotonic_s() < self._leave_by_s else set()

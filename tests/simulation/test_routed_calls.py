@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from functools import partial
 from itertools import groupby
 from random import Random
 from typing import Any
@@ -39,10 +40,12 @@ async def routes(ctx: Context) -> str:
     return await ctx.call(again)
 
 
-def make_node(world: SimWorld, name: str, transport: Any, clock: Any, entropy: Any, store: Any) -> ClusterNode:
+def make_node(
+    world: SimWorld, name: str, transport: Any, clock: Any, entropy: Any, store: Any, servers: Any = SERVERS
+) -> ClusterNode:
     process: Any = world.machine(name).process
     LOOPS[process.loop] = name
-    config = NodeConfig(node_id=name, serves=["gpu"] * (name in SERVERS))
+    config = NodeConfig(node_id=name, serves=["gpu"] * (name in servers))
     ports = {"transport": transport, "clock": clock, "entropy": entropy, "syncer": process.syncer}
     return ClusterNode(world.config_of(name), NodeStorage.make(store), node_config=config, **ports)
 
@@ -81,3 +84,20 @@ def test_every_call_finishes_on_a_server_and_its_stream_is_whole(seed: int) -> N
             assert len(of_last[-1]) == 8
             assert len(RAN[key.removesuffix("1") + "0"]) <= 1
     assert {node for nodes in RAN.values() for node in nodes} <= set(SERVERS)
+
+
+@pytest.mark.slow
+def test_a_server_that_joins_interrupts_none_of_the_calls_that_waited_for_it() -> None:
+    RAN.clear()
+    with SimWorld(1, make_node=partial(make_node, servers=["node-4"])) as world:
+        world.start_converged(3)
+        world.run(10.0)
+        handles = [world.call("node-1", world.node("node-1").submit(routes)) for _ in range(12)]
+        world.start("node-4")
+        for handle in handles:
+            items = world.call("node-1", collect(handle), 300.0)
+            assert [item.value for item in items] == [*range(8), *range(8)]
+
+
+async def collect(handle: Any) -> list[Any]:
+    return [item async for item in handle.stream()]

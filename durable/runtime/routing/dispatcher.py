@@ -282,7 +282,7 @@ class Dispatcher:
         claimed.watchdog = begin_later(self._watch(token, claimed, execution.partition))
         self._runner.start(execution, operation, waiting.heartbeat_json, claimed, claimed.body)
         claimed.running = execution.calls[number]
-        claimed.order = self._runner.order_of(claimed.running)
+        claimed.order = replace(self._runner.order_of(claimed.running), module=operation.payload.function.module)
 
     def report(self, report: ReportCall) -> bool | None:
         """See `ReportCall`. The answer may leave once the partition's writes are durable."""

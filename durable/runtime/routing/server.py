@@ -6,7 +6,7 @@ import asyncio
 import contextvars
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -31,6 +31,8 @@ log = logging.getLogger("durable")
 A = TypeVar("A")
 WAIT_S = 5.0
 """How long one request waits at the board."""
+TOLD_FAILURES = 4
+"""The log warns when one request has failed this often."""
 
 
 class _Operation(Struct):
@@ -93,9 +95,14 @@ class _Job:
 
 
 class CallServer:
-    """Serves the labels of ``config`` from the moment it is made, with at most `NodeConfig.max_threads` bodies at a time."""
+    """Serves the labels of ``config``, with at most `NodeConfig.max_threads` bodies at a time.
 
-    def __init__(self, desk: Desk, config: NodeConfig, entropy: Entropy) -> None:
+    It begins at once, or when ``ready()`` has returned.
+    """
+
+    def __init__(
+        self, desk: Desk, config: NodeConfig, entropy: Entropy, ready: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
         self._desk = desk
         self._config = config
         self._entropy = entropy
@@ -109,21 +116,26 @@ class CallServer:
         self._tasks: set[asyncio.Task[None]] = set()
         """One for each call, from its claim to its last report."""
         self._has_room = asyncio.Event()
-        self._takers = [self._start(self._take(label)) for label in config.serves]
+        self._takers = [self._start(self._take(label, ready)) for label in config.serves]
 
     def _start(self, work: Any) -> asyncio.Task[None]:
         return asyncio.Task(work, loop=self._loop, name="durable-serving", context=contextvars.Context())
 
     async def _insist(self, request: Request[A]) -> A:
         """Ask until there is an answer. Each of these requests is safe to repeat."""
+        failures = 0
         while True:
             try:
                 return await self._desk.ask(request)
             except DurableError as error:
-                log.debug("%s is repeated: %s", type(request).__name__, error)
+                failures += 1
+                level = logging.WARNING if failures == TOLD_FAILURES else logging.DEBUG
+                log.log(level, "this process cannot serve %s now, and keeps trying: %s", ", ".join(self._config.serves), error)
                 await asyncio.sleep(BEAT_S / 2)
 
-    async def _take(self, label: str) -> None:
+    async def _take(self, label: str, ready: Callable[[], Awaitable[None]] | None) -> None:
+        if ready is not None:
+            await ready()
         while True:
             self._has_room.clear()
             room = max(0, self._config.max_threads - len(self._tasks))

@@ -107,7 +107,7 @@ def test_every_result_can_be_printed_and_displayed(orders: durable.Opening) -> N
 
     results += asyncio.run(without_blocking())
     assert "retried" in shown(results[-2]) and "deleted" in shown(results[-1])
-    without_table = {Status, durable.Heartbeat, type(handle.rows_after())}  # their reprs say it all
+    without_table = {Status, durable.Heartbeat, durable.StreamItem, type(handle.rows_after())}  # their reprs say it all
     wanted = (result_types() - without_table) | {kind for kind in subclasses(Displayed) if kind.__module__ != Displayed.__module__}
     wanted -= subclasses(durable.NodeRuntime)  # they need a server, and are shown as it is
     assert {kind.__name__ for kind in wanted} <= {kind.__name__ for each in results for kind in type(each).__mro__}
