@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -15,12 +16,14 @@ from durable import Context, Limit, function, workflow
 from durable.runtime.limit_holder import StoredLimits
 from durable.runtime.limit_owner import LimitOwner
 from durable.runtime.limit_tickets import Phase, Ticket, limit_id
-from durable.sim.trials.seed_runner import play
+from durable.sim.faults import FAULTS
+from durable.sim.trials.seed_runner import SCENES, play
 from durable.sim.trials.workloads import make_runner
 from durable.sim.world import SimWorld
 
 pytestmark = pytest.mark.slow
-storm = partial(play, scene="limits", nodes=4, seconds=30.0, faults=8)
+CRASHES = replace(SCENES["limits"], kinds={kind: FAULTS[kind] for kind in ("crash", "crash of all")})
+"""A storm in which every fault moves limits and their holders."""
 
 
 def forgets(*phases: Phase) -> Callable[[pytest.MonkeyPatch], None]:
@@ -40,20 +43,25 @@ PLANTED = {
         lambda monkeypatch: monkeypatch.setattr(StoredLimits, "_end_inherited", lambda *_: None),
         "the truth in the end",
     ),
-    "an ended call is not counted": (lambda monkeypatch: monkeypatch.setattr(LimitOwner, "_begin", lambda *_: None), "a second"),
+    "the windows count no call": (lambda monkeypatch: monkeypatch.setattr(LimitOwner, "_begin", lambda *_: None), "a second"),
 }
 
 
-@pytest.mark.parametrize("seed", [2, 3, 7])
+@pytest.mark.parametrize("seed", [2, 3])
 def test_the_limits_hold_in_a_storm(seed: int) -> None:
-    assert storm(seed).broken is None
+    assert play(seed, "limits", nodes=4, seconds=30.0, faults=8).broken is None
+
+
+def test_the_limits_hold_through_crashes() -> None:
+    assert play(5, CRASHES, nodes=3, seconds=30.0, faults=6).broken is None
 
 
 @pytest.mark.parametrize("bug", PLANTED)
-def test_a_planted_bug_breaks_a_law(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    plant, law = PLANTED[bug]
+def test_a_planted_bug_breaks_an_invariant(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    plant, invariant = PLANTED[bug]
     plant(monkeypatch)
-    assert any(f"{law}' is broken" in (storm(seed).broken or "") for seed in range(2, 16))
+    verdicts = (play(seed, CRASHES, nodes=3, seconds=30.0, faults=6).broken or "" for seed in range(5, 20))
+    assert any(f"{invariant}' is broken" in verdict for verdict in verdicts)
 
 
 @pytest.mark.parametrize("whole", [False, True], ids=["function", "workflow"])

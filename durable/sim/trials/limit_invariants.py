@@ -77,7 +77,7 @@ async def order(ctx: Context, n: int) -> int:
 @workflow("sim-import", limit=IMPORTS)
 async def an_import(ctx: Context, n: int) -> int:
     n = await ctx.call(charge, n, True)
-    await ctx.sleep(1.5 if n % 4 == 0 else 0)  # long enough to be parked
+    await ctx.sleep(3.0 if n % 2 else 0)  # long enough to be parked
     return n
 
 
