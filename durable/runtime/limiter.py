@@ -57,7 +57,7 @@ class Limiter(Generic[T]):
 
     @property
     def longest_s(self) -> float:
-        return max((length_s for length_s, _ in self.windows), default=0.0)
+        return max(self.windows)[0] if self.windows else 0.0
 
     def ask(self, key: bytes, ticket: T, rank: tuple[float, ...] = ()) -> None:
         """Queue a new ticket. The lowest rank goes first."""
