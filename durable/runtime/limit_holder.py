@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
+from itertools import count
 
 from durable.errors import JournalCorrupted, Overloaded, WorkflowError
 from durable.journal import failures, keys
@@ -65,6 +66,7 @@ class StoredLimits:
         """By `Ticket.limit_id`."""
         self._claims: dict[str, dict[int, Claim]] = {}
         """The claims that have a row, by workflow id and token."""
+        self._made = count()
         self._latest: dict[tuple[bool, str], Limit] = {}
         """The last definition of each limit that was asked for, by `Ticket.is_call` and name."""
 
@@ -73,8 +75,8 @@ class StoredLimits:
     def claim(self, workflow_id: str, limit: Limit, key: bytes, rank: tuple[float, ...], *, is_call: bool) -> Claim:
         """Return a new claim. Nothing happens before `Claim.ask`."""
         ownership, limit = self._engine.ownerships[keys.partition_of(workflow_id)], self.latest(limit, is_call=is_call)
-        token = int.from_bytes(self._engine.entropy.random_bytes(8)) >> 1
-        numbers = limit.at_once, limit.windows, ownership.now_ms()
+        unique = self._engine.entropy.random_bytes(8), ownership.now_ms(), next(self._made)  # a test's entropy may be constant
+        token, numbers = int.from_bytes(digest(pack(unique))[:8]) >> 1, (*numbers_of(limit), ownership.now_ms())
         return Claim(self, ownership, Ticket(token, workflow_id, is_call, str(limit.name), digest(key), rank, *numbers))
 
     def latest(self, limit: Limit, *, is_call: bool) -> Limit:
@@ -202,6 +204,11 @@ class StoredLimits:
         self._carrier.close()
         for owner in self._owners.values():
             owner.close()
+
+
+def numbers_of(limit: Limit) -> tuple[int | None, tuple[tuple[float, int], ...]]:
+    """Return `Ticket.at_once` and `Ticket.windows`, cut down to what a row can hold."""
+    return limit.at_once and min(limit.at_once, 2**63), tuple((length_s, min(most, 2**63)) for length_s, most in limit.windows)
 
 
 def _may_have_begun(ticket: Ticket) -> bool:

@@ -56,7 +56,7 @@ class Ticket(msgspec.Struct, array_like=True):
     """One request for a place in one limit. Times are milliseconds since 1970."""
 
     token: int
-    """A random number that tells it from all other tickets."""
+    """A number that tells it from all other tickets."""
     holder: str
     """The id of the execution."""
     is_call: bool

@@ -17,7 +17,7 @@ from durable.journal.entries import Start, Status
 from durable.runtime import creation
 from durable.runtime.execution import Execution
 from durable.runtime.limit_enforcement import key_and_priority
-from durable.runtime.limit_holder import Claim, StoredLimits
+from durable.runtime.limit_holder import Claim, StoredLimits, numbers_of
 from durable.runtime.limit_tickets import Phase
 from durable.runtime.state import NodeState
 from durable.workflows.limit import Limit
@@ -89,9 +89,9 @@ def _take_places(engine: NodeState, execution: Execution, start: Start, workflow
             limits.claim(workflow_id, limit, key, rank, is_call=False).ask(wake)
             return None
         if (ticket := claim.ticket).phase is Phase.WAITING:
-            claim.on_grant, latest = wake, limits.latest(limit, is_call=False)
-            if (ticket.at_once, ticket.windows) != (latest.at_once, latest.windows):  # a deploy has changed it
-                ticket.at_once, ticket.windows, ticket.asked_ms = latest.at_once, latest.windows, execution.now_ms()
+            claim.on_grant, numbers = wake, numbers_of(limits.latest(limit, is_call=False))
+            if (ticket.at_once, ticket.windows) != numbers:  # a deploy has changed it
+                ticket.at_once, ticket.windows, ticket.asked_ms = *numbers, execution.now_ms()
                 claim.ask(wake)
             return None
     return list(claims.values())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -11,7 +12,10 @@ from support.memory_nodes import held, in_virtual_time, open_node, own_schedules
 
 from durable import Context, Limit, NodeRuntime, Status, TryAgain, WorkflowCancelled, WorkflowFailed, function, schedule, workflow
 from durable.journal import keys
-from durable.storage import InMemoryStore
+from durable.runtime.offline import unattended
+from durable.storage import InMemoryStore, open_store
+from durable.storage.node import NodeStorage
+from durable.testing import crash_everywhere
 
 PARKING = pytest.mark.parametrize("config", [{"park_after": 1e6}, {"park_after": 0.0}, {"max_waiting_in_memory": 0}], ids=str)
 
@@ -65,6 +69,7 @@ async def test_an_execution_keeps_its_place_while_it_sleeps_and_the_others_are_p
     ("limit", "times"),
     [
         (lambda: Limit(per_hour=2), [0, 0, 3600, 3600, 7200]),
+        (lambda: Limit(at_once=2, per_second=10**30), [0, 0, 10, 10, 20]),
         (lambda: Limit(at_once=1, priority=lambda n: n), [0, 40, 30, 20, 10]),
         (lambda: Limit(at_once=1, key=lambda n: n % 2), [0, 0, 10, 10, 20]),
         (lambda: [Limit(at_once=2), Limit(at_once=1, key=lambda n: n < 3)], [0, 10, 20, 0, 10]),
@@ -193,6 +198,39 @@ async def test_a_deploy_may_change_the_limit(before: int | None, after: int | No
         await asyncio.gather(*await submit(node, 4))
         assert not await tickets(store)
     assert [at for _, at in first.begun + second.begun] == times
+
+
+@pytest.mark.parametrize(("verb", "stopped", "order"), [("terminate", 0, [0, 1, 2]), ("pause", 1, [0, 2]), ("cancel", 1, [0, 2])])
+@in_virtual_time
+async def test_a_request_to_a_folder_without_a_host_frees_the_place(
+    verb: str, stopped: int, order: list[int], tmp_path: Path
+) -> None:
+    imports = Imports(Limit(at_once=1))
+    async with await NodeRuntime.make(NodeStorage.make(open_store(tmp_path)), owns_store=True) as node:
+        await submit(node, 3)
+        await asyncio.sleep(5)
+    async with unattended(tmp_path) as client:
+        await getattr(client.handle(f"import-{stopped}"), verb)()
+    async with await NodeRuntime.make(NodeStorage.make(open_store(tmp_path)), owns_store=True) as node:
+        await node.handle("import-2")
+    assert [n for n, _ in imports.begun] == order
+
+
+@pytest.mark.slow
+def test_no_crash_loses_or_keeps_a_place() -> None:
+    @function("queued-step", limit=[Limit(per_hour=100), Limit(at_once=1)])
+    async def step(n: int) -> int:
+        return n
+
+    @workflow("queued-child", limit=Limit(at_once=1))
+    async def child(ctx: Context, n: int) -> int:
+        return await ctx.call(step, n)
+
+    @workflow("queued-family")
+    async def family(ctx: Context) -> list[int]:
+        return await asyncio.gather(ctx.start(child, 1), ctx.start(child, 2))
+
+    assert (report := crash_everywhere(family)).ok, report
 
 
 @in_virtual_time
