@@ -87,3 +87,41 @@ async def kiosk(ctx: Context) -> None:
 async def slideshow(ctx: Context, photos: list[str]) -> None:
     for photo in photos:
         ctx.state["last"] = await ctx.call(resize, photo)
+
+
+@durable.workflow
+async def persist(ctx: Context, workflow: str) -> str:
+    pauses = [0.1, 0.2, 0.4]
+    while True:
+        try:
+            return str(await ctx.start(workflow))
+        except durable.WorkflowFailed:
+            if not pauses:
+                raise
+            await ctx.sleep(pauses.pop(0))
+
+
+@durable.workflow
+async def refund(ctx: Context, order_id: str) -> str:
+    await ctx.cancel(order_id)
+    try:
+        return f"too late: {await ctx.result_of(order_id, str)}"
+    except durable.WorkflowCancelled:
+        return "stopped in time"
+
+
+@durable.workflow
+async def event(ctx: Context) -> str:
+    return str(await ctx.receive("happened", str))
+
+
+@durable.workflow
+async def preorder(ctx: Context, event_id: str) -> str:
+    return f"shipped on {await ctx.result_of(event_id, str)}"
+
+
+@durable.workflow
+async def broadcast(ctx: Context, news: tuple[list[str], str]) -> list[str]:
+    ids, text = news
+    answers = await asyncio.gather(*(ctx.send(each, "happened", text) for each in ids), return_exceptions=True)
+    return [each for each, answer in zip(ids, answers, strict=True) if isinstance(answer, durable.MailRefused)]

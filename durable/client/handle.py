@@ -35,7 +35,6 @@ from durable.client.requests import (
 )
 from durable.errors import (
     DurableError,
-    EncodingError,
     JournalCorrupted,
     OutcomeUnknown,
     WorkflowCancelled,
@@ -157,8 +156,8 @@ class WorkflowHandle(Displayed, Generic[R]):
         """Send a question to ``ctx.receive_question``, and return the reply as a value of ``type``.
 
         Raises `TimeoutError` after ``timeout`` seconds. The question then stays in the mailbox, and asking again with the same
-        ``key`` waits for the same reply. Also raises `MailRefused`, `EncodingError` if the workflow expects another type, and
-        `WorkflowError` if the execution stops or begins a new run without replying.
+        ``key`` waits for the same reply. Also raises `MailRefused`, `QuestionRefused`, `EncodingError` if the workflow expects
+        another type, and `WorkflowError` if the execution stops or begins a new run without replying.
         """
         check_name("channel", channel)
         check_name("key", key, or_none=True)
@@ -171,7 +170,7 @@ class WorkflowHandle(Displayed, Generic[R]):
             raise TimeoutError(f"{self.workflow_id!r} has not replied within {timeout_s:g} s. To wait on, ask with key={key!r}")
         reply = Reply.of(reply_json)
         if reply.refusal:
-            raise (WorkflowError if reply.is_lost else EncodingError)(reply.refusal)
+            raise reply.error()
         return reply_type.decode(bytes(reply.value), f"the reply of {self.workflow_id}")
 
     async def send(self, channel: str, value: Any = None, key: str | None = None) -> None:

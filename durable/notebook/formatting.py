@@ -22,6 +22,8 @@ KIND = {
     EntryType.SEND: "durable-talk",
     EntryType.REPLY: "durable-talk",
     EntryType.CHILD: "durable-talk",
+    EntryType.AWAIT: "durable-wait",
+    EntryType.STOP: "durable-talk",
     EntryType.CANCEL: "durable-bad",
 }
 """The colour class of an operation: it runs, it waits, it talks to another workflow. The others only note something."""
@@ -105,6 +107,8 @@ _ARGUMENTS: dict[EntryType, Callable[[JournalEntry, Any], str]] = {
     EntryType.FIRST: lambda entry, given: f"of {', '.join(given)}",
     EntryType.REPLY: lambda entry, given: given.get("refusal") or _json(given["value"]),
     EntryType.PATCH: lambda entry, given: "",
+    EntryType.AWAIT: lambda entry, given: "",
+    EntryType.STOP: lambda entry, given: "",
     EntryType.CANCEL: lambda entry, given: "",
 }
 

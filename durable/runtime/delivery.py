@@ -15,7 +15,8 @@ RETRY   the parent's count of retries        none; if the child cannot be retrie
 TICKET  see `durable.runtime.limit_tickets`  none; a grant that nobody waits for is refused
 ======  ===================================  ======================================================================
 
-These records outlive a purge (`purging.bury`), so a duplicate still gets the original answer.
+These records outlive a purge (`purging.bury`), so a duplicate still gets the original answer. Four more kinds serve
+``ctx.result_of`` and ``ctx.cancel``: see `durable.runtime.other_executions`.
 
 A single node uses this same path, so a cluster adds only the transport. If the receiver's partition is elsewhere,
 `durable.runtime.remote_delivery` takes the envelope to its owner's `PostOffice.receive`. A receiver that writes something proves
@@ -38,16 +39,15 @@ from durable.errors import (
     Overloaded,
     ReplayError,
     WorkflowAlreadyExists,
-    WorkflowCancelled,
     WorkflowError,
-    WorkflowFailed,
 )
 from durable.journal import failures, keys
 from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Mail, Status
-from durable.runtime import creation, manual_retry, message_acceptance, purging
+from durable.runtime import creation, manual_retry, message_acceptance, other_executions, purging
 from durable.runtime.execution import Execution
 from durable.runtime.mailbox import sender_row_key
 from durable.runtime.operations import RUN_AGAIN, Answer
+from durable.runtime.other_executions import DONE, OnAnswer, Unwritten, failure_of
 from durable.runtime.remote_delivery import Carrier, Courier
 from durable.runtime.state import NodeState, Ownership
 from durable.runtime.time_slices import Slices
@@ -59,21 +59,6 @@ if TYPE_CHECKING:
 log = logging.getLogger("durable")
 FROM_OUTSIDE = 2**32 - 1
 """The sequence number of a CANCEL that `durable.runtime.offline` has left in an execution's own outbox."""
-
-OnAnswer = Callable[[Failure | None], None]
-"""Called with the answer once it is durable. It is never called if the receiver's partition is lost first."""
-
-
-class Unwritten:
-    """An answer to an envelope for which nothing was written."""
-
-    __slots__ = ("failure",)
-
-    def __init__(self, failure: Failure | None) -> None:
-        self.failure = failure
-
-
-_DONE = Unwritten(None)
 
 
 class PostOffice:
@@ -88,11 +73,15 @@ class PostOffice:
             EnvelopeKind.CANCEL: self._cancel,
             EnvelopeKind.RETRY: self._retry,
             EnvelopeKind.TICKET: self._ticket,
+            EnvelopeKind.WATCH: partial(other_executions.watch, engine),
+            EnvelopeKind.UNWATCH: partial(other_executions.unwatch, engine),
+            EnvelopeKind.OUTCOME: partial(other_executions.outcome, engine),
+            EnvelopeKind.STOP: partial(other_executions.stop, engine),
         }
         self._courier = courier
         self._limits: StoredLimits | None = None
         self._carrier = Carrier(engine, courier, self.receive, self._answered)
-        self._receiving: dict[tuple[EnvelopeKind, Address, str], asyncio.Future[Failure | None]] = {}
+        self._receiving: dict[tuple[EnvelopeKind, Address, Address | str, int], asyncio.Future[Failure | None]] = {}
         self._left: dict[int, None] = {}
         self._slice: Slices | None = None
         self._later: deque[tuple[bytes, Envelope]] = deque()
@@ -177,7 +166,7 @@ class PostOffice:
         if engine.ownerships.get(ownership.partition) is not ownership or engine.closed or engine.failure is not None:
             return  # the sender's new owner finds the row, and delivers it again
         address = envelope.sender
-        if envelope.kind is EnvelopeKind.SEND or failure is not None:
+        if envelope.kind in (EnvelopeKind.SEND, EnvelopeKind.STOP) or failure is not None:
             sender = engine.find(address.workflow_id)
             if sender is not None and (sender.incarnation, sender.run) == (address.incarnation, address.run):
                 output_json = b"null" if failure is None else None
@@ -224,7 +213,7 @@ class PostOffice:
         """
         while not self._engine.storage.at_hand(envelope.receiver) and self._engine.owned.runs(envelope.receiver):
             await outcome_of(self._engine.storage.bring(envelope.receiver))
-        mark = (envelope.kind, envelope.sender, envelope.receiver)
+        mark = (envelope.kind, envelope.sender, envelope.target or envelope.receiver, envelope.number)
         answer = self._receiving.get(mark)
         if answer is None:
             engine = self._engine
@@ -293,7 +282,7 @@ class PostOffice:
             if ended is not None and ended.mailbox is not None:
                 last = ended.mailbox.last_from(sender_key)
             if envelope.number <= last:
-                return _DONE  # accepted before; the receiver has finished since
+                return DONE  # accepted before; the receiver has finished since
             refused = self.accept(None, envelope.receiver, envelope.name, envelope.body_json, "")
             return Unwritten(failures.record(refused) if refused is not None else None)
         mailbox = receiver.open_mailbox()
@@ -317,9 +306,9 @@ class PostOffice:
         child_id = envelope.receiver
         existing = creation.start_of(engine, child_id)
         if existing is not None and existing.parent == envelope.sender:
-            return _DONE
+            return DONE
         if existing is None and engine.storage.has(purging.parent_key(child_id, envelope.sender)):
-            return _DONE  # it was started, and has since finished and been purged
+            return DONE  # it was started, and has since finished and been purged
         if existing is None and not purging.is_purged(engine, child_id):
             start = creation.new_start(
                 engine,
@@ -347,12 +336,12 @@ class PostOffice:
         assert target is not None
         parent = self._engine.find(target.workflow_id)
         if parent is None or (parent.incarnation, parent.run) != (target.incarnation, target.run):
-            return _DONE
+            return DONE
         status = Status(envelope.name)
         start = None if status is Status.COMPLETED else creation.start_of(self._engine, target.workflow_id)
         if start is not None and target.sequence_number in start.reopened and envelope.number < start.retries:
-            return _DONE  # a failure from before the retry: the child answers again when it gets the RETRY envelope
-        error = None if status is Status.COMPLETED else _child_error(envelope, status)
+            return DONE  # a failure from before the retry: the child answers again when it gets the RETRY envelope
+        error = None if status is Status.COMPLETED else failure_of(f"child {envelope.sender.workflow_id!r}", status, envelope.error)
         output_json = envelope.body_json if error is None else None
         answer = Answer(target.sequence_number, output_json, error, partial(told, None), parent.time_of(envelope.at_ms))
         self._engine.answer(parent, answer)
@@ -363,7 +352,7 @@ class PostOffice:
         start = creation.start_of(self._engine, envelope.receiver) if child is not None else None
         is_own = child is not None and (sender.sequence_number, sender.incarnation) == (FROM_OUTSIDE, child.incarnation)
         if child is None or start is None or not (start.parent == sender or is_own):
-            return _DONE  # it has finished, or it is not this sender's child
+            return DONE  # it has finished, or it is not this sender's child
         self._engine.answer(child, Answer(CANCEL, recorded=partial(told, None), at_ms=child.time_of(envelope.at_ms)))
         return None
 
@@ -383,7 +372,7 @@ class PostOffice:
             return Unwritten(failures.record(gone))
         request_key = keys.retried_by_parent(child_id) + keys.number(envelope.number)
         if engine.has_accepted(child_id, request_key):
-            return _DONE
+            return DONE
         if (child := engine.find(child_id)) is not None:
             engine.accept(child, request_key)  # its result is still to come
             engine.scheduler.wake(child)  # so that it is parked again
@@ -401,16 +390,3 @@ class PostOffice:
             child.report(row, engine.batch(child))
         engine.batches.after(keys.partition_of(child_id), told, None)
         return None
-
-
-def _child_error(envelope: Envelope, status: Status) -> Failure:
-    child = envelope.sender.workflow_id
-    error: WorkflowError
-    if status is Status.CANCELLED:
-        error = WorkflowCancelled(f"child {child!r} was cancelled")
-    else:
-        why = envelope.error
-        error = WorkflowFailed(f"child {child!r} failed: {why.error_type}: {why.message}" if why else f"child {child!r} failed")
-        if why is not None:
-            error.__cause__ = failures.told(why)
-    return failures.record(error)

@@ -106,6 +106,10 @@ def doing(step: Command | JournalEntry, now_ms: int) -> Markup:
             return join("waits for the message ", name)
         case EntryType.CHILD:
             return join("waits for the child ", name)
+        case EntryType.AWAIT:
+            return join("waits for the result of ", name)
+        case EntryType.STOP:
+            return join("cancels ", name)
         case EntryType.SEND:
             return join("sends the message ", name)
         case EntryType.CALL | EntryType.SIDE_EFFECT:

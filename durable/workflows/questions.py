@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
 
-from durable.errors import EncodingError, WorkflowError
+from durable.errors import EncodingError, QuestionRefused, WorkflowError
 from durable.journal.codec import ValueType
 from durable.journal.entries import Command, Completion, EntryType, Row
+from durable.workflows.operation import plain
 
 if TYPE_CHECKING:
     from durable.workflows.machine import WorkflowMachine
@@ -29,17 +30,23 @@ class Asked(msgspec.Struct, frozen=True, rename={"key": "$question"}):
 
 
 class Reply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The input of a REPLY entry. ``refusal`` says why the question never reached the workflow's code."""
+    """The input of a REPLY entry. ``refusal`` says why there is no answer."""
 
     key: str
     value: msgspec.Raw
     refusal: str = ""
     is_lost: bool = False
     """Whether the code did get the question, and its run ended without a reply. ``refusal`` then says that."""
+    is_refused: bool = False
+    """Whether the code has refused it. If neither flag is set, the question did not fit, and never reached the code."""
 
     @classmethod
     def of(cls, input_json: bytes) -> Reply:
         return msgspec.json.decode(input_json, type=cls)
+
+    def error(self) -> WorkflowError:
+        """Return the error that the asker gets for a ``refusal``."""
+        return (QuestionRefused if self.is_refused else WorkflowError if self.is_lost else EncodingError)(self.refusal)
 
 
 class AnyMessage(ValueType[Asked]):
@@ -111,9 +118,18 @@ class Question(Generic[T]):
 
     def reply(self, value: Any = None) -> None:
         """Give the asker its answer, now or after further steps of this run. Raises `WorkflowError` the second time."""
+        self._answer(Reply(self._key, msgspec.Raw(self._machine.encode(value, "reply"))))
+
+    def refuse(self, reason: str = "") -> None:
+        """Make the asker's ``ask`` raise `QuestionRefused` with this reason, in place of a reply. The workflow carries on."""
+        reason = plain("reason", reason) or f"the workflow has refused the question in channel {self._channel!r}"
+        self._machine.encode(reason, "reason")
+        self._answer(Reply(self._key, msgspec.Raw(b"null"), reason, is_refused=True))
+
+    def _answer(self, reply: Reply) -> None:
         if self._replied:
             raise WorkflowError(f"this question in channel {self._channel!r} already has a reply")
-        record(self._machine, self._channel, Reply(self._key, msgspec.Raw(self._machine.encode(value, "reply"))))
+        record(self._machine, self._channel, reply)
         self._replied = True
         self._machine.questions.pop(self._key, None)
 

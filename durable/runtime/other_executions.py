@@ -1,0 +1,175 @@
+"""The receiver's side of ``ctx.result_of`` and ``ctx.cancel``, which reach an execution that need not be a child.
+
+A wait may last for months, so nothing about it stays in memory or in an outbox. The execution that is awaited keeps one row for
+each waiter, and turns those rows into OUTCOME envelopes in the batch that ends it:
+
+======== ======================================================== =====================================================
+envelope its receiver                                             if that has finished
+======== ======================================================== =====================================================
+WATCH    writes the row                                           it posts the OUTCOME at once
+UNWATCH  deletes the row, because the code has stopped waiting    the row is gone already
+OUTCOME  completes its AWAIT, unless it has been retried since    nothing happens
+STOP     is cancelled, and notes the request to recognise repeats nothing happens
+======== ======================================================== =====================================================
+
+A WATCH or a STOP for an id that is unknown or purged is refused with `WorkflowNotFound`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from durable.errors import WorkflowCancelled, WorkflowFailed, WorkflowNotFound
+from durable.journal import failures, keys
+from durable.journal.codec import pack
+from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Status, StatusRow
+from durable.runtime.operations import Answer
+from durable.storage.node import ENVELOPE_ROW
+
+if TYPE_CHECKING:
+    from durable.runtime.state import NodeState
+    from durable.runtime.write_barrier import PartitionBatch
+    from durable.workflows.machine import Outcome
+
+OnAnswer = Callable[[Failure | None], None]
+"""Called with the answer once it is durable. It is never called if the receiver's partition is lost first."""
+
+
+class Unwritten:
+    """An answer to an envelope for which nothing was written."""
+
+    __slots__ = ("failure",)
+
+    def __init__(self, failure: Failure | None) -> None:
+        self.failure = failure
+
+
+DONE = Unwritten(None)
+
+
+def watch(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+    workflow_id = envelope.receiver
+    if (live := engine.live.get(workflow_id)) is not None:
+        live.may_be_awaited = True
+    elif not engine.storage.exists(workflow_id):
+        return _unknown(engine, workflow_id, "there is no result to wait for")
+    partition = keys.partition_of(workflow_id)
+    engine.batches.of(partition).writes.append((_waiter_key(envelope), pack(envelope)))
+    engine.batches.after(partition, _check_watched, engine, envelope, told)
+    return None
+
+
+def _check_watched(engine: NodeState, envelope: Envelope, told: OnAnswer) -> None:
+    """The waiter's row is durable, so any later end will find it. An earlier one has not, and is reported here."""
+    workflow_id, partition = envelope.receiver, keys.partition_of(envelope.receiver)
+    if engine.closed or engine.failure is not None or partition not in engine.ownerships:
+        return
+    if not engine.storage.at_hand(workflow_id):
+        engine.storage.bring(workflow_id).add_done_callback(lambda _: _check_watched(engine, envelope, told))
+        return
+    live, failure = engine.live.get(workflow_id), None
+    if live is not None and live.status.finished:  # its end is not durable yet
+        engine.batches.after(partition, engine.loop.call_soon, _check_watched, engine, envelope, told)
+        return
+    if live is None and (row := engine.storage.status(workflow_id)) is None:
+        failure = _unknown(engine, workflow_id, "there is no result to wait for").failure
+    elif live is None and row is not None and row.status.finished:
+        ended = Address(workflow_id, row.incarnation, row.run, 0)
+        _post_outcome(engine, ended, row, row.updated_at, envelope, engine.batches.of(partition))
+    engine.batches.after(partition, told, failure)
+
+
+def unwatch(engine: NodeState, envelope: Envelope, told: OnAnswer) -> None:
+    partition = keys.partition_of(envelope.receiver)
+    engine.batches.of(partition).writes.append((_waiter_key(envelope), None))
+    engine.batches.after(partition, told, None)
+
+
+def tell_waiters(engine: NodeState, ended: Address, outcome: Outcome, now_ms: int, batch: PartitionBatch) -> None:
+    """Post an outcome to every waiter. Call it before the status is written: the batch may be cut after any of them."""
+    for _, data in list(engine.storage.scan(_waiters(ended.workflow_id))):
+        _post_outcome(engine, ended, outcome, now_ms, ENVELOPE_ROW.unpack(data), batch)
+        batch.cut()
+
+
+def _post_outcome(
+    engine: NodeState, ended: Address, outcome: Outcome | StatusRow, at_ms: int, asked: Envelope, batch: PartitionBatch
+) -> None:
+    waiter, workflow_id = asked.sender, ended.workflow_id
+    envelope = Envelope(EnvelopeKind.OUTCOME, ended, waiter.workflow_id, asked.number, target=waiter, at_ms=at_ms)
+    if outcome.status is Status.COMPLETED:
+        envelope = replace(envelope, body_json=outcome.output_json or b"null")
+    else:
+        envelope = replace(envelope, error=failure_of(repr(workflow_id), outcome.status, outcome.error))
+    key = keys.of(keys.partition_of(workflow_id), keys.OUTBOX, workflow_id) + ended.incarnation + b"\xff" + _mark(asked)
+    batch.writes += [(key, pack(envelope)), (_waiter_key(asked), None)]
+    batch.effects.append((engine.deliver, key, envelope))
+
+
+def outcome(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+    target = envelope.target
+    assert target is not None
+    waiter = engine.find(target.workflow_id)
+    if waiter is None:
+        return DONE
+    row = None if waiter.start is not None else engine.storage.status(target.workflow_id)
+    start = waiter.start if row is None else engine.storage.start(target.workflow_id, row)
+    assert start is not None
+    if (waiter.incarnation, waiter.run, start.retries) != (target.incarnation, target.run, envelope.number):
+        engine.scheduler.wake(waiter)  # so that it is parked again
+        return DONE  # that number may be another operation's by now
+    output_json = envelope.body_json if envelope.error is None else None
+    at_ms = waiter.time_of(envelope.at_ms)
+    engine.answer(waiter, Answer(target.sequence_number, output_json, envelope.error, partial(told, None), at_ms))
+    return None
+
+
+def stop(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+    workflow_id, partition = envelope.receiver, keys.partition_of(envelope.receiver)
+    request_key = keys.request(workflow_id, b"\0cancelled by\0" + _mark(envelope))
+    if engine.has_accepted(workflow_id, request_key):
+        return DONE  # it may have been retried or purged since
+    if (execution := engine.find(workflow_id)) is None:
+        is_known = workflow_id in engine.live or engine.storage.exists(workflow_id)
+        return DONE if is_known else _unknown(engine, workflow_id, "nothing was cancelled")
+
+    def recorded() -> None:
+        if not engine.closed and engine.ownerships.get(partition) is execution.ownership:
+            engine.batches.of(partition).writes.append((request_key, b""))
+            engine.batches.after(partition, told, None)
+
+    engine.answer(execution, Answer(CANCEL, recorded=recorded, at_ms=execution.time_of(envelope.at_ms)))
+    return None
+
+
+def failure_of(who: str, status: Status, why: Failure | None) -> Failure:
+    """Return the error that a workflow gets for another execution that has failed or was cancelled."""
+    if status is Status.CANCELLED:
+        return failures.record(WorkflowCancelled(f"{who} was cancelled"))
+    error = WorkflowFailed(f"{who} failed: {why.error_type}: {why.message}" if why else f"{who} failed")
+    if why is not None:
+        error.__cause__ = failures.told(why)
+    return failures.record(error)
+
+
+def _unknown(engine: NodeState, workflow_id: str, so: str) -> Unwritten:
+    was_purged = engine.storage.has(keys.of(keys.partition_of(workflow_id), keys.TOMBSTONE, workflow_id))
+    what = f"{workflow_id!r} has finished and was purged" if was_purged else f"there is no execution with the id {workflow_id!r}"
+    return Unwritten(failures.record(WorkflowNotFound(f"{what}, so {so}")))
+
+
+def _waiters(workflow_id: str) -> bytes:
+    return keys.request(workflow_id, b"\0awaited by\0")
+
+
+def _waiter_key(envelope: Envelope) -> bytes:
+    return _waiters(envelope.receiver) + _mark(envelope)
+
+
+def _mark(envelope: Envelope) -> bytes:
+    """Return bytes that identify the sender's operation. A retry of the sender may give its sequence number to another."""
+    return pack((envelope.sender, envelope.number))
