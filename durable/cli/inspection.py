@@ -1,4 +1,4 @@
-"""The commands that only read: ``durable list``, ``show``, ``journal``, ``schedules`` and ``export``."""
+"""The commands that only read: ``durable list``, ``show``, ``journal``, ``schedules``, ``versions`` and ``export``."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ from durable.cli.store_access import (
     ask_remote,
     is_remote,
     read_folder,
+    steer,
 )
 from durable.client.base import LISTED, Client
 from durable.client.listing import Executions, first_page
@@ -50,6 +51,8 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
         one.add_argument("id", metavar="ID", help="the workflow id")
         one.set_defaults(command=command)
     commands.add_parser("schedules", parents=[store, as_json], help="list schedules").set_defaults(command=_schedules)
+    versions = commands.add_parser("versions", parents=[store, as_json], help="list the versions and patches that are still needed")
+    versions.set_defaults(command=_versions, only_reads=True)
     exporting = commands.add_parser("export", parents=[store], help="write the journal of an execution as JSON lines")
     exporting.add_argument("id", metavar="ID", help="the workflow id")
     exporting.set_defaults(command=_export)
@@ -85,6 +88,28 @@ def _schedules(options: argparse.Namespace) -> int:
     else:
         rows = [(one.name, one.target, one.when, one.status, when(one.next_at) if one.next_at else "-") for one in found]
         put_table(counted(len(found), "schedule"), ("name", "workflow", "when", "status", "next (UTC)"), rows)
+    return OK
+
+
+def _versions(options: argparse.Namespace) -> int:
+    from durable.notebook.formatting import when
+
+    def since(at_ms: int | None) -> str:
+        return "-" if at_ms is None else when(at_ms)
+
+    found = steer(options, lambda client: client.versions())
+    if options.json:
+        put_json(list(found))
+        return OK
+    rows = [(one.workflow, str(one.version), f"{one.executions:,}", one.oldest, when(one.since)) for one in found]
+    put_table(f"{counted(len(found), 'version')} in use", ("workflow", "version", "unfinished", "oldest", "since (UTC)"), rows)
+    patches = [
+        (one.workflow, str(one.version), name, f"{use.marked:,}", f"{use.unmarked:,}", since(use.unmarked_since))
+        for one in found
+        for name, use in one.patches.items()
+    ]
+    if patches:
+        put_table("patches", ("workflow", "version", "patch", "marked", "unmarked", "unmarked since (UTC)"), patches)
     return OK
 
 

@@ -32,7 +32,8 @@ from durable.client.arguments import (
 from durable.client.desk import Desk
 from durable.client.handle import WorkflowHandle
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
-from durable.client.requests import Count, Export, Listing, Purge, Search, Submit
+from durable.client.requests import Count, Export, Listing, Purge, Search, Submit, VersionsInUse
+from durable.client.versions import Versions
 from durable.errors import DurableError, NotRegistered, WorkflowError
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
@@ -184,6 +185,13 @@ class Client:
     async def totals(self) -> Totals:
         """Count all executions, the open ones, and the failed ones."""
         return await self._desk.ask(Count(None))
+
+    async def versions(self) -> Versions:
+        """Return the versions and patches that unfinished executions still need. Code that is not listed can be retired.
+
+        It reads every unfinished execution. Raises a `ClusterError` if part of a cluster does not answer.
+        """
+        return Versions(await self._desk.ask(VersionsInUse(None)))
 
     async def retry(
         self,

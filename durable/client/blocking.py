@@ -16,6 +16,7 @@ from durable.client.base import Client
 from durable.client.following import Entries, Heartbeat, Position, Recorded, States, StreamItem, StreamReader
 from durable.client.handle import WorkflowHandle
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals
+from durable.client.versions import Versions
 from durable.journal.codec import ANY, MISSING, ValueType
 from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
 from durable.journal.journal import Journal
@@ -112,6 +113,10 @@ class BlockingClient(ABC):
     def totals(self) -> Totals:
         """Count all executions, the open ones, and the failed ones."""
         return self._wait(lambda client: client.totals())
+
+    def versions(self) -> Versions:
+        """Return the versions and patches that unfinished executions still need. See `NodeRuntime.versions`."""
+        return self._wait(lambda client: client.versions())
 
     def retry(
         self,

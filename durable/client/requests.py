@@ -24,6 +24,7 @@ from msgspec.structs import astuple, replace
 
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.listing import Executions, Found, Mark, Purged, Totals, merge
+from durable.client.versions import VersionInUse, Versions, summed
 from durable.errors import DurableError
 from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
 from durable.workflows.call_messages import CallOrder, CallReply, Progress, WaitingCall
@@ -373,6 +374,13 @@ class Count(OfMany[Totals], frozen=True, tag="count"):
     def merged(self, answers: list[Totals], missing: Mapping[int, DurableError]) -> Totals:
         born, open_now, failed = (sum(getattr(each, name) for each in answers) for name in ("all", "open", "failed"))
         return Totals(born, open_now, failed, dict(missing))
+
+
+class VersionsInUse(OfMany[list[VersionInUse]], frozen=True, tag="versions"):
+    """The versions and patches that unfinished executions have recorded."""
+
+    def merged(self, answers: list[list[VersionInUse]], missing: Mapping[int, DurableError]) -> Versions:
+        return summed((one for answer in answers for one in answer), missing)
 
 
 class Purge(OfMany[list[str]], frozen=True, tag="purge"):

@@ -115,6 +115,21 @@ def _purged(purged: Purged) -> Figure:
     return _records([{"workflow_id": each, "outcome": "deleted"} for each in purged], "nothing was deleted", _missing(purged))
 
 
+def _versions(versions: Sequence[Any]) -> Figure:
+    records = [
+        {
+            "workflow": one.workflow,
+            "version": one.version,
+            "executions": one.executions,
+            "oldest": one.oldest,
+            "since": f"{when(one.since)} UTC",
+            "patches": ", ".join(f"{name} ({use.marked} with, {use.unmarked} without)" for name, use in one.patches.items()),
+        }
+        for one in versions
+    ]
+    return _records(records, "no unfinished executions")
+
+
 def _schedules(schedules: Sequence[Any]) -> Figure:
     records = [
         {
@@ -203,6 +218,7 @@ _SHOWN: dict[str, Callable[[Any], Figure]] = {
     "Executions": _executions,
     "Retried": _retried,
     "Purged": _purged,
+    "Versions": _versions,
     "Schedules": _schedules,
     "Schedule": lambda schedule: _schedules([schedule]),
     "Health": _health,

@@ -34,6 +34,7 @@ from durable.client.requests import (
     Submit,
     TakeCalls,
 )
+from durable.client.versions import VersionInUse, summed, use_of
 from durable.errors import ClusterError, JournalCorrupted, OutcomeUnknown, Unreachable
 from durable.journal import forks, keys
 from durable.journal.entries import FAILURES, OPEN, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
@@ -52,7 +53,7 @@ from durable.runtime.engine import Engine
 from durable.runtime.local_desk import LocalDesk
 from durable.runtime.time_slices import Slices
 from durable.storage.node import awaited_limits
-from durable.workflows.registry import REGISTRY
+from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 from durable.world import SystemClock, check_loop
 
 log = logging.getLogger("durable")
@@ -87,6 +88,12 @@ _UNBORN = """(
 _COUNT = f"""
     select status, count(*) from durable.executions where {_AMONG} group by 1
     union all select 'PENDING', count(*) from {_UNBORN} where {_AMONG}"""
+_UNFINISHED = f"""
+    select workflow_id from durable.executions where status not in ('COMPLETED', 'FAILED', 'CANCELLED') and {_AMONG}
+    union select workflow_id from {_UNBORN} where {_AMONG}"""
+_PATCHES = """
+    select workflow_id, array_agg(name) from durable.executions join durable.journal using (workflow_id, incarnation, run)
+    where workflow_id = any(%s::text[]) and operation = 'PATCH' group by 1"""
 _REPLY = "select value from durable.rows where workflow_id = %s and digest = sha256(%s)"
 _TICKETS = """
     select workflow_id, array_agg(value) from durable.rows
@@ -236,6 +243,24 @@ class PostgresDesk:
             return sum(count for status in statuses for name, count in counts if name == status.value)
 
         return Totals(total(Status), total(OPEN), total(FAILURES))
+
+    async def versions(self, partitions: Sequence[int] | None) -> list[VersionInUse]:
+        async with self._patiently():
+            await self._own_writes()
+            ids = [workflow_id for (workflow_id,) in await self._connection.run(_UNFINISHED, {"partitions": partitions})]
+        found: list[VersionInUse] = []
+        for begin in range(0, len(ids), AT_ONCE_MAX):
+            async with self._patiently():
+                heads = await self._load(page := ids[begin : begin + AT_ONCE_MAX], whole=False)
+                patches = dict(await self._connection.run(_PATCHES, [page]))
+            for workflow_id, row in heads.statuses():
+                try:
+                    if not row.status.finished and row.workflow != SCHEDULE_WORKFLOW:
+                        found.append(use_of(workflow_id, heads.start(workflow_id, row), patches.get(workflow_id, ())))
+                except JournalCorrupted as error:
+                    log.error("execution %r is not counted: %s", workflow_id, error)
+            found = summed(found)
+        return found
 
     async def _read_counts(self, wanted: list[tuple[int, ...] | None]) -> dict[tuple[int, ...] | None, list[Any]]:
         return {each: await self._connection.run(_COUNT, {"partitions": None if each is None else [*each]}) for each in {*wanted}}

@@ -7,9 +7,11 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from durable.client.versions import VersionInUse, use_of
 from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal import keys
-from durable.journal.entries import Status, StatusRow, WorkflowMetadata
+from durable.journal.codec import CorruptRow, unpack_row
+from durable.journal.entries import Command, EntryType, Status, StatusRow, WorkflowMetadata
 from durable.runtime.engine import Engine
 from durable.storage.node import NodeStorage
 from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
@@ -69,6 +71,23 @@ def listing(
                 log.error("execution %r is not listed: %s", workflow_id, error)
         if len(found) >= limit:
             return
+        yield
+
+
+def code_in_use(engine: Engine, found: list[VersionInUse], partition: int) -> Iterator[None]:
+    """Add what each unfinished execution of a partition needs. The tables by time must be complete."""
+    storage = engine.storage
+    ids = {each.workflow_id for each in engine.live.values() if each.partition == partition}
+    for table in (keys.PARKED, keys.FAILED):
+        ids.update(workflow_id for _, workflow_id in storage.by_time(partition, table))
+    for workflow_id in sorted(ids):
+        try:
+            if (row := storage.status(workflow_id)) is not None and not row.status.finished and row.workflow != SCHEDULE_WORKFLOW:
+                rows = [unpack_row(data) for data in storage.raw_rows(workflow_id, row.incarnation, row.run) if b"PATCH" in data]
+                patches = [each.name for each in rows if type(each) is Command and each.entry_type is EntryType.PATCH]
+                found.append(use_of(workflow_id, storage.start(workflow_id, row), patches))
+        except (JournalCorrupted, CorruptRow) as error:
+            log.error("execution %r is not counted: %s", workflow_id, error)
         yield
 
 

@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.listing import Found, Totals
 from durable.client.requests import A, Purge, ReportCall, Request, Search
+from durable.client.versions import VersionInUse, summed
 from durable.errors import (
     ClusterError,
     EncodingError,
@@ -460,6 +461,12 @@ class LocalDesk:
         at_work = sum(each.shelf is None and each.status in OPEN and each.partition in ownerships for each in engine.live.values())
         await self._still_owned(ownerships)
         return Totals(born, parked + at_work, failed)
+
+    async def versions(self, partitions: Sequence[int] | None) -> list[VersionInUse]:
+        ownerships, found = await self._indexed(partitions), list[VersionInUse]()
+        await self._each(ownerships, partial(inspection.code_in_use, self._engine, found))
+        await self._still_owned(ownerships)
+        return summed(found)
 
     async def _indexed(self, partitions: Sequence[int] | None) -> dict[int, Ownership]:
         """Like `_settle_all`, and with complete tables by time."""

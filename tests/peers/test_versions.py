@@ -2,14 +2,17 @@
 
 import asyncio
 import itertools
+import json
 from types import ModuleType
 
+import httpx
 import msgspec
 import pytest
 from support.deployments import until
 
 import durable
 from durable import Status
+from durable.cli import main
 from durable.testing import check_replay, run
 from durable.workflows.registry import REGISTRY
 
@@ -224,3 +227,84 @@ def test_each_run_of_a_schedule_takes_the_newest_version(name):
         return [(one.version, one.status) for one in await runtime.latest(workflow=name)]
 
     assert in_memory(work) == [(2, Status.WAITING), (1, Status.WAITING)]
+
+
+def needed(client, name):
+    found = [one for one in client.versions() if one.workflow == name]
+    return {one.version: (one.executions, {key: (use.marked, use.unmarked) for key, use in one.patches.items()}) for one in found}
+
+
+def test_an_operator_sees_when_a_version_can_be_retired(store, name, capsys):
+    first, _ = define(name, 1), define(name, 2)
+    oldest = store.client.submit(first)
+    until(oldest.state)
+    paused, failed, new = store.client.submit(first), store.client.submit(first), store.client.submit(name, delay=3600)
+    paused.pause()
+    failed.send("go-1", "fail")
+    until(lambda: failed.metadata().status is Status.FAILED)
+    assert needed(store.client, name) == {1: (2, {}), 2: (1, {})}
+    assert store.run(lambda client: client.versions()) == store.client.versions()
+    assert name in str(store.client.versions()._figure())
+    assert main(["versions", "--json", "--seeds" if store.kind == "cluster" else "--store", store.address]) == 0
+    assert [one["version"] for one in json.loads(capsys.readouterr().out) if one["workflow"] == name] == [1, 2]
+    paused.resume()
+    for each in (oldest, paused):
+        each.send("go-1")
+        each.result(60)
+    assert needed(store.client, name) == {2: (1, {})}
+    assert [one.oldest for one in store.client.versions() if one.workflow == name] == [new.workflow_id]
+
+
+def test_a_patch_is_retired_in_two_deploys_while_executions_are_under_way(store, name):
+    def deploy(is_new):
+        @durable.workflow(name)
+        async def order(ctx) -> str:
+            path = "new" if is_new(ctx) else "old"
+            ctx.state[path] = True
+            await ctx.receive("go")
+            return path
+
+        handle = store.client.submit(order)
+        until(handle.state)
+        return handle
+
+    def finish_with_a_replay(handle):
+        handle.pause()
+        handle.resume()
+        handle.send("go")
+        return handle.result(60)
+
+    before = deploy(lambda ctx: False)
+    marked = deploy(lambda ctx: ctx.patched("thanks"))
+    assert needed(store.client, name) == {1: (2, {"thanks": (1, 1)})}
+    [patch] = [one.patches["thanks"] for one in store.client.versions() if one.workflow == name]
+    assert patch.unmarked_since == before.metadata().created_at
+    assert finish_with_a_replay(before) == "old"
+    assert needed(store.client, name) == {1: (1, {"thanks": (1, 0)})}
+    unmarked = deploy(lambda ctx: ctx.deprecate_patch("thanks") or True)
+    assert finish_with_a_replay(marked) == "new"
+    assert needed(store.client, name) == {1: (1, {})}
+    deploy(lambda ctx: True)
+    assert finish_with_a_replay(unmarked) == "new"
+
+
+def test_the_command_and_the_page_read_a_folder_that_nobody_runs(name, tmp_path, capsys):
+    @durable.workflow(name, version=3)
+    async def order(ctx) -> None:
+        ctx.state["new"] = ctx.patched("<b>thanks</b>")
+        await ctx.receive("go")
+
+    with durable.open(tmp_path) as orders:
+        until(orders.submit(order, workflow_id="order-1").state)
+    assert main(["versions", "--store", str(tmp_path)]) == 0
+    rows = [line.split() for line in capsys.readouterr().out.splitlines() if name in line]
+    assert (rows[0][:4], rows[1]) == ([name, "3", "1", "order-1"], [name, "3", "<b>thanks</b>", "1", "0", "-"])
+
+    async def look():
+        async with durable.open(tmp_path) as orders:
+            transport = httpx.ASGITransport(durable.ui.app(orders, allow=lambda request: True))
+            async with httpx.AsyncClient(transport=transport, base_url="http://shop.test") as browser:
+                return (await browser.get("/versions")).text
+
+    page = asyncio.run(look())
+    assert "version 3" in page and "&lt;b&gt;thanks&lt;/b&gt;</code>: 1 marked, 0 not" in page
