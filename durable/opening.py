@@ -42,13 +42,14 @@ from durable.runtime.worker import Elsewhere, Worker
 from durable.storage import open_store
 from durable.storage.folder_lock import locked
 from durable.storage.fork_safety import keep_for_ever
-from durable.storage.node import NO_KEYRING_ON_POSTGRES, NodeStorage
+from durable.storage.node import NodeStorage
 from durable.storage.urls import SCHEMES, engine_and_path, is_database, named_folder, without_password
 from durable.workflows.observer import Observer
 from durable.world import IN_BROWSER, SystemEntropy, no_fork
 
 if TYPE_CHECKING:
     from durable.runtime.sharing.role import FolderRole
+    from durable.storage.keyring import Keyring
 
 T = TypeVar("T")
 PATIENCE_S = 30.0
@@ -355,8 +356,6 @@ def open(
         raise TypeError(f"host must be True, False or None, not {host!r}. To reach a cluster, use durable.connect('host:port').")
     config = config or NodeConfig()
     if is_database(url_or_path):
-        if config.keyring is not None:
-            raise ValueError(NO_KEYRING_ON_POSTGRES)
         works = host is not False
         return Opening(url_or_path, config, partial(_on_database, url_or_path, config, PATIENCE_S, works=works), role=works)
     if _seeds_in(url_or_path):
@@ -376,17 +375,20 @@ def connect(
     cluster_name: str = "durable",
     patience: float = 10.0,
     observer: Observer | Sequence[Observer] | None = None,
+    keyring: Keyring | None = None,
 ) -> Opening:
     """Use workflows that run elsewhere: in a folder's host, on ``postgresql://...``, or in a cluster at ``"host:port,host:port"``.
 
     The result is used like that of `open`. No workflow runs in this process, so their code need not be here. If a folder has no
     host for ``patience`` seconds, a call raises `Unreachable`. ``secret_key`` and ``cluster_name`` are those of the cluster. An
     ``observer`` hears only of submits, so that a trace can begin in this process.
+
+    A client of an encrypted database needs its ``keyring``, and reads DURABLE_KEYS without one. Other clients need no keys.
     """
     within_s = checked_seconds(patience)
     if not within_s > 0:
         raise ValueError(f"patience must be more than 0 seconds, and is {patience}")
-    config, role = NodeConfig(observer=observer, declare_schedules=False), (within_s, observer)
+    config, role = NodeConfig(observer=observer, declare_schedules=False, keyring=keyring), (within_s, observer, keyring)
     if is_database(where):
         return Opening(where, None, partial(_on_database, where, config, within_s, works=False), role=role)
     if seeds := _seeds_in(where):

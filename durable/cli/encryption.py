@@ -13,12 +13,11 @@ import sys
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
-from durable.cli.output import UsageError, usage
+from durable.cli.output import usage
 from durable.errors import StoreError
 from durable.storage import open_store
 from durable.storage.diskstore import DiskStore
 from durable.storage.folder import engine_of
-from durable.storage.node import NO_KEYRING_ON_POSTGRES
 from durable.storage.urls import is_database, named_folder
 
 if TYPE_CHECKING:
@@ -28,9 +27,9 @@ KEYS = "DURABLE_KEYS"
 
 
 def add_commands(commands: Any) -> None:
-    text = f"Rewrites every value with the newest key in {KEYS}, so that older keys can be dropped. Stop the store's host first."
+    text = f"Rewrites every value with the newest key in {KEYS}, so that older keys can be dropped. Stop the host or workers first."
     sealing = commands.add_parser("seal", help="encrypt all of a store with the newest key", description=text)
-    sealing.add_argument("--store", metavar="PATH", default="durable-data", help="folder of the store (default: durable-data)")
+    sealing.add_argument("--store", metavar="PATH", default="durable-data", help="a folder or a database (default: durable-data)")
     sealing.add_argument("--new-key", action="store_true", help=f"only print a new key, to be added to {KEYS}")
     sealing.set_defaults(command=_seal)
 
@@ -54,14 +53,22 @@ def _seal(options: argparse.Namespace) -> int:
             number = Keyring.from_env(KEYS).newest + 1 if os.environ.get(KEYS) else 1
             sys.stdout.write(f"{number}:{base64.b64encode(secrets.token_bytes(KEY_BYTES)).decode()}\n")
             return 0
+        keyring = Keyring.from_env(KEYS)
         if is_database(options.store):
-            raise UsageError(NO_KEYRING_ON_POSTGRES)
-        keyring, folder = Keyring.from_env(KEYS), named_folder(options.store)
+            from durable.postgres import sealing
+            from durable.postgres.database import Database
+
+            database = Database(options.store, keyring)
+            return _report(database, sealing.seal_all(database), keyring)
+        folder = named_folder(options.store)
     engine = engine_of(folder) if folder.is_dir() else None
     if engine is None:
         raise StoreError(f"{folder} holds no store. Nothing was touched. Check the path.")
     with closing(open_store(f"{engine.lower()}:{folder}")) as store:
         assert isinstance(store, DiskStore)
-        count = seal_all(store, keyring)
-    sys.stdout.write(f"{folder}: {count:,} values are sealed with key {keyring.newest}, and no other key is needed\n")
+        return _report(folder, seal_all(store, keyring), keyring)
+
+
+def _report(store: object, count: int, keyring: Keyring) -> int:
+    sys.stdout.write(f"{store}: {count:,} values are sealed with key {keyring.newest}, and no other key is needed\n")
     return 0

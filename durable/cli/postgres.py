@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 
+from durable.cli.encryption import given_keyring
 from durable.cli.output import UsageError, complain, counted, put_lines, usage
 from durable.client.base import Client
 from durable.opening import connect
@@ -103,7 +104,7 @@ def _move(options: argparse.Namespace) -> int:
         from durable.postgres.database import Database
         from durable.postgres.move import move
 
-        folder, database = named_folder(options.folder), Database(options.url)
+        folder, database = named_folder(options.folder), Database(options.url, given_keyring())
     inventory = move(folder, database, progress=_show_progress)
     moved = f"{counted(inventory.executions, 'execution')} ({inventory.unfinished} unfinished)"
     put_lines([f"{folder} was moved to {database}, with {moved}. Start your workers there."])

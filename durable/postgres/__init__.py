@@ -8,7 +8,7 @@
 
 A worker is the engine of `durable.runtime` with the database as its log. Workers never connect to each other. In reading order:
 
-1. `schema` and `columns`: the tables, and how the engine's keys and values become columns.
+1. `schema` and `columns`: the tables, and how the engine's keys and values become columns; `encryption` hides the values.
 2. `log`: one fenced transaction for all appends that arrive together.
 3. `row_cache`: the rows that a worker keeps in memory for its current work.
 4. `startup_checks`, `worker_session` and `assignment`: which workers may start, which are alive, and which partitions each of them
@@ -17,7 +17,7 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 6. `runtime` wires these together.
 7. `caller_transaction` and `driver_adapters`: requests in the application's own transaction.
 8. `transactions`, `pool`, `orm_sqlalchemy` and `orm_django`: steps that commit together with their result.
-9. `move`: from a folder to a schema.
+9. `move`: from a folder to a schema; `sealing`: from old keys to the newest.
 
 `connection_string`, `database`, `reconnecting`, `poolers` and `query_batching` are the plumbing: addresses, connections that
 reconnect, and background tasks.

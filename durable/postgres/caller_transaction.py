@@ -21,24 +21,28 @@ import math
 import time
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from datetime import datetime, timedelta
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from durable.client.arguments import check_id, check_name, checked_seconds
 from durable.client.base import delayed, submission
 from durable.client.handle import result_of
 from durable.client.requests import Cancel, OfOne, SendMessage
-from durable.errors import MailRefused, NotAllowedHere
+from durable.errors import MailRefused, NotAllowedHere, StoreError
 from durable.journal import keys
 from durable.journal.codec import ANY, MISSING, VALUE_BYTES_MAX, encode_value
 from durable.postgres.columns import LOAD
 from durable.postgres.database import SYNCHRONOUS, in_schema
 from durable.postgres.driver_adapters import Run, RunAsync, async_runner, demand_await, runner
+from durable.postgres.encryption import PROOFS, Cipher
 from durable.postgres.query_batching import PAUSE_MAX_S, PAUSE_MIN_S
 from durable.postgres.request_queue import INSERT, QueuedRequest
 from durable.postgres.schema import check_version
 from durable.postgres.snapshot_reads import Reading
 from durable.workflows.workflow_definition import Workflow
 from durable.world import SystemEntropy
+
+if TYPE_CHECKING:
+    from durable.storage.keyring import Keyring
 
 T = TypeVar("T")
 Verb = TypeVar("Verb", bound=Callable[..., Coroutine[Any, Any, Any]])
@@ -62,36 +66,53 @@ def submit(
     delay: float | timedelta | None = None,
     at: datetime | None = None,
     schema: str = "durable",
+    keyring: Keyring | None = None,
 ) -> str:
     """Start an execution when the transaction commits, and return its id. Raises `WorkflowAlreadyExists` as ``runtime.submit``
     does; the transaction stays usable.
 
     ``connection`` is a connection of psycopg 3 or 2, ``django.db.connection``, or SQLAlchemy's ``Session``, ``scoped_session`` or
     ``Connection``. The commit waits for the disk even if ``synchronous_commit`` is off.
+
+    An encrypted schema needs its ``keyring``, here and in the other verbs. Without one, they read DURABLE_KEYS.
     """
-    return _play(runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema))
+    return _play(runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema, keyring))
 
 
 def send(
-    connection: Any, workflow_id: str, channel: str, value: Any = None, key: str | None = None, *, schema: str = "durable"
+    connection: Any,
+    workflow_id: str,
+    channel: str,
+    value: Any = None,
+    key: str | None = None,
+    *,
+    schema: str = "durable",
+    keyring: Keyring | None = None,
 ) -> None:
     """Send a message when the transaction commits. Raises `MailRefused` if the execution does not exist, or if it has finished
     and there is no ``key`` to mark the message as a possible repeat.
     """
-    _play(runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema))
+    _play(runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema, keyring))
 
 
-def cancel(connection: Any, workflow_id: str, *, schema: str = "durable") -> None:
+def cancel(connection: Any, workflow_id: str, *, schema: str = "durable", keyring: Keyring | None = None) -> None:
     """Ask an execution to stop when the transaction commits. Raises `WorkflowNotFound`."""
-    _play(runner(connection, "cancel"), schema, _cancel(workflow_id, schema))
+    _play(runner(connection, "cancel"), schema, _cancel(workflow_id, schema, keyring))
 
 
-def result(connection: Any, workflow_id: str, timeout: float | timedelta | None = None, *, schema: str = "durable") -> Any:
+def result(
+    connection: Any,
+    workflow_id: str,
+    timeout: float | timedelta | None = None,
+    *,
+    schema: str = "durable",
+    keyring: Keyring | None = None,
+) -> Any:
     """Wait for a result, as ``handle.result`` does, and return it as plain JSON values.
 
     Raises `NotAllowedHere` rather than wait in a transaction that has written something or that cannot see later commits.
     """
-    return _play(runner(connection, "result"), schema, _result(workflow_id, timeout, schema))
+    return _play(runner(connection, "result"), schema, _result(workflow_id, timeout, schema, keyring))
 
 
 def _must_be_awaited(verb: Verb) -> Verb:
@@ -116,31 +137,46 @@ async def submit_async(
     delay: float | timedelta | None = None,
     at: datetime | None = None,
     schema: str = "durable",
+    keyring: Keyring | None = None,
 ) -> str:
     """`submit` for an async connection of psycopg or asyncpg, or SQLAlchemy's ``AsyncSession``, ``async_scoped_session`` or
     ``AsyncConnection``."""
-    return await _play_async(async_runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema))
+    return await _play_async(
+        async_runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema, keyring)
+    )
 
 
 @_must_be_awaited
 async def send_async(
-    connection: Any, workflow_id: str, channel: str, value: Any = None, key: str | None = None, *, schema: str = "durable"
+    connection: Any,
+    workflow_id: str,
+    channel: str,
+    value: Any = None,
+    key: str | None = None,
+    *,
+    schema: str = "durable",
+    keyring: Keyring | None = None,
 ) -> None:
     """`send` for an async connection or session."""
-    await _play_async(async_runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema))
+    await _play_async(async_runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema, keyring))
 
 
 @_must_be_awaited
-async def cancel_async(connection: Any, workflow_id: str, *, schema: str = "durable") -> None:
+async def cancel_async(connection: Any, workflow_id: str, *, schema: str = "durable", keyring: Keyring | None = None) -> None:
     """`cancel` for an async connection or session."""
-    await _play_async(async_runner(connection, "cancel"), schema, _cancel(workflow_id, schema))
+    await _play_async(async_runner(connection, "cancel"), schema, _cancel(workflow_id, schema, keyring))
 
 
 async def result_async(
-    connection: Any, workflow_id: str, timeout: float | timedelta | None = None, *, schema: str = "durable"
+    connection: Any,
+    workflow_id: str,
+    timeout: float | timedelta | None = None,
+    *,
+    schema: str = "durable",
+    keyring: Keyring | None = None,
 ) -> Any:
     """`result` for an async connection or session."""
-    return await _play_async(async_runner(connection, "result"), schema, _result(workflow_id, timeout, schema))
+    return await _play_async(async_runner(connection, "result"), schema, _result(workflow_id, timeout, schema, keyring))
 
 
 def _play(run: Run, schema: str, script: Script[T]) -> T:
@@ -176,38 +212,39 @@ def _submit(
     delay: float | timedelta | None,
     at: datetime | None,
     schema: str,
+    keyring: Keyring | None,
 ) -> Script[str]:
     request, _ = submission(workflow, input, workflow_id, _ENTROPY, VALUE_BYTES_MAX, runs_code=False)
     request = delayed(request, delay, at)
-    yield from _check(schema)
-    if not (yield from _read(request.workflow_id)).knows(request):
-        yield from _leave(request)
+    cipher = yield from _check(schema, keyring)
+    if not (yield from _read(request.workflow_id, cipher)).knows(request):
+        yield from _leave(request, cipher)
     return request.workflow_id
 
 
-def _send(workflow_id: str, channel: str, value: Any, key: str | None, schema: str) -> Script[None]:
+def _send(workflow_id: str, channel: str, value: Any, key: str | None, schema: str, keyring: Keyring | None) -> Script[None]:
     check_name("channel", channel)
     check_name("key", key, or_none=True)
     value_json = encode_value(value, f"message to {workflow_id}/{channel}")
-    yield from _check(schema)
-    row = (yield from _read(workflow_id)).status(workflow_id)
+    cipher = yield from _check(schema, keyring)
+    row = (yield from _read(workflow_id, cipher)).status(workflow_id)
     if row is None or (row.status.finished and key is None):
         why = "does not exist" if row is None else "has finished"
         raise MailRefused(f"{workflow_id!r} {why}: the message to its channel {channel!r} was not accepted")
-    yield from _leave(SendMessage(workflow_id, channel, value_json, key).repeatable(_ENTROPY))
+    yield from _leave(SendMessage(workflow_id, channel, value_json, key).repeatable(_ENTROPY), cipher)
 
 
-def _cancel(workflow_id: str, schema: str) -> Script[None]:
-    yield from _check(schema)
-    (yield from _read(workflow_id)).existing(workflow_id)
-    yield from _leave(Cancel(workflow_id))
+def _cancel(workflow_id: str, schema: str, keyring: Keyring | None) -> Script[None]:
+    cipher = yield from _check(schema, keyring)
+    (yield from _read(workflow_id, cipher)).existing(workflow_id)
+    yield from _leave(Cancel(workflow_id), cipher)
 
 
-def _result(workflow_id: str, timeout: float | timedelta | None, schema: str) -> Script[Any]:
+def _result(workflow_id: str, timeout: float | timedelta | None, schema: str, keyring: Keyring | None) -> Script[Any]:
     deadline = math.inf if timeout is None else time.monotonic() + checked_seconds(timeout)
     pause_s = PAUSE_MIN_S
-    yield from _check(schema)
-    while (row := (yield from _read(workflow_id)).ending(workflow_id)) is None:
+    cipher = yield from _check(schema, keyring)
+    while (row := (yield from _read(workflow_id, cipher)).ending(workflow_id)) is None:
         if time.monotonic() >= deadline:
             raise TimeoutError(f"{workflow_id!r} has not finished within {timeout}; it goes on")
         if pause_s == PAUSE_MIN_S and any((yield _WOULD_HANG, [])[0]):
@@ -217,16 +254,21 @@ def _result(workflow_id: str, timeout: float | timedelta | None, schema: str) ->
     return result_of(workflow_id, row, ANY)
 
 
-def _check(schema: str) -> Script[None]:
+def _check(schema: str, keyring: Keyring | None) -> Script[Cipher]:
     [(exists,)] = yield "select to_regclass('durable.durable_version') is not null", []
-    version = (yield "select version from durable.durable_version", [])[0][0] if exists else 0
-    check_version(version, f"the schema {schema!r}")
+    [(version, proofs)] = (yield f"select version, ({PROOFS}) from durable.durable_version", []) if exists else [(0, None)]
+    check_version(version, what := f"the schema {schema!r}")
+    (cipher := Cipher(keyring)).fit(proofs, what)
+    if cipher.wants_proof():
+        raise StoreError(f"{what} is not encrypted yet. Nothing was recorded; start a worker with the keys first.")
+    return cipher
 
 
-def _read(workflow_id: str) -> Script[Reading]:
+def _read(workflow_id: str, cipher: Cipher) -> Script[Reading]:
     check_id(workflow_id)
-    return Reading((yield LOAD, [[workflow_id], False]))
+    return Reading((yield LOAD, [[workflow_id], False]), cipher)
 
 
-def _leave(request: OfOne[Any]) -> Script[None]:
-    yield _INSERT_DURABLY, QueuedRequest.of(request, _ENTROPY.random_bytes(16), keys.partition_of(request.about), request.about)
+def _leave(request: OfOne[Any], cipher: Cipher) -> Script[None]:
+    queued = QueuedRequest.of(request, _ENTROPY.random_bytes(16), keys.partition_of(request.about), request.about)
+    yield _INSERT_DURABLY, queued.sealed(cipher)

@@ -4,6 +4,8 @@ Statuses and journals get real columns, so that people can query them. The other
 values. If its columns would not give a row back exactly (it holds a failure or a NUL, or it is damaged), the whole row also goes
 into the column ``rest``. One odd row therefore never fails the transaction that it shares with others.
 
+In an encrypted schema, ``rest`` holds the whole row, sealed, and only ids, names of code, statuses and times get columns.
+
 Rows travel as JSON, which msgspec writes and reads much faster than a driver adapts arrays.
 """
 
@@ -20,12 +22,20 @@ from durable.journal import keys
 from durable.journal.bounds import is_deeper
 from durable.journal.codec import CorruptRow, pack, unpack_row
 from durable.journal.entries import Command, Completion, EntryType, Failure, Row, Start, Status, StatusRow
+from durable.postgres.encryption import PLAIN, Cipher
 from durable.storage.node import STATUS_ROW
 
 LOAD = "select * from durable.load(%s::text[], %s)"
 EXCERPT = "select * from durable.excerpt(%s::text[], %s::bigint, %s::int)"
 RANGES = "select * from durable.ranges(%s::bytea[], %s::bytea[])"
 
+ANSWER = b"answer"
+"""The place for which the answer to a request is sealed."""
+_HIDDEN = "(encrypted)"
+_NAMES_CODE = (None, EntryType.CALL, EntryType.CHILD, EntryType.PATCH)
+"""The names of other operations may be data: a channel, or a key of the state."""
+_ONLY_TIMES = (keys.CLOCK, keys.TOMBSTONE)
+"""The tables whose values are never sealed, because queries read them."""
 _POSITION = struct.Struct(">8sII")
 """The end of a journal row's key: incarnation, run and row number."""
 _UNREADABLE = (CorruptRow, ValueError)
@@ -54,6 +64,11 @@ def whole_tables(partitions: Iterable[int], *tables: bytes) -> tuple[list[bytes]
 def text(value: str) -> str:
     """Replace NUL, which a text column cannot hold."""
     return value.replace("\0", "\N{REPLACEMENT CHARACTER}")
+
+
+def request_place(workflow_id: str) -> bytes:
+    """Return the place for which the body of a request is sealed."""
+    return b"request " + workflow_id.encode()
 
 
 def _json(data: bytes | None) -> str | None:
@@ -112,6 +127,9 @@ class _Execution(msgspec.Struct, gc=False):
         head = self.workflow, self.status, self.incarnation, self.run, self.created_at, self.updated_at, self.owner
         return pack(StatusRow(*head, _bytes(self.output), None, self.paused))
 
+    def hide(self, sealed: bytes) -> None:
+        self.output, self.error, self.rest = None, self.error and _HIDDEN, sealed
+
     def write(self) -> tuple[bytes, bytes]:
         return keys.of(self.partition, keys.STATUS, self.workflow_id), self.packed()
 
@@ -164,6 +182,11 @@ class _Entry(msgspec.Struct, gc=False, omit_defaults=True):
             return pack(Command(self.operation, self.name or "", value or b"", self.at or 0, self.place or ""))
         return pack(Completion(self.sequence or 0, value, self.at or 0))
 
+    def hide(self, sealed: bytes) -> None:
+        self.value, self.error, self.rest = None, self.error and _HIDDEN, sealed
+        if self.operation not in _NAMES_CODE:
+            self.name = None
+
     def write(self) -> tuple[bytes, bytes]:
         prefix = keys.of(keys.partition_of(self.workflow_id), keys.JOURNAL, self.workflow_id)
         return prefix + _POSITION.pack(self.incarnation, self.run, self.n), self.packed()
@@ -198,12 +221,13 @@ _DECODERS: dict[str, msgspec.json.Decoder[Any]] = {
 }
 
 
-def encode(writes: Mapping[bytes, bytes | None]) -> list[str | None]:
+def encode(writes: Mapping[bytes, bytes | None], cipher: Cipher = PLAIN) -> list[str | None]:
     """Return the last six arguments of ``durable.append``: the new rows of each table, then its deleted rows."""
     new: tuple[list[Any], ...] = ([], [], [])
     old: tuple[list[Any], ...] = ([], [], [])
     row: _Execution | _Entry
     retried: set[str] = set()
+    is_sealed = cipher.is_on
     for key, data in writes.items():
         executions, journal, others = old if data is None else new
         table = key[2:3]
@@ -214,6 +238,8 @@ def encode(writes: Mapping[bytes, bytes | None]) -> list[str | None]:
             executions.append(row := _Execution(keys.parse_id(key), key[1]))
         else:
             if table not in keys.BY_TIME:  # the indexes of durable.executions take their place
+                if is_sealed and data and table not in _ONLY_TIMES:
+                    data = cipher.seal(key, data)
                 others.append(_Other(id_of(key), key, data or b""))
             continue
         if data is not None:
@@ -222,12 +248,14 @@ def encode(writes: Mapping[bytes, bytes | None]) -> list[str | None]:
                     retried.add(row.workflow_id)
             except _UNREADABLE:
                 row.rest = data
+            if is_sealed:
+                row.hide(cipher.seal(key, data))
     if retried:  # only a retry overwrites journal rows, so all other inserts are spared the check for a conflict
         old[1].extend(entry for entry in new[1] if entry.workflow_id in retried)
     return [msgspec.json.encode(rows).decode() if rows else None for rows in (*new, *old)]
 
 
-def decode(loaded: Iterable[tuple[str, str]]) -> tuple[list[tuple[bytes, bytes]], dict[str, Queued]]:
+def decode(loaded: Iterable[tuple[str, str]], cipher: Cipher = PLAIN) -> tuple[list[tuple[bytes, bytes]], dict[str, Queued]]:
     """Turn the result of `LOAD` into keys and values, plus the submit that counts for each id: the first one that is still
     waiting, or else the first one that was refused.
     """
@@ -240,8 +268,11 @@ def decode(loaded: Iterable[tuple[str, str]]) -> tuple[list[tuple[bytes, bytes]]
             position = ("workflow_id", "partition") if source == "executions" else ("workflow_id", "incarnation", "run", "n")
             row = msgspec.convert({name: found[name] for name in position} | {"kind": "?", "rest": ""}, _DECODERS[source].type)
         if isinstance(row, Queued):
+            row.body = cipher.open(request_place(row.workflow_id), row.body)
+            row.answer = row.answer and cipher.open(ANSWER, row.answer)
             submits.append(row)
         else:
-            writes.append(row.write())
+            key, value = row.write()
+            writes.append((key, cipher.open(key, value)))
     submits.sort(key=lambda each: (each.answer is not None, each.id), reverse=True)
     return writes, {each.workflow_id: each for each in submits}

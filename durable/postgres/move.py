@@ -20,7 +20,7 @@ A closed schema has a version that every process refuses, and no partitions for 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
@@ -35,7 +35,8 @@ from durable.journal import keys
 from durable.journal.codec import CorruptRow, pack
 from durable.ports import Store
 from durable.postgres import columns, schema
-from durable.postgres.database import BOUNDED, Database
+from durable.postgres.database import Database
+from durable.postgres.encryption import PROOFS
 from durable.postgres.log import APPEND, GROUP_BYTES, PostgresLog
 from durable.postgres.worker_session import REGISTER
 from durable.runtime.limit_enforcement import as_tickets
@@ -94,18 +95,30 @@ def move(folder: Path, database: Database, *, progress: Callable[[int, int], Non
     engine = engine_of(folder) if folder.is_dir() else None
     if engine is None:
         raise StoreError(f"{folder} holds no store. Nothing was changed. Check the path.")
-    with closing(open_store(f"{engine.lower()}:{folder}")) as store:
+    with closing(open_store(f"{engine.lower()}:{folder}")) as on_disk:
+        store = _decrypting(folder, on_disk, database)
         inventory = _survey(folder, store)
         target = _Target(database)
         note = target.begin(folder, store, inventory.digest)
         if not note.is_finished:
-            for batch in _batches(store, note.last_key):
+            for batch in batches(_rows(store, note.last_key)):
                 note = target.add(note, _converted(batch), replace(note, copied=note.copied + len(batch), last_key=max(batch)))
                 progress(note.copied, inventory.rows)
             target.add(note, _of_the_node(NodeStorage(store)), note)
-            _mark(folder, store, database)
+            _mark(folder, on_disk, database)
             target.finish(note)
     return inventory
+
+
+def _decrypting(folder: Path, store: Store, database: Database) -> Store:
+    """Return a folder's store as its program sees it. The schema is encrypted with the same keys."""
+    if not is_sealed(store):
+        return store
+    if database.cipher.keyring is None:
+        raise StoreError(f"{folder} is encrypted. Nothing was changed; set DURABLE_KEYS.")
+    from durable.storage.encrypted import SealedStore
+
+    return SealedStore(store, database.cipher.keyring)
 
 
 def _rows(store: Store, after: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
@@ -119,8 +132,6 @@ def _rows(store: Store, after: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
 def _survey(folder: Path, store: Store) -> Inventory:
     """Read the whole folder. Raises `StoreError` if it cannot be moved."""
     storage = NodeStorage(store)
-    if is_sealed(store):
-        raise StoreError(f"{folder} is encrypted, and PostgreSQL would hold its values in clear. Nothing was changed.")
     if moved_to(store) is None and storage.check_format() is None:
         raise StoreError(f"{folder} is a store, but not one of durable's. Nothing was changed. Check the path.")
     if storage.is_clusters():
@@ -140,9 +151,9 @@ def _survey(folder: Path, store: Store) -> Inventory:
     return Inventory(digest.hexdigest(), rows, executions, sum(not row.status.finished for _, row in storage.statuses()))
 
 
-def _batches(store: Store, after: bytes) -> Iterator[dict[bytes, bytes]]:
+def batches(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[dict[bytes, bytes]]:
     batch, size = {}, 0
-    for key, value in _rows(store, after):
+    for key, value in rows:
         batch[key] = value
         size += len(key) + len(value)
         if size >= GROUP_BYTES or len(batch) == BATCH_ROWS:
@@ -189,17 +200,12 @@ class _Target:
 
     def __init__(self, database: Database) -> None:
         self._database = database
-        self._name = f"the schema {database.schema!r} of {database}"
+        self._name = schema.name_of(database)
 
     @contextmanager
     def _transaction(self, expected: _Note | None = None) -> Iterator[Callable[..., psycopg.Cursor[Any]]]:
         """Yield a way to run statements. Raises `StoreError` unless the schema's note is the ``expected`` one."""
-        with schema.connected(self._database, BATCH_S) as connection, connection.transaction():
-
-            def run(statement: str, *arguments: Any) -> psycopg.Cursor[Any]:
-                return connection.execute(self._database.sql(statement), arguments or None, binary=bool(arguments))
-
-            run(f"set transaction isolation level read committed; set local statement_timeout = 0; {BOUNDED}")
+        with schema.transaction(self._database, BATCH_S) as run:
             run("select from durable.durable_version for update")  # moves take turns
             if expected is not None and _note(run) != expected:
                 raise StoreError(f"{self._name} has changed during the move, perhaps by a failover. Run the command again.")
@@ -218,9 +224,10 @@ class _Target:
                 raise StoreError(f"{self._name} has version {version}. Nothing was changed; run `durable migrate URL` first.")
             schema.check(self._database, create=True)
         with self._transaction() as run:
-            note = _note(run)
+            note, cipher = _note(run), self._database.cipher
+            cipher.fit(run(PROOFS).fetchall()[0][0], self._name)
             if note is not None and note.id.encode() == store.get(_ID_KEY) and (gone is not None or not note.is_finished):
-                if note.digest == digest or note.is_finished:
+                if (note.digest == digest and not cipher.wants_proof()) or note.is_finished:
                     return note
             elif gone is not None:
                 raise elsewhere
@@ -230,6 +237,8 @@ class _Target:
                 store.write([(_ID_KEY, note.id.encode())])
                 store.sync()
             run(_CLEAR)
+            if cipher.keyring is not None:
+                cipher.prove(run, self._name)
             run("update durable.durable_version set version = %s", schema.MOVING)
             return _write(run, _Note(note.id, digest))
 
@@ -247,7 +256,7 @@ class _Target:
 
     def add(self, before: _Note, rows: dict[bytes, bytes], after: _Note) -> _Note:
         """Write rows as a worker would, under a session that nobody else ever sees."""
-        encoded = columns.encode(rows)
+        encoded = columns.encode(rows, self._database.cipher)
         with self._transaction(before) as run:
             run(REGISTER, _SESSION, "durable move", timedelta(0))
             run(APPEND, _SESSION, 1, "{}", *encoded)

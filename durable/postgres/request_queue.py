@@ -22,12 +22,14 @@ from msgspec import msgpack
 from durable.client.requests import Cancel, Request, SendMessage, Submit
 from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.net.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
-from durable.postgres.columns import text
+from durable.postgres.columns import ANSWER, request_place, text
+from durable.postgres.encryption import PROOFS, Cipher
 from durable.postgres.id_reservations import TAKE_OVER
 from durable.postgres.log import GROUP_BYTES, PostgresLog
 from durable.postgres.query_batching import AT_ONCE_MAX, BackgroundTasks, Gathering, Watch, nap
 from durable.postgres.reconnecting import LIGHTLY, ReconnectingConnection
 from durable.postgres.row_cache import RowCache
+from durable.postgres.schema import name_of
 from durable.runtime.engine import Engine
 from durable.world import SystemClock
 
@@ -81,6 +83,9 @@ class QueuedRequest(NamedTuple):
             request = msgspec.structs.replace(request, delay_ms=0, at_ms=SystemClock().now_ms() + request.delay_ms)
         return cls(token, partition, workflow_id, workflow, msgpack.encode(request), asker)
 
+    def sealed(self, cipher: Cipher) -> QueuedRequest:
+        return self._replace(body=cipher.seal(request_place(self.workflow_id), self.body)) if cipher.is_on else self
+
 
 def columns(table: Sequence[tuple[Any, ...]]) -> list[list[Any]]:
     """Turn rows into the arrays that ``unnest`` takes."""
@@ -118,12 +123,15 @@ class Asking:
         while True:
             await self.leave(queued)
             if (answer := await self._answers.wait(queued.token)) is not None:
-                return answer
+                return self._connection.database.cipher.open(ANSWER, answer)
 
     async def _insert(self, requests: list[QueuedRequest]) -> None:
         firsts: dict[bytes, QueuedRequest] = {}
+        if not (cipher := self._connection.database.cipher).is_worker:  # the keys may have changed since a client connected
+            [(proofs,)] = await self._connection.run(PROOFS)
+            cipher.fit(proofs, name_of(self._connection.database))
         for queued in requests:
-            firsts.setdefault(queued.token, queued)
+            firsts.setdefault(queued.token, queued.sealed(cipher))
         for portion in _portions(list(firsts.values())):
             await self._connection.run(_LEAVE, columns(portion))
         await self._connection.run(_NOTIFY, [list({queued.partition for queued in requests})])
@@ -190,11 +198,12 @@ class Serving:
 
     async def _serve(self, number: int, workflow_id: str, body: bytes, asker: int | None, at_ms: int, put_off: set[str]) -> None:
         value = fault = None
+        cipher = self._connection.database.cipher
         try:
             try:
                 if workflow_id in put_off:
                     return
-                request = msgpack.decode(body, type=AnyRequest)
+                request = msgpack.decode(cipher.open(request_place(workflow_id), body), type=AnyRequest)
                 if isinstance(request, SendMessage | Cancel):
                     request = msgspec.structs.replace(request, at_ms=at_ms)
                 value = await self._do(request, workflow_id)
@@ -207,7 +216,7 @@ class Serving:
                     log.warning("a queued request for %r was refused: %s", workflow_id, error)
             is_wanted = asker is not None or fault is not None
             answer = msgpack.encode(Response(number, msgspec.Raw(msgpack.encode(value)), fault)) if is_wanted else None
-            await self._answers.add((number, answer))
+            await self._answers.add((number, answer and cipher.seal(ANSWER, answer)))
         finally:
             self._under_way.discard(number)
 

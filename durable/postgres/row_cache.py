@@ -46,6 +46,7 @@ class RowCache:
     ) -> None:
         self.queued: set[str] = set()
         """The ids that exist only as a submit in ``durable.requests``."""
+        self.cipher = connection.database.cipher
         self._connection = connection
         self._fetch = load
         self._store = InMemoryStore()
@@ -116,7 +117,7 @@ class RowCache:
                 each.result()
 
     async def _load(self, ids: list[str]) -> None:
-        writes, queued = columns.decode(await self._fetch(ids))
+        writes, queued = columns.decode(await self._fetch(ids), self.cipher)
         now_s = monotonic_s()
         for workflow_id in ids:
             if (partition := self._partitions.get(keys.partition_of(workflow_id))) is not None:
@@ -182,6 +183,7 @@ class CachedStorage(NodeStorage):
 
     def __init__(self, cache: RowCache) -> None:
         super().__init__(cache)
+        self.keyring = cache.cipher.keyring
         self._cache = cache
 
     def is_indexed(self, partition: int) -> bool:

@@ -15,6 +15,7 @@ from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import ENCODING, Start, Status, StatusRow
 from durable.postgres import columns
+from durable.postgres.encryption import Cipher
 from durable.postgres.request_queue import value_of
 from durable.runtime.execution import PYTHON
 from durable.runtime.local_desk import difference, not_found, purged_lately
@@ -29,8 +30,8 @@ _NOT_BORN = bytes(8)
 class Reading(NodeStorage):
     """The result of `columns.LOAD`, read like any other store."""
 
-    def __init__(self, loaded: Iterable[tuple[str, str]]) -> None:
-        writes, self._queued = columns.decode(loaded)
+    def __init__(self, loaded: Iterable[tuple[str, str]], cipher: Cipher) -> None:
+        writes, self._queued = columns.decode(loaded, cipher)
         super().__init__(store := InMemoryStore())
         store.write(writes)
         for workflow_id, queued in self._queued.items():

@@ -96,7 +96,7 @@ _PATCHES = """
     where workflow_id = any(%s::text[]) and operation = 'PATCH' group by 1"""
 _REPLY = "select value from durable.rows where workflow_id = %s and digest = sha256(%s)"
 _TICKETS = """
-    select workflow_id, array_agg(value) from durable.rows
+    select workflow_id, array_agg(key), array_agg(value) from durable.rows
     where workflow_id = any(%s::text[]) and get_byte(key, 2) = ascii('o') and position(%s in key) > 0 group by 1"""
 _OWNERS = """
     select partition, name, epoch from durable.partitions join durable.workers using (session)
@@ -139,6 +139,8 @@ class PostgresDesk:
     ) -> None:
         self.asking = Asking(connection, background)
         self._connection = connection
+        self._cipher = connection.database.cipher
+        self._reading = partial(Reading, cipher=self._cipher)
         self._background = background
         self._entropy = entropy
         self._patience_s = patience_s
@@ -229,7 +231,7 @@ class PostgresDesk:
             await Slices().run(time_index.sift(request, marks, look, found))
             found.rows = await asyncio.gather(*map(self._with_owner, found.rows))
             if open_ids := [one.workflow_id for one in found.rows if one.status in OPEN]:
-                tails = Reading(await self._connection.run(EXCERPT, [open_ids, None, time_index.TAIL_ROWS]))
+                tails = self._reading(await self._connection.run(EXCERPT, [open_ids, None, time_index.TAIL_ROWS]))
                 await Slices().run(time_index.add_doing(tails, found))
         return found
 
@@ -268,7 +270,7 @@ class PostgresDesk:
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         async def look(after: Position | None = position) -> Recorded | None:
             await self._own_writes([keys.partition_of(workflow_id)])
-            reading = Reading(
+            reading = self._reading(
                 await self._connection.run(EXCERPT, [[workflow_id], after.rows if after else 0, watchers.ROWS_MAX + 1])
             )
             row = reading.existing(workflow_id)
@@ -282,16 +284,16 @@ class PostgresDesk:
         async def look() -> StreamPage | None:
             row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may emit and then finish
             rows = await head_row(self._connection, head := keys.stream_head(workflow_id, row.incarnation))
-            rows += await value_rows(self._connection, head, streams.wanted(after, Reading(rows).number_at(head) or 0))
-            return streams.page(Reading(rows), workflow_id, row, after)
+            rows += await value_rows(self._connection, head, streams.wanted(after, self._reading(rows).number_at(head) or 0))
+            return streams.page(self._reading(rows), workflow_id, row, after)
 
         return await self._poll(look, timeout_s)
 
     async def reply_to(self, workflow_id: str, timeout_s: float | None, key: str) -> bytes | None:
         async def look() -> bytes | None:
             row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may reply and then finish
-            found = await self._connection.run(_REPLY, [workflow_id, keys.reply(workflow_id, row.incarnation, key)])
-            return watchers.replied(workflow_id, row, found[0][0] if found else None)
+            found = await self._connection.run(_REPLY, [workflow_id, row_key := keys.reply(workflow_id, row.incarnation, key)])
+            return watchers.replied(workflow_id, row, self._cipher.open(row_key, found[0][0]) if found else None)
 
         return await self._poll(look, timeout_s)
 
@@ -327,13 +329,14 @@ class PostgresDesk:
 
     async def _load(self, ids: list[str], *, whole: bool) -> Reading:
         await self._own_writes(set(map(keys.partition_of, ids)))
-        return Reading(await self._connection.run(LOAD, [ids, whole]))
+        return self._reading(await self._connection.run(LOAD, [ids, whole]))
 
     async def _load_owners(self, partitions: list[int]) -> dict[int, tuple[str, int]]:
         return {partition: (name, epoch) for partition, name, epoch in await self._connection.run(_OWNERS, [partitions])}
 
     async def _load_tickets(self, ids: list[str]) -> dict[str, list[bytes]]:
-        return dict(await self._connection.run(_TICKETS, [ids, keys.TICKETS]))
+        found = await self._connection.run(_TICKETS, [ids, keys.TICKETS])
+        return {workflow_id: list(map(self._cipher.open, *rows)) for workflow_id, *rows in found}
 
     async def _ended(self, ids: list[str]) -> dict[str, None]:
         return {workflow_id: None for (workflow_id,) in await self._connection.run(_ENDED, [ids])}
@@ -341,7 +344,8 @@ class PostgresDesk:
     # --- changing
 
     async def post(self, envelope: Envelope) -> Failure | None:
-        token = blake2b(msgpack.encode(envelope), digest_size=16).digest()  # however often it is carried, it has one row
+        named = replace(envelope, name="", body_json=b"", error=None) if self._cipher.is_on else envelope  # a hash can be guessed
+        token = blake2b(msgpack.encode(named), digest_size=16).digest()  # however often it is carried, it has one row
         async with self._patiently():
             why: Failure | None = await self._ask(Post(envelope), keys.partition_of(envelope.receiver), envelope.receiver, token)
         return why

@@ -23,11 +23,12 @@ from durable.errors import ClusterError
 from durable.journal import keys
 from durable.ports import Entropy
 from durable.postgres.columns import text
+from durable.postgres.encryption import PROOFS
 from durable.postgres.log import FENCED, PostgresLog
 from durable.postgres.poolers import keeps_sessions
 from durable.postgres.query_batching import Backoff
 from durable.postgres.reconnecting import ReconnectingConnection, StatementRefused
-from durable.postgres.schema import VERSION, check_version
+from durable.postgres.schema import VERSION, check_version, name_of
 from durable.postgres.startup_checks import announce_workflows, check_privileges, check_workflows
 from durable.world import monotonic_s
 
@@ -132,6 +133,8 @@ class Session:
         self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._connection.has_session else -1)
         await self._lock()
         await self._connection.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
+        [(proofs,)] = await self._connection.run(PROOFS)  # only now: no key can come while this worker is registered
+        self._connection.database.cipher.fit(proofs, name_of(self._connection.database))
         if version >= 2:
             await announce_workflows(self._connection, self.number)
         self.fair = self.owned = 0

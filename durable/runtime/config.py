@@ -44,7 +44,7 @@ class NodeConfig:
     observer: Observer | Sequence[Observer] | None = None
     """Hears of submits, attempts and ends: ``durable.otel.Tracing()``, ``durable.prometheus.Metrics()``, or a list of several."""
     keyring: Keyring | None = None
-    """The keys that encrypt inputs, results, messages and errors on the disk. Ids stay readable. Not for PostgreSQL."""
+    """The keys that encrypt inputs, results, messages and errors, on the disk or in the database. Ids stay readable."""
     keep: float | timedelta | None = None
     """How long a finished execution is kept before it is purged. With None, it stays until you purge it."""
     keep_failed: float | timedelta | None = None

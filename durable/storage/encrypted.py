@@ -6,7 +6,7 @@ Three kinds of row describe a sealed store:
 
 ============== =================================================================================================================
 `FORMAT_KEY`   `SEALED_FORMAT`, in clear. A process without keys refuses the store, and so does a version that cannot decrypt
-`_PROOF`       one for each key that has sealed anything, sealed with that key. A missing or wrong key is found at opening
+`PROOF_KEY`    one for each key that has sealed anything, sealed with that key. A missing or wrong key is found at opening
 `_MIXED`       present while values from before the first key may be left. Without it, a plain value counts as damage
 ============== =================================================================================================================
 
@@ -23,11 +23,20 @@ from durable.errors import StoreCorrupted, StoreError
 from durable.journal import keys
 from durable.ports import Batch, Snapshot, Store, Write
 from durable.storage.diskstore import DiskStore
-from durable.storage.format import FORMAT, FORMAT_KEY, SEALED_FORMAT, check_format, is_sealed
-from durable.storage.keyring import MARK, Keyring
+from durable.storage.format import (
+    FORMAT,
+    FORMAT_KEY,
+    MARK,
+    MOVED_TO_KEY,
+    PROOF_KEY,
+    SEALED_FORMAT,
+    check_format,
+    is_sealed,
+    moved_to,
+)
+from durable.storage.keyring import Keyring
 
 BATCH_BYTES = 4 << 20
-_PROOF = keys.NODE + b"sealed-with"
 _MIXED = keys.NODE + b"sealed-in-part"
 R = TypeVar("R", bound=Snapshot)
 
@@ -38,7 +47,7 @@ class SealedReader(Generic[R]):
     def __init__(self, inner: R, keyring: Keyring) -> None:
         self.inner = inner
         self.keyring = keyring
-        for key, proof in list(inner.scan(_PROOF)):
+        for key, proof in list(inner.scan(PROOF_KEY)):
             if keyring.unseal(key, proof) is None:
                 problem = "has another key under that number" if key[-1] in keyring else "lacks it"
                 raise StoreError(f"the store is encrypted with key {key[-1]}, and the keyring {problem}. Nothing was changed.")
@@ -60,7 +69,7 @@ class SealedReader(Generic[R]):
                 return key, plain
         elif key == FORMAT_KEY:
             return key, keys.number(FORMAT)  # the format of the decrypted rows
-        elif not value or self._is_mixed:
+        elif not value or self._is_mixed or key == MOVED_TO_KEY:
             return key, value
         raise StoreCorrupted(f"the row {key!r} is damaged, or was written without the keys. Restore the store from a backup.")
 
@@ -71,7 +80,9 @@ class SealedStore(SealedReader[Store]):
     @classmethod
     def around(cls, store: Store, keyring: Keyring) -> SealedStore:
         """Check the keys, and record durably that the newest one is in use. The store may be new, plain or sealed."""
-        proof = _PROOF + bytes([keyring.newest])
+        if moved_to(store) is not None:
+            check_format(store)
+        proof = PROOF_KEY + bytes([keyring.newest])
         if cls(store, keyring).get(proof) is None:
             batch = [(FORMAT_KEY, keys.number(SEALED_FORMAT)), (proof, keyring.seal(proof, b""))]
             if not is_sealed(store) and check_format(store) is not None:
@@ -104,7 +115,7 @@ def seal_all(store: DiskStore, keyring: Keyring) -> int:
         if size > BATCH_BYTES:
             sealed.write(batch)
             batch, size = [], 0
-    retired = [key for key, _ in store.scan(_PROOF) if key[-1] != keyring.newest]
+    retired = [key for key, _ in store.scan(PROOF_KEY) if key[-1] != keyring.newest]
     sealed.write(batch + [(key, None) for key in (*retired, _MIXED)])
     store.compact()
     return count

@@ -16,12 +16,19 @@ SEALED_FORMAT = 0x100 | FORMAT
 """The same rows with their values encrypted: see `durable.storage.encrypted`."""
 MOVED_FORMAT = 0x200 | FORMAT
 """The same rows, after ``durable move`` has copied them to a database. No version of this library runs such a store."""
+MARK = b"\xc1gcm\xc1"
+"""Begins a sealed value. Neither JSON nor msgpack can begin with 0xc1, so no plain value does, with or without a checksum."""
+PROOF_KEY = keys.NODE + b"sealed-with"
+ENCRYPTED = (
+    "the store is encrypted. Nothing was changed; open it with NodeConfig(keyring=...), or set DURABLE_KEYS for the command line."
+)
 FORMAT_KEY = keys.NODE + b"format"
 MOVED_TO_KEY = keys.NODE + b"moved-to"
 
 
 def is_sealed(store: Reader) -> bool:
-    return store.get(FORMAT_KEY) == keys.number(SEALED_FORMAT)
+    found = store.get(FORMAT_KEY)
+    return found == keys.number(SEALED_FORMAT) or (found == keys.number(MOVED_FORMAT) and any(store.scan(PROOF_KEY)))
 
 
 def moved_to(store: Reader) -> str | None:
@@ -35,10 +42,7 @@ def check_format(store: Reader) -> int | None:
     if found is None:
         return None
     if found == keys.number(SEALED_FORMAT):
-        raise StoreError(
-            "the store is encrypted. Nothing was changed; open it with NodeConfig(keyring=...), or set DURABLE_KEYS for the "
-            "command line."
-        )
+        raise StoreError(ENCRYPTED)
     if (database := moved_to(store)) is not None:
         raise StoreError(
             f"the store was moved to {database}, and its executions continue there. Nothing was changed; open that database "

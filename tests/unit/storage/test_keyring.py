@@ -140,8 +140,6 @@ def test_a_new_key_has_the_next_number(both_keys: None, monkeypatch: pytest.Monk
 
 @asynchronous
 async def test_a_keyring_is_never_ignored() -> None:
-    with pytest.raises(ValueError, match="cannot encrypt PostgreSQL"):
-        durable.open("postgresql:///shop", NodeConfig(keyring=OLD))
     with pytest.raises(ValueError, match="made without the keyring"):
         await NodeRuntime.make(NodeStorage.make(InMemoryStore.open()), NodeConfig(keyring=OLD))
 
