@@ -1,4 +1,4 @@
-"""The commands that only read: ``durable list``, ``show``, ``journal``, ``schedules``, ``versions`` and ``export``."""
+"""The commands that only read: ``durable list``, ``show``, ``journal``, ``versions`` and ``export``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import shlex
 from typing import TYPE_CHECKING, Any
 
 from durable.cli import operating
-from durable.cli.options import limit_of, status_of
+from durable.cli.options import add_labels, limit_of, status_of
 from durable.cli.output import (
     OK,
     complain,
@@ -30,7 +30,6 @@ from durable.journal.entries import Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import Journal, entries
 from durable.runtime.inspection import export
 from durable.storage.node import NodeStorage
-from durable.workflows.registry import SCHEDULE_ID
 
 if TYPE_CHECKING:
     pass
@@ -40,6 +39,7 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
     listing = commands.add_parser("list", parents=[store, as_json], help="list executions")
     listing.add_argument("--status", type=status_of, help="only executions with this status, e.g. WAITING")
     listing.add_argument("--workflow", help="only executions of this workflow")
+    add_labels(listing, "only executions with this label")
     listing.add_argument("--limit", type=limit_of, help="list at most this many executions (default: 100)")
     listing.add_argument("--after", metavar="ID", help="continue after this id: the last one of the previous page")
     listing.set_defaults(command=_list)
@@ -50,7 +50,6 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
         one = commands.add_parser(name, parents=[store, as_json], help=what)
         one.add_argument("id", metavar="ID", help="the workflow id")
         one.set_defaults(command=command)
-    commands.add_parser("schedules", parents=[store, as_json], help="list schedules").set_defaults(command=_schedules)
     versions = commands.add_parser("versions", parents=[store, as_json], help="list the versions and patches that are still needed")
     versions.set_defaults(command=_versions, only_reads=True)
     exporting = commands.add_parser("export", parents=[store], help="write the journal of an execution as JSON lines")
@@ -70,25 +69,6 @@ def _list(options: argparse.Namespace) -> int:
     if found.more and operating.is_cut(found, options):
         complain(f"there are more: use a higher --limit, or continue with --after={shlex.quote(found.more)}")
     return operating.exit_code(found.missing)
-
-
-def _schedules(options: argparse.Namespace) -> int:
-    from durable.notebook.formatting import when
-    from durable.workflows.schedules import Schedule, keep_time
-
-    found: list[Schedule]
-    if is_remote(options):
-        found = ask_remote(options, lambda client: client.schedules())
-    else:
-        with read_folder(options.store) as storage:
-            kept = [storage.metadata(*each) for each in storage.statuses(prefix=SCHEDULE_ID) if each[1].workflow == keep_time.name]
-        found = sorted(map(Schedule.of, kept), key=lambda each: each.name)
-    if options.json:
-        put_json(found)
-    else:
-        rows = [(one.name, one.target, one.when, one.status, when(one.next_at) if one.next_at else "-") for one in found]
-        put_table(counted(len(found), "schedule"), ("name", "workflow", "when", "status", "next (UTC)"), rows)
-    return OK
 
 
 def _versions(options: argparse.Namespace) -> int:
@@ -132,6 +112,8 @@ def _show(options: argparse.Namespace) -> int:
         *(("", line) for line in further),
         ("created", when(one.created_at)),
         *([("begins", when(one.begins_at))] if one.begins_at else []),
+        *([("times out", when(one.times_out_at))] if one.times_out_at else []),
+        *(("label", f"{name}={value}") for name, value in one.labels.items()),
         ("updated", when(one.updated_at)),
         ("owner", one.owner),
         ("run", str(one.run)),
@@ -188,15 +170,16 @@ def exported(options: argparse.Namespace, workflow_id: str) -> str:
 def _listed(options: argparse.Namespace) -> Executions:
     limit = LISTED if options.limit is None else options.limit
     if is_remote(options):
-        wanted = {name: getattr(options, name) for name in ("status", "workflow", "after")}
+        wanted = {name: getattr(options, name) for name in ("status", "workflow", "after", "labels")}
         return ask_remote(options, lambda cluster: cluster.list(limit=limit, **wanted))
     found = Executions()
     with read_folder(options.store) as storage:
         for workflow_id, row in storage.statuses(options.after):
             if len(found) > limit:
                 break
-            if options.status in (None, row.status) and options.workflow in (None, row.workflow):
-                found.append(storage.metadata(workflow_id, row))
+            is_wanted = options.status in (None, row.status) and options.workflow in (None, row.workflow)
+            if is_wanted and (one := storage.metadata(workflow_id, row)).has_labels(options.labels):
+                found.append(one)
     return first_page(found, limit)
 
 

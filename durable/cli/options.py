@@ -10,13 +10,14 @@ argparse.ArgumentTypeError: '-1' is not a limit; give a number from 0 to 9,223,3
 from __future__ import annotations
 
 import contextlib
-from argparse import ArgumentTypeError
+from argparse import Action, ArgumentError, ArgumentParser, ArgumentTypeError, Namespace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from durable.client.arguments import NUMBER_MAX
+from durable.client.arguments import NUMBER_MAX, checked_labels, label_of
+from durable.errors import DurableError
 from durable.journal.entries import Status
 from durable.journal.retry import LONGEST_DELAY_S
 
@@ -24,6 +25,22 @@ if TYPE_CHECKING:
     from durable.address import NodeAddress
 
 UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
+
+
+class _AddLabel(Action):
+    def __call__(self, parser: ArgumentParser, namespace: Namespace, values: Any, option_string: str | None = None) -> None:
+        try:
+            name, value = label_of(values)
+            if (namespace.labels or {}).get(name, value) != value:
+                raise ValueError(f"{name!r} is given twice; a label has one value")
+            namespace.labels = checked_labels({**(namespace.labels or {}), name: value})
+        except (ValueError, DurableError) as error:
+            raise ArgumentError(self, str(error)) from None
+
+
+def add_labels(parser: ArgumentParser, what: str) -> None:
+    """Add ``--label``. The option ``labels`` is then a dict, or None."""
+    parser.add_argument("--label", dest="labels", action=_AddLabel, metavar="NAME=VALUE", help=f"{what}; may be repeated")
 
 
 def status_of(text: str) -> Status:

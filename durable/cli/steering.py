@@ -8,9 +8,10 @@ import shlex
 from typing import TYPE_CHECKING, Any
 
 from durable.cli import operating
-from durable.cli.options import duration_of, json_of, moment_of
+from durable.cli.options import add_labels, duration_of, json_of, moment_of, patience_of
 from durable.cli.output import (
     OK,
+    UsageError,
     complain,
     put_json,
     put_lines,
@@ -35,6 +36,11 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
     later = submitting.add_mutually_exclusive_group()
     later.add_argument("--delay", type=duration_of, metavar="DURATION", help="begin after this long: seconds, or 15m, 2h, 3d")
     later.add_argument("--at", type=moment_of, metavar="TIME", help="begin at this time, e.g. 2030-01-31T06:00+01:00")
+    submitting.add_argument("--timeout", type=patience_of, metavar="DURATION", help="fail the execution if it takes longer")
+    add_labels(submitting, "a label to find it by")
+    submitting.add_argument("--again", action="store_true", help="if the execution with this id has finished, start a new run")
+    submitting.add_argument("--send", nargs=2, metavar=("CHANNEL", "JSON"), help="send it this message, together with the start")
+    submitting.add_argument("--key", help="with --again or --send: the same key is accepted once, however often it is submitted")
     submitting.add_argument("--wait", action="store_true", help="wait for the result, and print it")
     submitting.add_argument("--app", metavar="MODULE", help="the workflow's module; needed if no process runs the store")
     submitting.set_defaults(command=_submit)
@@ -60,16 +66,25 @@ def _submit(options: argparse.Namespace) -> int:
     async def ask(client: Client) -> tuple[str, Any]:
         known = REGISTRY.workflows.get(options.workflow)
         given = None if options.input is MISSING and known and not known.has_default else options.input
-        handle = await client.submit(options.workflow, given, options.id, delay=options.delay, at=options.at)
-        if options.wait and options.id is None:
+        keywords = {name: getattr(options, name) for name in ("delay", "at", "timeout", "labels", "again", "key")}
+        handle = await client.submit(options.workflow, given, options.id, send=message, **keywords)
+        if options.wait and options.id is None and message is None:
             complain(f"waiting for {handle.workflow_id}. If this is interrupted, run it again with --id {handle.workflow_id}")
         try:
             return handle.workflow_id, await handle.result() if options.wait else None
         except asyncio.CancelledError:  # Ctrl-C
-            option = f"--id={shlex.quote(handle.workflow_id)}"
-            complain(f"{handle.workflow_id} continues. To wait again, repeat the command with {option}")
+            how = f"with --id={shlex.quote(handle.workflow_id)}" + ", and without --again or --send" * bool(
+                options.again or message
+            )
+            complain(f"{handle.workflow_id} continues. To wait again, repeat the command {how}")
             raise
 
+    if options.id is None and (options.again or options.key is not None):
+        raise UsageError("--again and --key need --id")
+    try:
+        message = options.send and (options.send[0], json_of(options.send[1]))
+    except argparse.ArgumentTypeError as error:
+        raise UsageError(f"--send: {error}") from None
     if options.app:
         import_target(options.app)
     workflow_id, result = steer(options, ask)

@@ -23,6 +23,7 @@ Since: TypeAlias = float | timedelta | datetime | None
 """A moment, or how long ago it was."""
 NUMBER_MAX = 2**63 - 1
 """The largest number that every process can read."""
+LABELS_MAX = 32
 
 
 def check_text(name: str, value: object, *, or_none: bool = False) -> None:
@@ -67,6 +68,34 @@ def checked_seconds(duration: float | timedelta) -> float:
         return float(value)
     except OverflowError:
         raise WorkflowError("the duration is longer than a float can say: give seconds or a timedelta") from None
+
+
+def checked_labels(labels: Mapping[str, str] | None) -> dict[str, str]:
+    """Return a copy. Raises `TypeError`, `ValueError`, or what `check_name` does."""
+    if labels is None:
+        return {}
+    if not isinstance(labels, Mapping):
+        raise TypeError(f'labels is {labels!r:.80}; it must be a dict, such as {{"customer": "ada"}}')
+    if len(labels) > LABELS_MAX:
+        raise ValueError(f"there are {len(labels):,} labels, and the limit is {LABELS_MAX}")
+    for name, value in labels.items():
+        check_name("the name of a label", name)
+        check_name(f"the label {name!r}", value)
+        if not name or "=" in name:
+            raise ValueError(f"a label is named {name!r}; a name must not be empty or contain '='")
+    return {plain("label", name): plain("label", value) for name, value in labels.items()}
+
+
+def label_of(text: str) -> tuple[str, str]:
+    """Read a label as the command line and the page write it. Raises `ValueError`.
+
+    >>> label_of("query=a=b")
+    ('query', 'a=b')
+    """
+    name, equals, value = text.partition("=")
+    if not (name and equals):
+        raise ValueError(f"{text[:40]!r} is not a label; write it as NAME=VALUE")
+    return name, value
 
 
 def checked_statuses(status: Status | str | None) -> list[Status] | None:

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Never, TypeVar, overload
+from typing import Any, Literal, Never, TypeVar, Unpack, overload
 
 from msgspec.structs import replace
 
@@ -23,6 +23,7 @@ from durable.client.arguments import (
     check_name,
     check_number,
     check_text,
+    checked_labels,
     checked_moment,
     checked_seconds,
     checked_since,
@@ -32,12 +33,12 @@ from durable.client.arguments import (
 from durable.client.desk import Desk
 from durable.client.handle import WorkflowHandle
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
-from durable.client.requests import Count, Export, Listing, Purge, Search, Submit, VersionsInUse
+from durable.client.requests import Count, Declare, Export, Listing, Purge, Search, Submit, VersionsInUse
+from durable.client.submit_options import SubmitKeywords, with_options
 from durable.client.versions import Versions
 from durable.errors import DurableError, NotRegistered, WorkflowError
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
-from durable.journal.retry import LONGEST_DELAY_S
 from durable.ports import Entropy
 from durable.workflows.observer import Observers
 from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
@@ -73,9 +74,7 @@ class Client:
         workflow: Workflow[I, R],
         input: I = ...,
         workflow_id: str | None = None,
-        *,
-        delay: float | timedelta | None = None,
-        at: datetime | None = None,
+        **keywords: Unpack[SubmitKeywords],
     ) -> WorkflowHandle[R]: ...
     @overload
     async def submit(
@@ -83,9 +82,7 @@ class Client:
         workflow: str,
         input: Any = ...,
         workflow_id: str | None = None,
-        *,
-        delay: float | timedelta | None = None,
-        at: datetime | None = None,
+        **keywords: Unpack[SubmitKeywords],
     ) -> WorkflowHandle[Any]: ...
     async def submit(
         self,
@@ -95,6 +92,11 @@ class Client:
         *,
         delay: float | timedelta | None = None,
         at: datetime | None = None,
+        timeout: float | timedelta | None = None,
+        labels: Mapping[str, str] | None = None,
+        again: bool = False,
+        send: tuple[str, Any] | None = None,
+        key: str | None = None,
         **unknown: Never,
     ) -> WorkflowHandle[Any]:
         """Start an execution; returns when it is durable.
@@ -104,12 +106,23 @@ class Client:
         `EncodingError` if the input cannot be recorded or does not fit. In these cases, nothing is started.
 
         With ``delay`` (seconds) or ``at``, the execution sleeps before its code begins. A repeated submit does not move that time.
+
+        Args:
+            timeout: how long the execution may take, in seconds from the submit or the end of its delay. Then it is cancelled, and
+                once it has cleaned up, it fails with `TimeoutError`. Downtime and pauses count.
+            labels: up to 32 names and values, all `str`, by which `list` and `latest` find the execution.
+            again: if the execution has finished or was purged, start a new run under its id, which replaces the old one. If it has
+                not finished, leave it running, whatever its input.
+            send: a channel and a value. The message is recorded together with the start, or goes to the run under way. With
+                ``again``, a run that ends without having read it is followed by another. Raises `MailRefused`.
+            key: makes a submit with ``again`` or ``send`` safe to repeat: another with this key does nothing, for at least a week.
         """
         if unknown:
             refuse_keywords(unknown)
         request, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, self._needs_code())
-        if delay is not None or at is not None:
-            request = delayed(request, delay, at)
+        request = with_options(
+            request, workflow_id is not None, self._value_bytes_max, delay, at, timeout, labels, again, send, key
+        )
         if self._observers is not None:
             request = replace(request, trace=self._observers.tell("submitted", request.workflow, request.workflow_id, ""))
         await self._desk.ask(request)  # calls `LocalDesk.submit` with the request's fields, here or on the owner's node
@@ -122,12 +135,54 @@ class Client:
 
     async def schedules(self) -> Schedules:
         """Return the schedules in the store, by name. Raises a `ClusterError` if part of a cluster does not answer."""
-        from durable.workflows.schedules import Schedule, keep_time
+        from durable.client import scheduling
 
-        found = await self.list(workflow=keep_time.name, limit=100_000)
+        found = await self.list(workflow=SCHEDULE_WORKFLOW, limit=100_000)
         for error in found.missing.values():
             raise error
-        return Schedules(sorted(map(Schedule.of, found), key=lambda each: each.name))
+        return await scheduling.described(self._desk, found)
+
+    async def schedule(
+        self,
+        name: str,
+        workflow: Workflow[Any, Any] | str | None,
+        input: Any = MISSING,
+        *,
+        cron: str | None = None,
+        every: float | timedelta | None = None,
+        zone: str = "UTC",
+        missed: Literal["latest", "all", "none"] = "latest",
+        overlap: Literal["skip", "allow"] = "skip",
+    ) -> None:
+        """Make or change a schedule in this store; returns when that is durable. With None for the workflow, end it.
+
+        The arguments are those of `durable.schedule`, and so are the errors. The schedule lasts until it is ended, whether or not
+        this process does. If a worker's code declares the same name, that declaration returns when the worker next starts.
+        """
+        from durable.workflows.schedules import declaration
+
+        plan = declaration(name, workflow, input, cron, every, zone, missed, overlap, needs_code=self._needs_code())
+        plan_json = None if plan is None else encode_value(plan, f"schedule {name!r}", self._value_bytes_max)
+        await self._desk.ask(Declare(SCHEDULE_ID + name, plan_json, True))
+
+    async def trigger(self, name: str, at: datetime | None = None) -> WorkflowHandle[Any]:
+        """Start a run of a schedule now, even if the schedule is paused or another run is going.
+
+        With ``at``, the run stands for that time. Each time runs once, so if it has had its run, you get that. Without ``at``,
+        every call starts a run. Raises `WorkflowNotFound` if there is no such schedule, and `WorkflowError` if it has ended.
+        """
+        from durable.client import scheduling
+
+        return self.handle(await scheduling.trigger(self._desk, self._entropy, name, at))
+
+    async def backfill(self, name: str, since: datetime, until: datetime | None = None) -> Sequence[WorkflowHandle[Any]]:
+        """`trigger` a schedule for each of its past times from ``since`` to ``until``, both included; at most 10,000.
+
+        The runs do not wait for each other. Returns their handles, oldest first. It is safe to repeat.
+        """
+        from durable.client import scheduling
+
+        return [self.handle(each) for each in await scheduling.backfill(self._desk, name, since, until)]
 
     async def list(
         self,
@@ -136,8 +191,9 @@ class Client:
         workflow: str | None = None,
         limit: int | None = None,
         after: str | None = None,
+        labels: Mapping[str, str] | None = None,
     ) -> Executions:
-        """Return a page of executions, by partition and id: at most ``limit``, by default 100.
+        """Return a page of executions, by partition and id: at most ``limit``, by default 100. Each has all the ``labels``.
 
         If there are others, the page's ``more`` is its last id: pass that as ``after`` to get the next page. If you gave neither
         ``limit`` nor ``after``, a warning in the log says so too.
@@ -149,7 +205,8 @@ class Client:
         check_text("workflow", workflow, or_none=True)
         check_number("limit", size := LISTED if limit is None else limit, least=0)
         check_text("after", after, or_none=True)
-        page = first_page(await self._desk.ask(Listing(None, wanted, workflow, min(size + 1, NUMBER_MAX), after)), size)
+        request = Listing(None, wanted, workflow, min(size + 1, NUMBER_MAX), after, checked_labels(labels))
+        page = first_page(await self._desk.ask(request), size)
         if page.more is not None and limit is None and after is None:
             log.warning("list() returns only the first %d executions: pass a limit, or its `more` as `after` for the next", size)
         return page
@@ -164,11 +221,13 @@ class Client:
         since: Since = None,
         until: datetime | None = None,
         before: str | None = None,
+        labels: Mapping[str, str] | None = None,
     ) -> Latest:
         """Return the newest executions that match: failures by when they failed, and all others by when they were created.
 
         ``status`` is a status, "open" (pending, running, waiting or paused), or "failed" (failed or diverged). ``text`` is looked
-        for in the id, the input and the error, ignoring case. ``since`` is a moment, or how long ago.
+        for in the id, the input and the error, ignoring case. ``since`` is a moment, or how long ago. An execution must have all
+        the ``labels``.
 
         One call does a bounded amount of work, so it may return fewer than ``limit`` although older ones match. As long as the
         answer's ``more`` is not None, pass it as ``before`` to continue.
@@ -180,7 +239,7 @@ class Client:
         if until is not None:
             ends.append((checked_moment("until", until), ""))
         request = Search(None, checked_statuses(status), workflow, text, checked_since(since), min(ends, default=None), limit)
-        return Latest(await self._desk.ask(request))
+        return Latest(await self._desk.ask(replace(request, labels=checked_labels(labels))))
 
     async def totals(self) -> Totals:
         """Count all executions, the open ones, and the failed ones."""
@@ -202,6 +261,7 @@ class Client:
         since: Since = None,
         until: datetime | None = None,
         from_start: bool = False,
+        labels: Mapping[str, str] | None = None,
     ) -> Retried:
         """Retry every execution that matches, once, oldest first. See `latest` for the filters, and `WorkflowHandle.retry`.
 
@@ -214,7 +274,7 @@ class Client:
         retried, parents, ended_schedules, before = Retried(), dict[str, str | None](), set[str](), None
         search = partial(self.latest, RETRIED_AT_ONCE, status=status, workflow=workflow, text=text, since=since, until=until)
         while True:
-            page = await search(before=before)
+            page = await search(before=before, labels=labels)
             parents |= {one.workflow_id: one.parent for one in page}
             ended_schedules |= {one.workflow_id for one in page if (one.workflow, one.status) == _ENDED_SCHEDULE}
             retried.missing |= page.missing
@@ -265,19 +325,6 @@ class Client:
     def _glance(self, workflow_id: str) -> WorkflowMetadata | str:
         """Return the metadata for a repr without waiting, or the reason why there is none."""
         return "ask it: await handle.metadata()"
-
-
-def delayed(request: Submit, delay: float | timedelta | None, at: datetime | None) -> Submit:
-    """Check the time at which an execution is to begin, and put it into its request. A time in the past means at once."""
-    if delay is not None:
-        if at is not None:
-            raise ValueError("give either delay or at, not both")
-        if (delay_s := checked_seconds(delay)) > LONGEST_DELAY_S:
-            raise ValueError(f"delay is {delay!r}; it must be at most 100 years")
-        return replace(request, delay_ms=round(max(0, delay_s) * 1000))
-    if at is not None and (not isinstance(at, datetime) or at.utcoffset() is None):
-        raise ValueError(f"at is {at!r}; it must be a datetime with a time zone")
-    return request if at is None else replace(request, at_ms=max(0, round(at.timestamp() * 1000)))
 
 
 def submission(

@@ -7,15 +7,16 @@ Every method calls the async one of the same name. ``_wait`` decides where that 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, Never, TypeVar, Unpack, overload
 
 from durable.client.arguments import Since, check_id, refuse_keywords
 from durable.client.base import Client
 from durable.client.following import Entries, Heartbeat, Position, Recorded, States, StreamItem, StreamReader
 from durable.client.handle import WorkflowHandle
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals
+from durable.client.submit_options import SubmitKeywords
 from durable.client.versions import Versions
 from durable.journal.codec import ANY, MISSING, ValueType
 from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
@@ -42,9 +43,7 @@ class BlockingClient(ABC):
         workflow: Workflow[I, R],
         input: I = ...,
         workflow_id: str | None = None,
-        *,
-        delay: float | timedelta | None = None,
-        at: datetime | None = None,
+        **keywords: Unpack[SubmitKeywords],
     ) -> BlockingHandle[R]: ...
     @overload
     def submit(
@@ -52,9 +51,7 @@ class BlockingClient(ABC):
         workflow: str,
         input: Any = ...,
         workflow_id: str | None = None,
-        *,
-        delay: float | timedelta | None = None,
-        at: datetime | None = None,
+        **keywords: Unpack[SubmitKeywords],
     ) -> BlockingHandle[Any]: ...
     def submit(
         self,
@@ -64,12 +61,18 @@ class BlockingClient(ABC):
         *,
         delay: float | timedelta | None = None,
         at: datetime | None = None,
+        timeout: float | timedelta | None = None,
+        labels: Mapping[str, str] | None = None,
+        again: bool = False,
+        send: tuple[str, Any] | None = None,
+        key: str | None = None,
         **unknown: Never,
     ) -> BlockingHandle[Any]:
         """Start an execution; returns when it is durable. See `NodeRuntime.submit`."""
         if unknown:
             refuse_keywords(unknown)
-        handle: WorkflowHandle[Any] = self._wait(lambda client: client.submit(workflow, input, workflow_id, delay=delay, at=at))
+        keywords = SubmitKeywords(delay=delay, at=at, timeout=timeout, labels=labels, again=again, send=send, key=key)
+        handle: WorkflowHandle[Any] = self._wait(lambda client: client.submit(workflow, input, workflow_id, **keywords))
         return BlockingHandle(self, handle.workflow_id, handle._result_type)
 
     def handle(self, workflow_id: str) -> BlockingHandle[Any]:
@@ -81,6 +84,31 @@ class BlockingClient(ABC):
         """Return the schedules in the store, by name. See `NodeRuntime.schedules`."""
         return self._wait(lambda client: client.schedules())
 
+    def schedule(
+        self,
+        name: str,
+        workflow: Workflow[Any, Any] | str | None,
+        input: Any = MISSING,
+        *,
+        cron: str | None = None,
+        every: float | timedelta | None = None,
+        zone: str = "UTC",
+        missed: Literal["latest", "all", "none"] = "latest",
+        overlap: Literal["skip", "allow"] = "skip",
+    ) -> None:
+        """Make, change or end a schedule in this store. See `NodeRuntime.schedule`."""
+        self._wait(
+            lambda client: client.schedule(name, workflow, input, cron=cron, every=every, zone=zone, missed=missed, overlap=overlap)
+        )
+
+    def trigger(self, name: str, at: datetime | None = None) -> BlockingHandle[Any]:
+        """Start a run of a schedule now. See `NodeRuntime.trigger`."""
+        return self.handle(self._wait(lambda client: client.trigger(name, at)).workflow_id)
+
+    def backfill(self, name: str, since: datetime, until: datetime | None = None) -> Sequence[BlockingHandle[Any]]:
+        """Start the runs of a schedule for its past times. See `NodeRuntime.backfill`."""
+        return [self.handle(each.workflow_id) for each in self._wait(lambda client: client.backfill(name, since, until))]
+
     def list(
         self,
         *,
@@ -88,9 +116,10 @@ class BlockingClient(ABC):
         workflow: str | None = None,
         limit: int | None = None,
         after: str | None = None,
+        labels: Mapping[str, str] | None = None,
     ) -> Executions:
         """Return a page of executions: at most ``limit``, by default 100. To get the next, pass its ``more`` as ``after``."""
-        return self._wait(lambda client: client.list(status=status, workflow=workflow, limit=limit, after=after))
+        return self._wait(lambda client: client.list(status=status, workflow=workflow, limit=limit, after=after, labels=labels))
 
     def latest(
         self,
@@ -102,11 +131,12 @@ class BlockingClient(ABC):
         since: Since = None,
         until: datetime | None = None,
         before: str | None = None,
+        labels: Mapping[str, str] | None = None,
     ) -> Latest:
         """Return the newest executions that match. See `NodeRuntime.latest`."""
         return self._wait(
             lambda client: client.latest(
-                limit, status=status, workflow=workflow, text=text, since=since, until=until, before=before
+                limit, status=status, workflow=workflow, text=text, since=since, until=until, before=before, labels=labels
             )
         )
 
@@ -127,11 +157,12 @@ class BlockingClient(ABC):
         since: Since = None,
         until: datetime | None = None,
         from_start: bool = False,
+        labels: Mapping[str, str] | None = None,
     ) -> Retried:
         """Retry every execution that matches. See `NodeRuntime.retry`."""
         return self._wait(
             lambda client: client.retry(
-                status=status, workflow=workflow, text=text, since=since, until=until, from_start=from_start
+                status=status, workflow=workflow, text=text, since=since, until=until, from_start=from_start, labels=labels
             )
         )
 

@@ -9,6 +9,7 @@ A caller that gets no answer cannot know whether its request arrived, so every r
 a repeated request  is recognised by
 =================== ======================================================================================
 submit              the workflow id, which the caller chooses before the first try; same workflow and input
+submit with again   its key, which the caller or its desk chooses before the first try; also with ``send``
 send                its key; without one, a second send is a second message
 fork                the new id, chosen as for submit, and the request id recorded beside it
 retry               its request id, recorded together with the retry

@@ -95,6 +95,24 @@ class OfMany(Request[A], frozen=True):
 # --- new executions
 
 
+class Options(msgspec.Struct, frozen=True, array_like=True):
+    """The keywords that few submits have. `durable.client.base.Client.submit` explains them."""
+
+    labels: dict[str, str] = {}
+    timeout_ms: int = 0
+    again: bool = False
+    message: tuple[str, bytes] | None = None
+    """The channel and the value of ``send``."""
+    key: str | None = None
+    accepted_ms: int = 0
+    """When the submit was accepted, if it has waited in a table since; 0 for now."""
+
+    @property
+    def needs_key(self) -> bool:
+        """Whether only its key can tell a repetition of the submit from a new one."""
+        return self.again or self.message is not None or self.key is not None
+
+
 class Submit(Change[None], frozen=True, tag="submit"):
     """Start an execution. An existing one with the same workflow and input is left as it is.
 
@@ -115,6 +133,25 @@ class Submit(Change[None], frozen=True, tag="submit"):
     """Without a delay: when the code begins, in milliseconds since 1970; 0 for at once."""
     is_default: bool = False
     """Whether a caller without the workflow's code gave no input. The owner then uses the workflow's default, if it has one."""
+    options: Options | None = None
+
+    @property
+    def repeat_id(self) -> str:
+        return self.workflow_id if self.options is None or self.options.key is None else self.options.key
+
+    def repeatable(self, entropy: Entropy) -> Self:
+        if self.options is None or not self.options.needs_key or self.options.key is not None:
+            return self
+        return replace(self, options=replace(self.options, key=random_key(entropy)))
+
+
+class Reserve(Change[str], frozen=True, tag="reserve"):
+    """Keep a place within ``max_pending`` for a submit that follows in a moment. The answer is "", or why there is no room.
+
+    Only a client of PostgreSQL asks, because it does not wait for the answer to its submit.
+    """
+
+    workflow_id: str
 
 
 class RowsBefore(OfOne[list[Row]], frozen=True, tag="rows_before"):
@@ -325,6 +362,7 @@ class Listing(OfMany[list[WorkflowMetadata]], frozen=True, tag="listing"):
     workflow: str | None
     limit: int
     after: str | None
+    labels: dict[str, str] = {}
 
     def merged(self, answers: list[list[WorkflowMetadata]], missing: Mapping[int, DurableError]) -> Executions:
         return Executions(merge(answers, self.limit), missing)
@@ -340,6 +378,7 @@ class Search(OfMany[Found], frozen=True, tag="search"):
     """The earliest time. If it is negative, it counts back from the present, by the clock of whoever answers."""
     before: Mark | None
     limit: int
+    labels: dict[str, str] = {}
 
     @property
     def of_failures(self) -> bool:
@@ -351,6 +390,8 @@ class Search(OfMany[Found], frozen=True, tag="search"):
 
     def matches(self, one: WorkflowMetadata) -> bool:
         if (self.statuses is not None and one.status not in self.statuses) or self.workflow not in (None, one.workflow):
+            return False
+        if not one.has_labels(self.labels):
             return False
         error = "" if one.error is None else f"{one.error.error_type}: {one.error.message}"
         return not self.text or self.text.casefold() in f"{one.workflow_id}\n{error}\n{one.input_json}".casefold()

@@ -31,6 +31,7 @@ without an owner is reported as missing after ``rpc_timeout_s``.
 from __future__ import annotations
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
@@ -63,6 +64,8 @@ if TYPE_CHECKING:
     from durable.client.desk import Desk
     from durable.net.rpc.endpoints import RpcClient
     from durable.ports import Entropy
+
+REUSED_MAX = 10_000
 
 
 class RemoteDesk(ByName):
@@ -106,6 +109,8 @@ class RemoteDesk(ByName):
         self._owners = owners or (list)
         self._refresh = refresh
         self._doubts = Doubts()
+        self._reused: OrderedDict[str, None] = OrderedDict()
+        """The latest ids that were submitted here with ``again``. The local copy may still hold the result of their last run."""
 
     async def ask(self, request: Request[A]) -> A:
         answer: A
@@ -115,6 +120,10 @@ class RemoteDesk(ByName):
             answer = await self._wait(request)
         else:
             assert isinstance(request, OfOne)
+            if isinstance(request, Submit) and request.options is not None and request.options.again:
+                self._reused[request.workflow_id] = None
+                if len(self._reused) > REUSED_MAX:
+                    self._reused.popitem(last=False)
             answer = await self._ask(request.repeatable(self._entropy))
         return answer
 
@@ -123,8 +132,9 @@ class RemoteDesk(ByName):
     async def _wait(self, request: Wait[Any]) -> Any:
         loop = asyncio.get_running_loop()
         deadline = None if request.timeout_s is None else loop.time() + request.timeout_s
+        copy = self._copy if isinstance(request, OutcomeOf) and request.workflow_id not in self._reused else None
         while True:
-            if isinstance(request, OutcomeOf) and self._copy is not None and (row := self._copy(request.workflow_id)) is not None:
+            if copy is not None and (row := copy(request.workflow_id)) is not None:
                 return row
             slice_s = SLICE_S if deadline is None else min(SLICE_S, max(0.0, deadline - loop.time()))
             found = await self._ask(replace(request, timeout_s=slice_s), slice_s)

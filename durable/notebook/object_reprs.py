@@ -182,6 +182,8 @@ def _execution(item: WorkflowMetadata) -> Figure:
     remarks = {
         "error": failure(item.error) if item.error else "",
         "begins": f"{when(item.begins_at)} UTC" if item.begins_at else "",
+        "timeout": f"{when(item.times_out_at)} UTC" if item.times_out_at else "",
+        "labels": ", ".join(f"{name}={given}" for name, given in item.labels.items()),
         "run": str(item.run + 1) if item.run else "",
         "took": _took(item),
     }

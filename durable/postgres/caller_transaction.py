@@ -19,14 +19,15 @@ import asyncio
 import functools
 import math
 import time
-from collections.abc import Callable, Coroutine, Generator, Sequence
+from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from durable.client.arguments import check_id, check_name, checked_seconds
-from durable.client.base import delayed, submission
+from durable.client.base import submission
 from durable.client.handle import result_of
-from durable.client.requests import Cancel, OfOne, SendMessage
+from durable.client.requests import Cancel, OfOne, SendMessage, Submit
+from durable.client.submit_options import SubmitKeywords, with_options
 from durable.errors import MailRefused, NotAllowedHere, StoreError
 from durable.journal import keys
 from durable.journal.codec import ANY, MISSING, VALUE_BYTES_MAX, encode_value
@@ -38,6 +39,7 @@ from durable.postgres.query_batching import PAUSE_MAX_S, PAUSE_MIN_S
 from durable.postgres.request_queue import INSERT, QueuedRequest
 from durable.postgres.schema import check_version
 from durable.postgres.snapshot_reads import Reading
+from durable.postgres.submit_checks import ANNOUNCED_S, CAN_READ_WORKERS, WORKERS, Workers
 from durable.workflows.workflow_definition import Workflow
 from durable.world import SystemEntropy
 
@@ -65,18 +67,28 @@ def submit(
     *,
     delay: float | timedelta | None = None,
     at: datetime | None = None,
+    timeout: float | timedelta | None = None,
+    labels: Mapping[str, str] | None = None,
+    again: bool = False,
+    send: tuple[str, Any] | None = None,
+    key: str | None = None,
+    check_name: bool = True,
     schema: str = "durable",
     keyring: Keyring | None = None,
 ) -> str:
-    """Start an execution when the transaction commits, and return its id. Raises `WorkflowAlreadyExists` as ``runtime.submit``
-    does; the transaction stays usable.
+    """Start an execution when the transaction commits, and return its id. The keywords are those of ``runtime.submit``.
+
+    Raises `WorkflowAlreadyExists` as that does, and `NotRegistered` for a name that neither this process nor any live worker has;
+    the transaction stays usable. With ``check_name=False``, the execution waits for its code instead. It never raises
+    `Overloaded`: the request waits in its table until a worker has room.
 
     ``connection`` is a connection of psycopg 3 or 2, ``django.db.connection``, or SQLAlchemy's ``Session``, ``scoped_session`` or
     ``Connection``. The commit waits for the disk even if ``synchronous_commit`` is off.
 
     An encrypted schema needs its ``keyring``, here and in the other verbs. Without one, they read DURABLE_KEYS.
     """
-    return _play(runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema, keyring))
+    keywords = SubmitKeywords(delay=delay, at=at, timeout=timeout, labels=labels, again=again, send=send, key=key)
+    return _play(runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, keywords, check_name, schema, keyring))
 
 
 def send(
@@ -136,14 +148,20 @@ async def submit_async(
     *,
     delay: float | timedelta | None = None,
     at: datetime | None = None,
+    timeout: float | timedelta | None = None,
+    labels: Mapping[str, str] | None = None,
+    again: bool = False,
+    send: tuple[str, Any] | None = None,
+    key: str | None = None,
+    check_name: bool = True,
     schema: str = "durable",
     keyring: Keyring | None = None,
 ) -> str:
     """`submit` for an async connection of psycopg or asyncpg, or SQLAlchemy's ``AsyncSession``, ``async_scoped_session`` or
     ``AsyncConnection``."""
-    return await _play_async(
-        async_runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, delay, at, schema, keyring)
-    )
+    keywords = SubmitKeywords(delay=delay, at=at, timeout=timeout, labels=labels, again=again, send=send, key=key)
+    script = _submit(workflow, input, workflow_id, keywords, check_name, schema, keyring)
+    return await _play_async(async_runner(connection, "submit"), schema, script)
 
 
 @_must_be_awaited
@@ -209,17 +227,27 @@ def _submit(
     workflow: Workflow[Any, Any] | str,
     input: Any,
     workflow_id: str | None,
-    delay: float | timedelta | None,
-    at: datetime | None,
+    keywords: SubmitKeywords,
+    checks_name: bool,
     schema: str,
     keyring: Keyring | None,
 ) -> Script[str]:
     request, _ = submission(workflow, input, workflow_id, _ENTROPY, VALUE_BYTES_MAX, runs_code=False)
-    request = delayed(request, delay, at)
+    request = with_options(request, workflow_id is not None, VALUE_BYTES_MAX, **keywords)
     cipher = yield from _check(schema, keyring)
-    if not (yield from _read(request.workflow_id, cipher)).knows(request):
-        yield from _leave(request, cipher)
+    reading = yield from _read(request.workflow_id, cipher)
+    if not reading.knows(request):
+        if checks_name and request.version is None and not reading.exists(request.workflow_id):
+            yield from _check_name(request)
+        yield from _leave(request.repeatable(_ENTROPY), cipher)
     return request.workflow_id
+
+
+def _check_name(request: Submit) -> Script[None]:
+    [(can_read,)] = yield CAN_READ_WORKERS, []  # a statement that fails would end the caller's transaction
+    if can_read and Workers.of((yield WORKERS, [])).lack(request):
+        yield ANNOUNCED_S
+        Workers.of((yield WORKERS, [])).check_name(request)
 
 
 def _send(workflow_id: str, channel: str, value: Any, key: str | None, schema: str, keyring: Keyring | None) -> Script[None]:

@@ -14,7 +14,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from durable.storage.urls import split_url, unwrapped, without_password
 
-OWN = {"schema": "durable", "lease": "10", "pool": "10"}
+OWN = {"schema": "durable", "lease": "10", "pool": "10", "check_submits": "on"}
 """The parameters that durable adds to those of libpq, with their defaults."""
 _IGNORED = re.compile(
     r"""pgbouncer | connection_limit | pool_timeout | socket_timeout | (prepared_)?statement_cache_size | prepareThreshold

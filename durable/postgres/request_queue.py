@@ -56,8 +56,11 @@ _LOOK = f"""
     from durable.requests r
     where answer is null and partition in (select partition from durable.partitions where session = %s)
       and id <> all(%s::bigint[]) and (%s or not exists (
-        select from durable.requests where workflow_id = r.workflow_id and workflow is not null and answer is null and id <= r.id))
+        select from durable.requests where workflow_id = r.workflow_id and workflow is not null and answer is null and id <= r.id
+      ) or exists (
+        select from durable.executions where workflow_id = r.workflow_id and status not in ('COMPLETED', 'FAILED', 'CANCELLED')))
     order by id limit {AT_ONCE_MAX}"""
+"""Without room, it leaves out submits and the requests behind them. A submit that joins a run under way needs no room."""
 _ANSWER = f"""
     with said as (select * from unnest(%s::bigint[], %s::bytea[]) as said (id, answer)),
     done as (delete from durable.requests where id = any(array(select id from said where answer is null))),
@@ -206,6 +209,8 @@ class Serving:
                 request = msgpack.decode(cipher.open(request_place(workflow_id), body), type=AnyRequest)
                 if isinstance(request, SendMessage | Cancel):
                     request = msgspec.structs.replace(request, at_ms=at_ms)
+                elif isinstance(request, Submit) and request.options is not None:
+                    request = msgspec.structs.replace(request, options=msgspec.structs.replace(request.options, accepted_ms=at_ms))
                 value = await self._do(request, workflow_id)
             except (ClusterError, OutcomeUnknown, Overloaded, StoreClosed):
                 put_off.add(workflow_id)  # the row stays for later or for the next owner, and so do those behind it

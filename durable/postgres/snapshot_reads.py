@@ -1,24 +1,27 @@
 """`Reading`: the committed state of some executions at one instant, straight from the database. It needs no worker.
 
 An execution exists as soon as its submit has committed. Until a worker takes that request, it is PENDING with an empty journal.
+So is a finished execution that is to run ``again``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 
 from msgspec import msgpack
 
-from durable.client.requests import Submit
-from durable.errors import WorkflowAlreadyExists
+from durable.client.requests import Options, Submit
+from durable.errors import JournalCorrupted
 from durable.journal import keys
 from durable.journal.codec import pack
-from durable.journal.entries import ENCODING, Start, Status, StatusRow
+from durable.journal.entries import ENCODING, Start, Status, StatusRow, Terms
 from durable.postgres import columns
 from durable.postgres.encryption import Cipher
 from durable.postgres.request_queue import value_of
 from durable.runtime.execution import PYTHON
-from durable.runtime.local_desk import difference, not_found, purged_lately
+from durable.runtime.local_desk import not_found
+from durable.runtime.submits import check_same, has_finished, purged_lately
 from durable.storage.memory import InMemoryStore
 from durable.storage.node import TOMBSTONE_MS, NodeStorage, journal_prefix
 from durable.world import SystemClock
@@ -36,12 +39,21 @@ class Reading(NodeStorage):
         store.write(writes)
         for workflow_id, queued in self._queued.items():
             key = keys.of(keys.partition_of(workflow_id), keys.STATUS, workflow_id)
-            if queued.answer is None and not self.has(key):
-                asked = msgpack.decode(queued.body, type=Submit)
+            if queued.answer is not None:
+                continue
+            asked = msgpack.decode(queued.body, type=Submit)
+            options = asked.options or Options()
+            if not self.has(key) or (options.again and self._has_finished(workflow_id)):
                 status = StatusRow(asked.workflow, Status.PENDING, _NOT_BORN, 0, queued.at, queued.at, "")
                 what = asked.workflow, asked.version or 1, asked.input_json
-                start = Start(*what, queued.at, PYTHON, _NOT_BORN, module=asked.module, encoding=ENCODING)
+                terms = Terms(options.labels, options.timeout_ms).counted_from(max(queued.at, asked.at_ms))
+                start = Start(*what, queued.at, PYTHON, _NOT_BORN, module=asked.module, encoding=ENCODING, terms=terms)
                 store.write([(key, pack(status)), (journal_prefix(workflow_id, _NOT_BORN, 0) + keys.number(0), pack(start))])
+
+    def _has_finished(self, workflow_id: str) -> bool:
+        with suppress(JournalCorrupted):  # the callers that ask about this id are told
+            return (row := self.status(workflow_id)) is not None and row.status.finished
+        return False
 
     def existing(self, workflow_id: str) -> StatusRow:
         """Return where an execution stands. Raises `WorkflowNotFound`, or the error with which a worker refused its submit."""
@@ -67,14 +79,17 @@ class Reading(NodeStorage):
         return queued is not None and queued.answer is not None and queued.body == body
 
     def knows(self, submit: Submit) -> bool:
-        """Whether this submit was accepted before. Raises `WorkflowAlreadyExists` if its id is taken by something else."""
-        workflow_id = submit.workflow_id
+        """Whether this submit was accepted before. Raises `WorkflowAlreadyExists` if its id is taken by something else.
+
+        Only the owner recognises the key of a submit, so for one that needs a key the answer is always no.
+        """
+        workflow_id, options = submit.workflow_id, submit.options or Options()
         if (row := self.status(workflow_id)) is not None:
-            input_json = None if submit.is_default else submit.input_json
-            if problem := difference(workflow_id, self.start(workflow_id, row), submit.workflow, input_json, submit.module):
-                raise WorkflowAlreadyExists(problem)
-            return True
+            check_same(submit, self.start(workflow_id, row))
+            if row.status.finished and options.message is not None and not options.again and options.key is None:
+                raise has_finished(workflow_id)
+            return not options.needs_key
         purged_ms = self.number_at(keys.of(keys.partition_of(workflow_id), keys.TOMBSTONE, workflow_id))
-        if purged_ms is not None and SystemClock().now_ms() - purged_ms < TOMBSTONE_MS:
-            raise WorkflowAlreadyExists(purged_lately(workflow_id))
+        if purged_ms is not None and SystemClock().now_ms() - purged_ms < TOMBSTONE_MS and not options.again:
+            raise purged_lately(workflow_id)
         return False

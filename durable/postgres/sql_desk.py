@@ -17,7 +17,7 @@ from hashlib import blake2b
 from typing import Any
 
 from msgspec import msgpack
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from durable.client.arguments import NUMBER_MAX
 from durable.client.following import Position, Recorded, StreamPage
@@ -25,17 +25,19 @@ from durable.client.listing import Found, Purged, Totals
 from durable.client.requests import (
     A,
     Change,
+    Listing,
     Metadata,
     OutcomeOf,
     Post,
     Purge,
     Request,
+    Reserve,
     Search,
     Submit,
     TakeCalls,
 )
 from durable.client.versions import VersionInUse, summed, use_of
-from durable.errors import ClusterError, JournalCorrupted, OutcomeUnknown, Unreachable
+from durable.errors import ClusterError, JournalCorrupted, OutcomeUnknown, Overloaded, Unreachable
 from durable.journal import forks, keys
 from durable.journal.entries import FAILURES, OPEN, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
 from durable.ports import Entropy
@@ -48,6 +50,7 @@ from durable.postgres.request_queue import Asking, QueuedRequest, value_of
 from durable.postgres.row_cache import RowCache
 from durable.postgres.snapshot_reads import Reading
 from durable.postgres.stream_reads import head_row, value_rows
+from durable.postgres.submit_checks import ANNOUNCED_S, WorkersCache
 from durable.runtime import inspection, purging, streams, time_index, watchers
 from durable.runtime.engine import Engine
 from durable.runtime.local_desk import LocalDesk
@@ -59,12 +62,14 @@ from durable.world import SystemClock, check_loop
 log = logging.getLogger("durable")
 FIRST_LOOK_S = 1.0
 """However short the caller's timeout, the database gets this long to say whether a result already exists."""
+VERDICT_S = 5.0
+"""How long a submit waits for a worker that seems to be alive. After that, it counts as accepted, as if no worker were running."""
 PURGED_AT_ONCE = 8
 """How many partitions are purged at a time."""
 
 _ENDED = """
     select asked from unnest(%s::text[]) as asked where not coalesce(
-        (select status in ('PENDING', 'RUNNING', 'WAITING', 'PAUSED') from durable.executions where workflow_id = asked),
+        (select true from durable.executions where workflow_id = asked and status in ('PENDING', 'RUNNING', 'WAITING', 'PAUSED')),
         (select true from durable.requests where workflow_id = asked and workflow is not null and answer is null limit 1),
         false)"""
 _QUEUED = "select workflow_id from durable.requests where workflow_id = any(%s::text[]) and answer is null"
@@ -151,6 +156,7 @@ class PostgresDesk:
         self._owners = Gathering(background, self._load_owners)
         self._tickets = Gathering(background, self._load_tickets)
         self._endings = Watch(background, self._ended)
+        self._workers = WorkersCache(connection, background)
 
     def ask(self, request: Request[A]) -> Awaitable[A]:
         """A change to one execution goes to its owner. Every other request has a method here."""
@@ -186,13 +192,13 @@ class PostgresDesk:
         reading, _ = await self._current_run(workflow_id)
         return inspection.export(reading, workflow_id)
 
-    async def listing(
-        self, partitions: Sequence[int] | None, status: Status | None, workflow: str | None, limit: int, after: str | None
-    ) -> list[WorkflowMetadata]:
+    async def listing(self, *fields: Any) -> list[WorkflowMetadata]:
+        partitions, status, workflow, limit, after, labels = astuple(Listing(*fields))
         wanted = {"partitions": partitions, "status": status and status.value, "workflow": workflow and text(workflow)}
         last = (-1, "") if after is None else (keys.partition_of(after), text(after))
         found: list[WorkflowMetadata] = []
-        while count := min(limit - len(found), AT_ONCE_MAX):
+        while len(found) < limit:
+            count = AT_ONCE_MAX if labels else min(limit - len(found), AT_ONCE_MAX)
             async with self._patiently():
                 await self._own_writes()
                 page = await self._connection.run(_LIST, {**wanted, "partition": last[0], "after": last[1], "limit": count})
@@ -206,6 +212,7 @@ class PostgresDesk:
                             matches.append(reading.metadata(workflow_id, row))
                     except JournalCorrupted as error:
                         log.error("execution %r is not listed: %s", workflow_id, error)
+                matches = [one for one in matches if one.has_labels(labels)][: limit - len(found)]
                 found += await asyncio.gather(*map(self._with_owner, matches))
             if len(page) < count:
                 break
@@ -214,7 +221,7 @@ class PostgresDesk:
 
     async def search(self, *fields: Any) -> Found:
         request, found = Search(*fields), Found()
-        most = AT_ONCE_MAX if request.text else min(request.limit, AT_ONCE_MAX)
+        most = AT_ONCE_MAX if request.text or request.labels else min(request.limit, AT_ONCE_MAX)
         until_ms, before = request.before or (NUMBER_MAX, "")
         wanted = {"partitions": request.partitions, "workflow": request.workflow and text(request.workflow), "limit": most + 1}
         span = {"since": request.earliest_ms(self._now_ms()), "until": until_ms, "before": before}
@@ -382,11 +389,41 @@ class PostgresDesk:
                 return await self._ask(request, partition, workflow_id)
             reading = await self._heads.add(workflow_id)
             # A submit that is already queued is left again, because its first commit may not have reached the replicas.
-            if not reading.knows(request) or reading.is_queued(workflow_id):
+            if not (is_known := reading.knows(request)):
+                await self._check_submit(request, reading.status(workflow_id))
+            if request.options is not None and request.options.needs_key:
+                await self._leave_keyed(request)
+            elif not is_known or reading.is_queued(workflow_id):
                 await self._leave_submit(request)
                 if request.version is None:
                     await self._hear_refusal(request)
             return None
+
+    async def _check_submit(self, request: Submit, row: StatusRow | None) -> None:
+        """Raise `NotRegistered` or `Overloaded` for a new execution or run, if the workers would."""
+        if not self._connection.database.checks_submits or (row is not None and not row.status.finished):
+            return
+        workers = await self._workers.recent()
+        if workers.lack(request):
+            await asyncio.sleep(ANNOUNCED_S)  # one of them may just have imported it
+            (workers := await self._workers.read()).check_name(request)
+        if (partition := keys.partition_of(request.workflow_id)) in workers.nearly_full:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(VERDICT_S, self._patience_s / 4)):
+                    if problem := await self._ask(Reserve(request.workflow_id), partition, request.workflow_id):
+                        raise Overloaded(problem)
+
+    async def _leave_keyed(self, request: Submit) -> None:
+        """Such submits are no rivals, so each gets a row of its own. Only the owner can tell whether its message is accepted."""
+        workflow_id, token = request.workflow_id, self._entropy.random_bytes(16)
+        partition, asker = keys.partition_of(workflow_id), None
+        if partition in await self._owners.add(partition):
+            asker = self._asker()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(VERDICT_S, self._patience_s / 4)):
+                    await self._ask(request, partition, workflow_id, token)
+                    return
+        await self.asking.leave(QueuedRequest.of(request, token, partition, workflow_id, asker))
 
     async def _leave_submit(self, request: Submit) -> None:
         """Return when this submit or an equal one has the id. Raises `WorkflowAlreadyExists` if a rival has won it."""
@@ -470,6 +507,8 @@ class WorkerDesk(PostgresDesk):
         """Put a request to this worker's engine. Raises a `ClusterError` if the partition is elsewhere."""
         if isinstance(request, Purge):
             return [each for partition in request.partitions or () for each in await self._purge_here(partition, request)]
+        if isinstance(request, Submit):
+            self._local.places.release(workflow_id)
         if isinstance(request, Submit) and request.version is None and request.workflow not in REGISTRY.workflows:
             request = replace(request, version=1)  # it has been accepted, so it waits for its code: a deploy may be under way
         with self._cache.holding([workflow_id]):

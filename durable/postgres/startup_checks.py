@@ -14,6 +14,8 @@ from durable.postgres.reconnecting import ReconnectingConnection
 from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
+NEARLY_FULL = "(nearly full)"
+"""A worker that is close to ``max_pending`` announces this among its workflows."""
 
 _MISSING = """
     select string_agg(privilege || ' on ' || relname, ', ')
@@ -43,20 +45,20 @@ async def check_privileges(connection: ReconnectingConnection) -> None:
         )
 
 
-def _own_workflows() -> set[str]:
+def own_workflows() -> set[str]:
     return set(map(text, list(REGISTRY.workflows))) - {SCHEDULE_WORKFLOW}
 
 
-async def announce_workflows(connection: ReconnectingConnection, session: int) -> None:
-    await connection.run(
-        "update durable.workers set workflows = %s::text[] where session = %s", [sorted(_own_workflows()), session]
-    )
+async def announce_workflows(connection: ReconnectingConnection, session: int, names: set[str] | None = None) -> None:
+    names = own_workflows() if names is None else names
+    await connection.run("update durable.workers set workflows = %s::text[] where session = %s", [sorted(names), session])
 
 
 async def check_workflows(connection: ReconnectingConnection, session: int, *, warn: bool) -> None:
     """Raise `StoreError` if a live worker has entirely different workflows. A smaller difference may be a deploy under way."""
-    own = _own_workflows()
-    for name, workflows in await connection.run(_OTHERS, [session]):
+    own = own_workflows()
+    for name, announced in await connection.run(_OTHERS, [session]):
+        workflows = set(announced) - {NEARLY_FULL}
         if own and workflows and own.isdisjoint(workflows):
             raise StoreError(
                 f"the worker {name!r} of {connection.database} has none of this process's workflows, and each would get "

@@ -12,7 +12,7 @@ from durable.errors import ValueTooLarge
 from durable.journal import failures, forks, keys
 from durable.journal.codec import pack
 from durable.journal.entries import ENCODING, Address, Row, Start, Status, StatusRow
-from durable.runtime import purging
+from durable.runtime import deadlines, purging
 from durable.runtime.execution import Execution, Folded, child_base
 from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
@@ -73,6 +73,8 @@ def create(engine: NodeState, start: Start, workflow_id: str, *, is_unused: bool
     execution.append(start, batch)
     execution.status_write(batch, start.timestamp)
     execution.set_active(batch, True)
+    if start.terms is not None:
+        deadlines.arm(execution, batch)
     engine.scheduler.wake(execution)
     return execution
 
@@ -103,7 +105,8 @@ def fork(engine: NodeState, new_id: str, at: int, rows: list[Row], request_key: 
     start, *kept = rows
     assert isinstance(start, Start)
     incarnation = engine.entropy.random_bytes(8)
-    forked = forks.start_of(start, kept, at, incarnation, child_base(new_id, incarnation, 0))
+    now_ms = engine.now_ms(keys.partition_of(new_id))
+    forked = deadlines.renewed(forks.start_of(start, kept, at, incarnation, child_base(new_id, incarnation, 0)), now_ms)
     packed = [pack(item) for item in (forked, *kept)]
     prefix = journal_prefix(new_id, incarnation, 0)
     size, bytes_max = sum([len(prefix) + 20 + len(data) for data in packed]), engine.log.batch_bytes_max
@@ -112,7 +115,6 @@ def fork(engine: NodeState, new_id: str, at: int, rows: list[Row], request_key: 
             f"the rows before entry {at} take {size:,} bytes, and a fork records them at once, but this node's limit is "
             f"{bytes_max:,}. Nothing was forked; fork at an earlier entry."
         )
-    now_ms = engine.now_ms(keys.partition_of(new_id))
     execution = _in_memory(engine, forked, new_id, now_ms)
     batch = execution.parking = engine.batch(execution)  # it is read from its rows, so they must be there
     purging.unearth(engine, new_id, batch)
@@ -121,6 +123,7 @@ def fork(engine: NodeState, new_id: str, at: int, rows: list[Row], request_key: 
     engine.accept(execution, request_key)
     execution.status_write(batch, now_ms)
     execution.set_active(batch, True)
+    deadlines.arm(execution, batch)
     batch.effects.append((engine.parked, execution, batch))
     batch.effects.append((engine.scheduler.wake, execution))
 

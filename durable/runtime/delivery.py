@@ -45,7 +45,7 @@ from durable.journal import failures, keys
 from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Mail, Status
 from durable.runtime import creation, manual_retry, message_acceptance, other_executions, purging
 from durable.runtime.execution import Execution
-from durable.runtime.mailbox import sender_row_key
+from durable.runtime.mailbox import Mailbox, sender_row_key
 from durable.runtime.operations import RUN_AGAIN, Answer
 from durable.runtime.other_executions import DONE, OnAnswer, Unwritten, failure_of
 from durable.runtime.remote_delivery import Carrier, Courier
@@ -249,9 +249,10 @@ class PostOffice:
         sender: str,
         key: str | None = None,
         at_ms: int = 0,
+        submit: bytes = b"",
     ) -> MailRefused | None:
         """Put a message into a mailbox, in its partition's open batch, or return the reason for refusing it. ``at_ms`` is when it
-        was accepted, if that was before now."""
+        was accepted, if that was before now. ``submit`` is for `Mail.submit`."""
         engine = self._engine
         if receiver is None:
             known = engine.storage.status(workflow_id) or engine.live.get(workflow_id)
@@ -259,12 +260,9 @@ class PostOffice:
             return MailRefused(f"{workflow_id!r} {why}: the message to its channel {channel!r} was not accepted")
         mailbox = receiver.open_mailbox()
         if mailbox.unread >= engine.config.mailbox_max:
-            return MailRefused(
-                f"the mailbox of {workflow_id!r} holds {mailbox.unread:,} unread messages, which is its bound: the message to "
-                f"channel {channel!r} was not accepted. Send again when it has received some."
-            )
+            return mailbox_full(mailbox, channel)
         batch = engine.batch(receiver)
-        message_acceptance.admit(receiver, Mail(channel, value_json, sender, receiver.time_of(at_ms), key), batch)
+        message_acceptance.admit(receiver, Mail(channel, value_json, sender, receiver.time_of(at_ms), key, None, submit), batch)
         if receiver.machine is None or channel in receiver.receivers:
             receiver.woken = True
             receiver.set_active(batch, True)  # it is parked, and must read its mail even after a crash
@@ -390,3 +388,10 @@ class PostOffice:
             child.report(row, engine.batch(child))
         engine.batches.after(keys.partition_of(child_id), told, None)
         return None
+
+
+def mailbox_full(mailbox: Mailbox, channel: str) -> MailRefused:
+    return MailRefused(
+        f"the mailbox of {mailbox.workflow_id!r} holds {mailbox.unread:,} unread messages, which is its bound: the message to "
+        f"channel {channel!r} was not accepted. Send again when it has received some."
+    )

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import msgspec
 
+from durable.client.requests import Listing
 from durable.client.versions import VersionInUse, use_of
 from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, unpack_row
-from durable.journal.entries import Command, EntryType, Status, StatusRow, WorkflowMetadata
+from durable.journal.entries import Command, EntryType, StatusRow, WorkflowMetadata
 from durable.runtime.engine import Engine
 from durable.storage.node import NodeStorage
 from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
@@ -32,32 +33,18 @@ def metadata(engine: Engine, workflow_id: str, row: StatusRow) -> WorkflowMetada
     return msgspec.structs.replace(found, status=status, owner=engine.config.node_id, epoch=epoch)
 
 
-def list_executions(
-    engine: Engine,
-    partitions: Sequence[int],
-    status: Status | None,
-    workflow: str | None,
-    limit: int,
-    after: str | None,
-) -> list[WorkflowMetadata]:
+def list_executions(engine: Engine, limit: int) -> list[WorkflowMetadata]:
     """List executions without letting the event loop turn, for callers that cannot await."""
     found: list[WorkflowMetadata] = []
-    for partition in sorted(partitions):
-        for _ in listing(engine, partition, status, workflow, limit, after, found):
+    for partition in sorted(engine.ownerships):
+        for _ in listing(engine, partition, Listing(None, None, None, limit, None), found):
             pass
     return found
 
 
-def listing(
-    engine: Engine,
-    partition: int,
-    status: Status | None,
-    workflow: str | None,
-    limit: int,
-    after: str | None,
-    found: list[WorkflowMetadata],
-) -> Iterator[None]:
-    """Add the executions of a partition that match to ``found``, up to ``limit``. Other code may run between two steps."""
+def listing(engine: Engine, partition: int, request: Listing, found: list[WorkflowMetadata]) -> Iterator[None]:
+    """Add the executions of a partition that match to ``found``, up to the limit. Other code may run between two steps."""
+    status, workflow, limit, after = request.status, request.workflow, request.limit, request.after
     if len(found) >= limit or (after is not None and partition < keys.partition_of(after)):
         return
     prefix = SCHEDULE_ID if workflow == SCHEDULE_WORKFLOW and after is None else ""  # saves reading every status
@@ -66,7 +53,8 @@ def listing(
         now = execution.status if execution is not None else row.status
         if (status is None or now is status) and (workflow is None or row.workflow == workflow):
             try:
-                found.append(metadata(engine, workflow_id, row))
+                if (one := metadata(engine, workflow_id, row)).has_labels(request.labels):
+                    found.append(one)
             except JournalCorrupted as error:
                 log.error("execution %r is not listed: %s", workflow_id, error)
         if len(found) >= limit:

@@ -21,14 +21,13 @@ from msgspec.structs import replace
 
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.listing import Found, Totals
-from durable.client.requests import A, Purge, ReportCall, Request, Search
+from durable.client.requests import A, Listing, Purge, ReportCall, Request, Search, Submit
 from durable.client.versions import VersionInUse, summed
 from durable.errors import (
     ClusterError,
-    EncodingError,
+    MailRefused,
     NotOwner,
     OutcomeUnknown,
-    Overloaded,
     WorkflowAlreadyExists,
     WorkflowCancelled,
     WorkflowError,
@@ -37,26 +36,25 @@ from durable.errors import (
 from durable.journal import failures, forks, keys
 from durable.journal.entries import (
     CANCEL,
-    ENCODING,
     OPEN,
     Attempt,
     Envelope,
     Failure,
     Mail,
     Row,
-    Start,
     Status,
     StatusRow,
     WorkflowMetadata,
 )
 from durable.runtime import (
     creation,
+    id_reuse,
     inspection,
     manual_retry,
     message_acceptance,
     purging,
-    store_requirements,
     streams,
+    submits,
     time_index,
     watchers,
 )
@@ -85,51 +83,32 @@ class LocalDesk:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._purging = asyncio.Lock()
+        self.places = submits.Places(engine)
 
     def ask(self, request: Request[A]) -> Awaitable[A]:
         return request.of(self)
 
     # --- new executions
 
-    async def submit(
-        self,
-        workflow: str,
-        version: int | None,
-        input_json: bytes,
-        workflow_id: str,
-        module: str = "",
-        trace: str = "",
-        delay_ms: int = 0,
-        at_ms: int = 0,
-        is_default: bool = False,
-    ) -> None:
-        engine = self._engine
-        partition = self._check(workflow_id)
-        existing = creation.start_of(engine, workflow_id)
-        if existing is not None:
-            problem = difference(workflow_id, existing, workflow, None if is_default else input_json, module)
-        elif (was_purged := purging.has_tombstone(engine, workflow_id)) and purging.is_purged(engine, workflow_id):
-            problem = purged_lately(workflow_id)
-        else:
-            if version is None:
-                definition = REGISTRY.workflow(workflow)
-                version, module = definition.version, definition.module
-                input_json = definition.checked_input(None if is_default else input_json, engine.config.value_bytes_max)
-            store_requirements.check(engine, workflow, module)
-            if len(engine.live) >= engine.config.max_pending:
-                raise Overloaded(
-                    f"{len(engine.live):,} executions are accepted and not finished, and max_pending is "
-                    f"{engine.config.max_pending:,}. Nothing was accepted: submit again later."
-                )
-            start = creation.new_start(engine, workflow, version, input_json, workflow_id, module=module, trace=trace)
-            if delay_ms or at_ms:
-                start = replace(start, begins_at=start.timestamp + delay_ms if delay_ms else at_ms)
-            creation.create(engine, start, workflow_id, is_unused=not was_purged)
-            problem = ""
-        if problem:
+    async def submit(self, *fields: Any) -> None:
+        engine, request = self._engine, Submit(*fields)
+        partition = self._check(workflow_id := request.workflow_id)
+        try:
+            if request.options is None or not request.options.needs_key:
+                submits.accept(engine, request)
+            else:
+                while id_reuse.is_ending(engine, workflow_id):
+                    await engine.batches.barrier(partition)
+                    self._check(workflow_id)
+                id_reuse.accept(engine, engine.post, request, request.options)
+        except (WorkflowAlreadyExists, MailRefused):
             await self._settled(partition)
-            raise WorkflowAlreadyExists(problem)
-        await self._recorded(partition, workflow_id)
+            raise
+        await self._recorded(partition, request.repeat_id)
+
+    async def reserve(self, workflow_id: str) -> str:
+        self._check(workflow_id)
+        return self.places.reserve(workflow_id)
 
     async def _recorded(self, partition: int, request_id: str | None) -> None:
         """Wait until all writes so far are durable. If none is left to prove that this node is the owner, ask the log."""
@@ -281,6 +260,7 @@ class LocalDesk:
             await self._recorded(partition, workflow_id)
             return
         recorded = engine.batches.promise(partition)
+        message_acceptance.withdraw_submits(engine, execution)
         engine.answer(execution, Answer(CANCEL, recorded=lambda: engine.batches.keep(recorded), at_ms=execution.time_of(at_ms)))
         await self._kept(recorded, workflow_id)
 
@@ -325,6 +305,7 @@ class LocalDesk:
             self._check(workflow_id)
         if execution is not None:
             execution.unfold()
+            message_acceptance.withdraw_submits(engine, execution)
             engine.end_without_code(execution, failures.record(WorkflowCancelled(reason or "terminated")))
         await self._recorded(partition, workflow_id)
 
@@ -384,7 +365,7 @@ class LocalDesk:
         engine = self._engine
         partition = self._check(workflow_id)
         if overrides or not engine.config.declare_schedules or workflow_id not in REGISTRY.schedules:
-            plan = schedule_sync.sent_plan(workflow_id, plan_json)
+            plan = schedule_sync.sent_plan(workflow_id, plan_json, engine.config.value_bytes_max)
             if plan is None and schedule_sync.is_schedule(engine, workflow_id):
                 await self.cancel(workflow_id)
             while plan is not None and not schedule_sync.bring_in(engine, engine.post, workflow_id, plan):
@@ -420,18 +401,12 @@ class LocalDesk:
 
     # --- many
 
-    async def listing(
-        self,
-        partitions: Sequence[int] | None,
-        status: Status | None,
-        workflow: str | None,
-        limit: int,
-        after: str | None,
-    ) -> list[WorkflowMetadata]:
-        engine = self._engine
+    async def listing(self, *fields: Any) -> list[WorkflowMetadata]:
+        engine, request = self._engine, Listing(*fields)
+        partitions = request.partitions
         ownerships = await self._settle_all(partitions)
         found: list[WorkflowMetadata] = []
-        await self._each(ownerships, lambda each: inspection.listing(engine, each, status, workflow, limit, after, found))
+        await self._each(ownerships, lambda each: inspection.listing(engine, each, request, found))
         await engine.batches.barriers(ownerships)
         lost = await self._overtaken(ownerships)
         if partitions is not None:
@@ -584,44 +559,3 @@ class LocalDesk:
 
 def not_found(workflow_id: str) -> WorkflowNotFound:
     return WorkflowNotFound(f"there is no execution with the id {workflow_id!r}")
-
-
-def purged_lately(workflow_id: str) -> str:
-    return (
-        f"{workflow_id!r} has finished and was purged less than an hour ago: a submit that is repeated must not run it again. "
-        "Nothing was started; use another id."
-    )
-
-
-def _is_same(existing: Start, input_json: bytes) -> bool:
-    """Whether an execution that began with an older encoding was given the same input, encoded in that way."""
-    definition = REGISTRY.workflows.get(existing.workflow)
-    if existing.encoding == ENCODING or definition is None:
-        return False
-    try:
-        return bool(definition.decode_input(existing.input_json) == definition.decode_input(input_json))
-    except EncodingError:
-        return False
-
-
-def difference(workflow_id: str, existing: Start, workflow: str, input_json: bytes | None, module: str) -> str:
-    """Explain why a submit does not repeat the one that began an execution. Empty if it does. Without an input, it stands for the
-    workflow's default, which the caller may not know."""
-    if existing.workflow != workflow:
-        return (
-            f"{workflow_id!r} is an execution of workflow {existing.workflow!r}, not of {workflow!r}. Nothing was started; use "
-            "another id."
-        )
-    if REGISTRY.are_two(workflow, existing.module, module):
-        return (
-            f"{workflow_id!r} is an execution of the workflow {workflow!r} from the module {existing.module!r}, not from "
-            f"{module!r}. Nothing was started; use another id."
-        )
-    if input_json is None and (definition := REGISTRY.workflows.get(workflow)) is not None:
-        input_json = definition.encode_input() if definition.has_default else b"null"
-    if existing.run == 0 and input_json is not None and existing.input_json != input_json and not _is_same(existing, input_json):
-        return (
-            f"{workflow_id!r} was started with another input ({existing.input_json[:80].decode(errors='replace')}). Nothing "
-            "was started; use another id."
-        )
-    return ""

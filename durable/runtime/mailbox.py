@@ -8,7 +8,7 @@ envelope. An envelope whose number is not higher is a duplicate, and one with an
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from durable.journal import keys
 from durable.journal.codec import pack
@@ -50,6 +50,12 @@ class Mailbox:
         if arrival not in self._mail:
             self._mail[arrival] = self._storage.one_mail(self._key(arrival))
         return self._mail[arrival]
+
+    def with_submits(self) -> Iterator[tuple[int, Mail]]:
+        """The unread messages that have a `Mail.submit`, with their arrival numbers, oldest first."""
+        for arrival in sorted(arrival for channel in self._channels.values() for arrival in channel):
+            if (mail := self.get(arrival)) is not None and mail.submit:
+                yield arrival, mail
 
     def first(self, channel: str) -> int:
         """The arrival number of a channel's oldest message."""

@@ -18,6 +18,7 @@ from durable.journal.codec import pack
 from durable.journal.entries import Attempt, Row, Start, Status, StatusRow
 from durable.journal.reopening import reopen
 from durable.ports import Write
+from durable.runtime import deadlines
 from durable.runtime.execution import child_base
 from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
@@ -40,6 +41,7 @@ def retry(
         raise WorkflowError(f"{workflow_id!r} is declared as ended. To start it again, declare it with its workflow.")
     now_ms = engine.now_ms(keys.partition_of(workflow_id))
     start, writes = _new_run(engine, workflow_id, row, now_ms) if from_start else _same_run(engine, workflow_id, row, now_ms, force)
+    start = deadlines.renewed(start, now_ms)
     writes.append((journal_prefix(workflow_id, row.incarnation, start.run) + keys.number(0), pack(start)))
     if (size := size_of(writes)) > engine.log.batch_bytes_max:
         raise ValueTooLarge(
@@ -55,6 +57,7 @@ def retry(
     engine.accept(execution, request_key)
     execution.status_write(batch, now_ms)
     execution.set_active(batch, True)
+    deadlines.arm(execution, batch)
     batch.effects.append((engine.scheduler.wake, execution))
 
 
@@ -62,7 +65,10 @@ def _same_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int, 
     address = workflow_id, row.incarnation, row.run
     rows, prefix = engine.storage.rows(*address), journal_prefix(*address)
     replays = partial(_replays, workflow_id, engine.config.value_bytes_max)
-    plan = reopen(workflow_id, rows, row.error if row.status is Status.FAILED else None, force=force, replays=replays)
+    start = rows[0]
+    assert isinstance(start, Start)
+    was_cancelled = row.status is Status.CANCELLED or deadlines.has_ended(start, row)
+    plan = reopen(workflow_id, rows, None if was_cancelled else row.error, force=force, replays=replays)
     writes: list[Write] = [(prefix + keys.number(index), pack(kept)) for index, kept in enumerate(plan.kept, plan.cut)]
     writes += [(prefix + keys.number(index), None) for index in range(plan.cut + len(plan.kept), len(rows))]
     attempts = {attempt.sequence_number: attempt for attempt in engine.storage.attempts(*address)}
@@ -76,8 +82,6 @@ def _same_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int, 
         writes.append(attempt_write(*address, attempt))
         # The timer shows that the next attempt has not begun. Without it, a call with once=True would get OutcomeUnknown.
         writes.append((keys.timer(keys.partition_of(workflow_id), attempt.next_at_ms, workflow_id, row.run, number), b""))
-    start = rows[0]
-    assert isinstance(start, Start)
     return replace(start, retries=start.retries + 1, reopened=plan.children), writes
 
 

@@ -17,12 +17,13 @@ was set aside                is accepted
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 from zlib import crc32
 
 from msgspec.structs import replace
 
-from durable.errors import EncodingError
+from durable.errors import EncodingError, JournalCorrupted
 from durable.journal import failures, keys
 from durable.journal.entries import Attempt, Mail
 from durable.runtime import operations
@@ -65,6 +66,16 @@ def is_repeat(engine: NodeState, workflow_id: str, mail: Mail) -> bool:
             engine.batch(execution).writes.append(mailbox.rewrite(arrival, replace(first, correction=mail)))
         engine.scheduler.wake(execution)  # so that it is parked again
     return True
+
+
+def withdraw_submits(engine: NodeState, execution: Execution) -> None:
+    """Keep the messages that are unread now from starting another run, because the execution is being stopped."""
+    with suppress(JournalCorrupted):  # an execution that cannot be read must still be stopped
+        mailbox = execution.open_mailbox()
+        for arrival, mail in mailbox.with_submits():
+            batch = engine.batch(execution)
+            batch.writes.append(mailbox.rewrite(arrival, replace(mail, submit=b"")))
+            batch.cut()
 
 
 def oldest(execution: Execution) -> Mail | None:

@@ -16,7 +16,7 @@ from durable.client.base import Client
 from durable.errors import JournalCorrupted, NotRegistered, StoreError
 from durable.journal import keys
 from durable.journal.entries import Envelope, EnvelopeKind
-from durable.runtime import operations
+from durable.runtime import message_acceptance, operations
 from durable.runtime.config import NodeConfig
 from durable.runtime.delivery import FROM_OUTSIDE
 from durable.runtime.local_desk import LocalDesk
@@ -80,9 +80,18 @@ class _Desk(LocalDesk):
     async def cancel(self, workflow_id: str, at_ms: int = 0) -> None:
         partition = self._check(workflow_id)
         if (execution := await self._found(workflow_id)) is not None:
+            message_acceptance.withdraw_submits(self._engine, execution)
             envelope = Envelope(EnvelopeKind.CANCEL, execution.address(FROM_OUTSIDE), workflow_id, 0, at_ms=execution.now_ms())
             operations.post(execution, envelope, self._engine.batch(execution))
         await self._recorded(partition, workflow_id)
+
+    async def declare(self, workflow_id: str, plan_json: bytes | None, overrides: bool) -> None:
+        """A cancel would wait for the next host, and there also end a schedule that is made under this name meanwhile."""
+        from durable.runtime.schedule_sync import is_schedule
+
+        if plan_json is None and is_schedule(self._engine, workflow_id):
+            await self.terminate(workflow_id, "the schedule was ended")
+        await super().declare(workflow_id, plan_json, overrides)
 
     async def _indexed(self, partitions: Sequence[int] | None) -> dict[int, Ownership]:
         """Executions with work to do are found in memory, and nothing has brought them there."""

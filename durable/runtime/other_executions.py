@@ -27,6 +27,7 @@ from durable.errors import WorkflowCancelled, WorkflowFailed, WorkflowNotFound
 from durable.journal import failures, keys
 from durable.journal.codec import pack
 from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Status, StatusRow
+from durable.runtime import message_acceptance
 from durable.runtime.operations import Answer
 from durable.storage.node import ENVELOPE_ROW
 
@@ -142,6 +143,7 @@ def stop(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | N
             engine.batches.of(partition).writes.append((request_key, b""))
             engine.batches.after(partition, told, None)
 
+    message_acceptance.withdraw_submits(engine, execution)
     engine.answer(execution, Answer(CANCEL, recorded=recorded, at_ms=execution.time_of(envelope.at_ms)))
     return None
 

@@ -26,7 +26,7 @@ from durable.journal.entries import CANCEL
 from durable.runtime import creation, purging
 from durable.runtime.operations import Answer
 from durable.workflows.registry import REGISTRY, SCHEDULE_ID
-from durable.workflows.schedules import NEW_PLAN, Bookmark, Declaration, keep_time
+from durable.workflows.schedules import LATEST_PLAN, NEW_PLAN, Bookmark, Declaration, keep_time
 
 if TYPE_CHECKING:
     from durable.runtime.delivery import PostOffice
@@ -51,14 +51,14 @@ def install(engine: NodeState, post: PostOffice, workflow_id: str) -> None:
         log.error("%r cannot be updated: %s", workflow_id, error)
 
 
-def sent_plan(workflow_id: str, plan_json: bytes | None) -> Declaration | None:
-    """Read the declaration of another process. Raises `WorkflowError` if it is not one of that schedule."""
+def sent_plan(workflow_id: str, plan_json: bytes | None, value_bytes_max: int) -> Declaration | None:
+    """Read the declaration of another process. Raises `WorkflowError` if it does not fit that schedule, or its workflow."""
     if plan_json is None:
         return None
     plan: Declaration = value_type(Declaration).decode(plan_json, workflow_id)
     if SCHEDULE_ID + plan.name != workflow_id:
         raise WorkflowError(f"{workflow_id!r} is not the id of the schedule {plan.name!r}")
-    return replace(plan, is_sent=True)
+    return replace(plan if plan.version else plan.checked(value_bytes_max), is_sent=True)
 
 
 def is_schedule(engine: NodeState, workflow_id: str) -> bool:
@@ -83,6 +83,9 @@ def bring_in(engine: NodeState, post: PostOffice, workflow_id: str, plan: Declar
     elif execution is not None and not execution.cancelled:
         if refused := post.accept(execution, workflow_id, NEW_PLAN, encode_value(plan), ""):
             log.error("%r cannot be updated: %s", workflow_id, refused)
+        else:
+            latest = keys.reply(workflow_id, execution.incarnation, LATEST_PLAN)
+            engine.batch(execution).writes.append((latest, encode_value((plan, execution.now_ms() // 1000))))
     else:
         if engine.at_rest(workflow_id) and (row := engine.storage.status(workflow_id)) is not None:
             list(purging.bury(engine, workflow_id, row, "declared again"))

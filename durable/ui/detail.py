@@ -12,8 +12,10 @@ from durable.journal.entries import EntryType, Status, WorkflowMetadata
 from durable.journal.journal import Journal
 from durable.notebook.formatting import duration
 from durable.ui.formatting import badge, doing, failure, plan_of, queued, value, wakes_at, when
+from durable.ui.lists import label_links
 from durable.ui.markup import Visit, confirming, el, join
 from durable.ui.steps import Steps
+from durable.workflows.registry import SCHEDULE_WORKFLOW
 
 WAITS_MAX = 3
 """How many of the steps under way the heading names."""
@@ -53,10 +55,14 @@ class ExecutionPage:
         yield "started", when(one.created_at, visit.now_ms)
         if one.status.finished:
             yield "took", duration(one.updated_at - one.created_at)
+        elif one.times_out_at:
+            yield "times out", when(one.times_out_at, visit.now_ms)
         if one.run:
             yield "run", f"{one.run + 1:,}"
         if one.parent:
             yield "child of", visit.link(one.parent)
+        if labels := label_links(visit, one):
+            yield "labels", labels
         yield "journal", el("a", "export", href=visit.url("export", id=one.workflow_id), download=f"{one.workflow_id}.jsonl")
 
     def _now(self) -> Markup:
@@ -106,6 +112,8 @@ class ExecutionPage:
         )
         if not self._plan:
             yield confirming("Send a message", send, id="message") if channel is None else el("div.card", send, id="answer")
+        if self._one.workflow == SCHEDULE_WORKFLOW:
+            yield self._form("trigger", el("button", "Run now"))
         if self._one.status is Status.PAUSED:
             yield self._form("resume", el("button.main", "Resume"))
         elif self._one.status is not Status.DIVERGED:

@@ -1,0 +1,95 @@
+"""The caller's side of schedules: lists them, and starts their runs out of turn.
+
+A run that is started here is an ordinary submit. For a time of the timetable, it has the id that the schedule itself would give it,
+so that time never runs twice, whoever starts it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime
+from itertools import islice, takewhile
+
+from durable.client.arguments import check_text, checked_moment
+from durable.client.desk import Desk
+from durable.client.listing import Schedules
+from durable.client.requests import Metadata, ReplyTo, Submit
+from durable.errors import WorkflowAlreadyExists, WorkflowError, WorkflowNotFound
+from durable.journal.entries import WorkflowMetadata
+from durable.ports import Entropy
+from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
+from durable.workflows.schedules import LATEST_PLAN, Bookmark, Declaration, Schedule
+from durable.world import loop_clock_ms
+
+AT_ONCE = 100
+"""How many requests are under way at a time."""
+BACKFILL_MAX = 10_000
+"""The most runs in one backfill."""
+
+
+async def described(desk: Desk, executions: Sequence[WorkflowMetadata]) -> Schedules:
+    plans: list[bytes | None] = []
+    for first in range(0, len(executions), AT_ONCE):
+        plans += await asyncio.gather(*(_latest_plan(desk, one) for one in executions[first : first + AT_ONCE]))
+    return Schedules(sorted(map(Schedule.of, executions, plans), key=lambda each: each.name))
+
+
+async def trigger(desk: Desk, entropy: Entropy, name: str, at: datetime | None) -> str:
+    """Start one run, and return its id."""
+    at_s = (loop_clock_ms() if at is None else checked_moment("at", at)) // 1000
+    request = _run_of(await _plan_of(desk, name), at_s, "" if at is not None else f"/{entropy.random_bytes(4).hex()}")
+    if not await _start(desk, request):
+        raise WorkflowAlreadyExists(f"{request.workflow_id!r} has run, and was purged less than an hour ago. Nothing was started.")
+    return request.workflow_id
+
+
+async def backfill(desk: Desk, name: str, since: datetime, until: datetime | None) -> list[str]:
+    """Start a run for each time in the span, and return their ids."""
+    since_ms, until_ms = checked_moment("since", since), loop_clock_ms()
+    if until is not None:
+        if (given_ms := checked_moment("until", until)) < since_ms:
+            raise ValueError(f"until is {until}; it must not be before since, which is {since}")
+        until_ms = min(until_ms, given_ms)
+    plan = await _plan_of(desk, name)
+    times = list(islice(takewhile(lambda at: at * 1000 <= until_ms, plan.times.after((since_ms - 1) // 1000)), BACKFILL_MAX + 1))
+    if len(times) > BACKFILL_MAX:
+        raise WorkflowError(f"the schedule {name!r} has over {BACKFILL_MAX:,} times in that span. Nothing was started; split it.")
+    requests = [_run_of(plan, at) for at in times]
+    return [request.workflow_id for request in requests if await _start(desk, request)]
+
+
+async def _latest_plan(desk: Desk, one: WorkflowMetadata) -> bytes | None:
+    if not one.status.finished:
+        with suppress(WorkflowError):  # it has stopped
+            return await desk.ask(ReplyTo(one.workflow_id, 0.0, LATEST_PLAN))
+    return None
+
+
+async def _plan_of(desk: Desk, name: str) -> Declaration:
+    check_text("name", name)
+    with suppress(WorkflowNotFound):
+        if (one := await desk.ask(Metadata(SCHEDULE_ID + name))).workflow == SCHEDULE_WORKFLOW:
+            if one.status.finished:
+                raise WorkflowError(f"the schedule {name!r} has ended. Nothing was started.")
+            return Bookmark.of(one, await _latest_plan(desk, one)).plan
+    raise WorkflowNotFound(f"there is no schedule named {name!r}. Nothing was started.")
+
+
+def _run_of(plan: Declaration, at: int, suffix: str = "") -> Submit:
+    """The owner checks the input and chooses the version, because the plan may be older than the code."""
+    label = plan.times.label(at)
+    return Submit(plan.workflow, None, plan.input_at(label, plan.times.zone), f"{plan.name}/{label}{suffix}", plan.module)
+
+
+async def _start(desk: Desk, request: Submit) -> bool:
+    """Returns False if that time has had its run, and the run was purged."""
+    try:
+        await desk.ask(request)
+    except WorkflowAlreadyExists:  # an earlier plan may have given it another input
+        try:
+            await desk.ask(Metadata(request.workflow_id))
+        except WorkflowNotFound:
+            return False
+    return True

@@ -1,0 +1,89 @@
+"""The keywords of ``submit``: checks them, and puts them into its request.
+
+>>> request = Submit("sync", 1, b"7", "sync-user-7")
+>>> with_options(request, True, 1_000) is request
+True
+>>> with_options(request, True, 1_000, again=True, send=("poke", [1])).options.message
+('poke', b'[1]')
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from typing import Any, TypedDict
+
+from msgspec.structs import replace
+
+from durable.client.arguments import check_name, checked_labels, checked_seconds
+from durable.client.requests import Options, Submit
+from durable.journal.codec import encode_value
+from durable.journal.retry import LONGEST_DELAY_S
+
+
+class SubmitKeywords(TypedDict, total=False):
+    """`durable.client.base.Client.submit` explains them."""
+
+    delay: float | timedelta | None
+    at: datetime | None
+    timeout: float | timedelta | None
+    labels: Mapping[str, str] | None
+    again: bool
+    send: tuple[str, Any] | None
+    key: str | None
+
+
+def with_options(
+    request: Submit,
+    is_id_given: bool,
+    value_bytes_max: int,
+    delay: float | timedelta | None = None,
+    at: datetime | None = None,
+    timeout: float | timedelta | None = None,
+    labels: Mapping[str, str] | None = None,
+    again: bool = False,
+    send: tuple[str, Any] | None = None,
+    key: str | None = None,
+) -> Submit:
+    """Raises `TypeError` or `ValueError` for a bad keyword, and `EncodingError` for a message that cannot be recorded."""
+    if delay is not None or at is not None:
+        request = _delayed(request, delay, at)
+    if timeout is None and labels is None and again is False and send is None and key is None:
+        return request
+    if not isinstance(again, bool):
+        raise TypeError(f"again is {again!r}; it must be True or False")
+    check_name("key", key, or_none=True)
+    if (again or key is not None) and not is_id_given:
+        raise ValueError(f"{'again' if again else 'key'} needs a workflow_id: without one, every submit starts a new execution")
+    message = None if send is None else _message(request.workflow_id, send, value_bytes_max)
+    return replace(request, options=Options(checked_labels(labels), _timeout_ms(timeout), again, message, key))
+
+
+def _delayed(request: Submit, delay: float | timedelta | None, at: datetime | None) -> Submit:
+    """A time in the past means at once."""
+    if delay is not None:
+        if at is not None:
+            raise ValueError("give either delay or at, not both")
+        if (delay_s := checked_seconds(delay)) > LONGEST_DELAY_S:
+            raise ValueError(f"delay is {delay!r}; it must be at most 100 years")
+        return replace(request, delay_ms=round(max(0, delay_s) * 1000))
+    if not isinstance(at, datetime) or at.utcoffset() is None:
+        raise ValueError(f"at is {at!r}; it must be a datetime with a time zone")
+    return replace(request, at_ms=max(0, round(at.timestamp() * 1000)))
+
+
+def _timeout_ms(timeout: float | timedelta | None) -> int:
+    if timeout is None:
+        return 0
+    if not 0 < (timeout_s := checked_seconds(timeout)) <= LONGEST_DELAY_S:
+        raise ValueError(f"timeout is {timeout!r}; it must be above 0, and at most 100 years")
+    return math.ceil(timeout_s * 1000)
+
+
+def _message(workflow_id: str, send: object, value_bytes_max: int) -> tuple[str, bytes]:
+    if not isinstance(send, tuple | list) or len(send) != 2:
+        raise TypeError(f'send is {send!r:.80}; it must be a channel and a value, such as ("poke", None)')
+    channel, value = send
+    check_name("the channel of send", channel)
+    return channel, encode_value(value, f"message to {workflow_id}/{channel}", value_bytes_max)

@@ -1,0 +1,138 @@
+"""Decides what becomes of a submit: it starts an execution, repeats the submit that did, or is refused.
+
+A submit with ``again``, ``send`` or ``key`` has further outcomes: see `durable.runtime.id_reuse`.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from durable.client.requests import Submit
+from durable.errors import EncodingError, MailRefused, Overloaded, WorkflowAlreadyExists
+from durable.journal.entries import ENCODING, Start, Terms
+from durable.runtime import creation, purging, store_requirements
+from durable.runtime.state import NodeState
+from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
+
+RESERVED_S = 2.0
+"""How long a place is kept for a submit that does not come."""
+
+
+def accept(engine: NodeState, request: Submit) -> None:
+    """Start the execution, unless this submit has done so before."""
+    workflow_id = request.workflow_id
+    if (existing := creation.start_of(engine, workflow_id)) is not None:
+        check_same(request, existing)
+    elif (was_purged := purging.has_tombstone(engine, workflow_id)) and purging.is_purged(engine, workflow_id):
+        raise purged_lately(workflow_id)
+    else:
+        request = resolved(engine, request)
+        check_can_start(engine, request)
+        creation.create(engine, start_for(engine, request), workflow_id, is_unused=not was_purged)
+
+
+def resolved(engine: NodeState, request: Submit) -> Submit:
+    """Do the checks that a caller without the workflow's code could not. Raises `NotRegistered` or `EncodingError`."""
+    if request.version is not None:
+        return request
+    definition = REGISTRY.workflow(request.workflow, request.module)
+    input_json = definition.checked_input(None if request.is_default else request.input_json, engine.config.value_bytes_max)
+    return replace(request, version=definition.version, module=definition.module, input_json=input_json)
+
+
+def check_can_start(engine: NodeState, request: Submit) -> None:
+    """Raises `NotAllowedHere` or `Overloaded`."""
+    store_requirements.check(engine, request.workflow, request.module)
+    _check_room(len(engine.live), engine.config.max_pending)
+
+
+def _check_room(pending: int, max_pending: int) -> None:
+    if pending >= max_pending:
+        raise Overloaded(
+            f"{pending:,} executions are accepted and not finished, and max_pending is {max_pending:,}. Nothing was accepted: "
+            "submit again later."
+        )
+
+
+def start_for(engine: NodeState, request: Submit) -> Start:
+    """Return the first row for a submit that is `resolved`."""
+    assert request.version is not None
+    what = request.workflow, request.version, request.input_json, request.workflow_id
+    start = creation.new_start(engine, *what, module=request.module, trace=request.trace)
+    if request.delay_ms or request.at_ms:
+        start = replace(start, begins_at=start.timestamp + request.delay_ms if request.delay_ms else request.at_ms)
+    if (options := request.options) is not None and (options.labels or options.timeout_ms):
+        counts_from_ms = max(options.accepted_ms or start.timestamp, start.begins_at)
+        start = replace(start, terms=Terms(options.labels, options.timeout_ms).counted_from(counts_from_ms))
+    return start
+
+
+def purged_lately(workflow_id: str) -> WorkflowAlreadyExists:
+    return WorkflowAlreadyExists(
+        f"{workflow_id!r} has finished and was purged less than an hour ago: a submit that is repeated must not run it again. "
+        "Nothing was started; use another id."
+    )
+
+
+def has_finished(workflow_id: str) -> MailRefused:
+    return MailRefused(f"{workflow_id!r} has finished, so the message was not accepted. To run it again, pass again=True.")
+
+
+def check_same(request: Submit, existing: Start) -> None:
+    """Raise `WorkflowAlreadyExists` unless a submit may be given the execution that has its id."""
+    if problem := _difference(request, existing):
+        raise WorkflowAlreadyExists(f"{request.workflow_id!r} {problem}. Nothing was started; use another id.")
+
+
+def _difference(request: Submit, existing: Start) -> str:
+    workflow = request.workflow
+    if existing.workflow != workflow:
+        return f"is an execution of workflow {existing.workflow!r}, not of {workflow!r}"
+    if REGISTRY.are_two(workflow, existing.module, request.module):
+        return f"is an execution of the workflow {workflow!r} from the module {existing.module!r}, not from {request.module!r}"
+    if request.options is not None and request.options.again:
+        if existing.parent is not None:  # the parent may yet ask for its result, or have it retried
+            return f"is a child of {existing.parent.workflow_id!r}, so its id cannot be used again"
+        return "is a schedule" if workflow == SCHEDULE_WORKFLOW else ""
+    input_json = None if request.is_default else request.input_json  # the caller may not know the default
+    if input_json is None and (definition := REGISTRY.workflows.get(workflow)) is not None:
+        input_json = definition.encode_input() if definition.has_default else b"null"
+    if existing.run == 0 and input_json is not None and existing.input_json != input_json and not _is_same(existing, input_json):
+        return f"was started with another input ({existing.input_json[:80].decode(errors='replace')})"
+    return ""
+
+
+def _is_same(existing: Start, input_json: bytes) -> bool:
+    """Whether an execution that began with an older encoding was given the same input, encoded in that way."""
+    definition = REGISTRY.workflows.get(existing.workflow)
+    if existing.encoding == ENCODING or definition is None:
+        return False
+    try:
+        return bool(definition.decode_input(existing.input_json) == definition.decode_input(input_json))
+    except EncodingError:
+        return False
+
+
+class Places:
+    """The places within ``max_pending`` that a node has promised to submits that are on their way."""
+
+    def __init__(self, engine: NodeState) -> None:
+        self._engine = engine
+        self._until_s: dict[str, float] = {}
+        """When each promise ends, by workflow id."""
+
+    def reserve(self, workflow_id: str) -> str:
+        """Answer a `durable.client.requests.Reserve`."""
+        engine, now_s = self._engine, self._engine.loop.time()
+        self._until_s = {each: until_s for each, until_s in self._until_s.items() if until_s > now_s and each != workflow_id}
+        if workflow_id not in engine.live:
+            try:
+                _check_room(len(engine.live) + len(self._until_s), engine.config.max_pending)
+            except Overloaded as error:
+                return str(error)
+            self._until_s[workflow_id] = now_s + RESERVED_S
+        return ""
+
+    def release(self, workflow_id: str) -> None:
+        """The submit has come."""
+        self._until_s.pop(workflow_id, None)

@@ -1,0 +1,373 @@
+"""Ids that are used again, labels and deadlines, where they meet crashes, cancels, retries and purges. In virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+from support.delayed_log import DelayedLog
+from support.memory_nodes import HeldLog, in_virtual_time, open_node, own_schedules
+
+import durable
+from durable import Context, Status, testing
+from durable.journal import keys
+from durable.runtime.offline import unattended
+from durable.sim.trials.workloads import make_runner
+from durable.sim.world import SimWorld
+from durable.storage import InMemoryStore
+
+DAY = 86_400
+NOTED: dict[str, Any] = {}
+"""What the calls were given, by their idempotency keys."""
+
+
+@pytest.fixture(autouse=True)
+def _nothing_noted() -> None:
+    NOTED.clear()
+
+
+@durable.function("reuse-note")
+async def note(value: Any) -> None:
+    NOTED[durable.current_call().idempotency_key] = value
+
+
+@durable.workflow("reuse-one")
+async def takes_one(ctx: Context, fails: bool = False) -> int:
+    await ctx.call(note, message := await ctx.receive("in", int))
+    await ctx.sleep(1)
+    if fails:
+        raise KeyError(message)
+    return message
+
+
+@durable.workflow("reuse-naps")
+async def naps(ctx: Context, seconds: float) -> float:
+    await ctx.sleep(seconds)
+    await ctx.call(note, "woke")
+    return seconds
+
+
+@durable.workflow("reuse-for-ever")
+async def for_ever(ctx: Context) -> None:
+    await ctx.sleep(1)
+    ctx.continue_as_new()
+
+
+@durable.workflow("reuse-slow-to-stop")
+async def slow_to_stop(ctx: Context) -> int:
+    try:
+        await ctx.receive("go")
+    except asyncio.CancelledError:
+        await ctx.sleep(10)
+        raise
+    return await ctx.receive("in", int)
+
+
+@durable.workflow("reuse-rude")
+async def never_replies(ctx: Context) -> None:
+    await ctx.receive_question("q")
+    await ctx.sleep(5)
+
+
+@durable.workflow("reuse-parent")
+async def parent(ctx: Context) -> float:
+    return await ctx.start(naps, 1, workflow_id="child")
+
+
+def poke(node: Any, number: int, **keywords: Any) -> Any:
+    return node.submit(takes_one, keywords.pop("fails", False), "id", again=True, send=("in", number), key=str(number), **keywords)
+
+
+def rows(store: InMemoryStore, table: bytes) -> int:
+    return sum(key[2:3] == table for key, _ in store.scan(b"") if key < keys.NODE)
+
+
+def test_no_crash_loses_or_doubles_a_message() -> None:
+    async def play(node: Any) -> None:
+        for number in range(4):
+            handle = await poke(node, number)
+            await asyncio.sleep(0.4 if number != 2 else 5)
+        await handle
+
+    async def record() -> list[Any]:
+        (log := HeldLog(InMemoryStore.open())).holding = False
+        async with await open_node(log=log) as node:
+            await play(node)
+        return log.durable
+
+    async def recover(batches: list[Any]) -> None:
+        (store := InMemoryStore.open()).write([write for batch in batches for write in batch])
+        async with await open_node(store) as node:
+            await play(node)  # the callers repeat everything
+            assert ((await node.handle("id").metadata()).run, await node.handle("id"), (await node.totals()).all) == (3, 3, 1)
+
+    batches = testing.run(record())
+    assert list(NOTED.values()) == [0, 1, 2, 3]
+    for count in range(len(batches)):
+        NOTED.clear()
+        testing.run(recover(batches[:count]))
+        assert list(NOTED.values()) == list(range(4 - len(NOTED), 4))
+
+
+@pytest.mark.parametrize("seed", range(6))
+@in_virtual_time
+async def test_each_message_is_read_once_whenever_it_comes(seed: int) -> None:
+    random, store = Random(seed), InMemoryStore.open()
+    async with await open_node(store, log=DelayedLog(store, seed=seed), park_after=random.choice([0, 5])) as node:
+
+        async def caller(first: int) -> None:
+            for number in range(first, 30, 3):
+                await asyncio.sleep(random.choice([0, 1, 1, 2, 9]))
+                for _ in range(random.choice([1, 2])):
+                    await poke(node, number, fails=random.random() < 0.3)
+                if random.random() < 0.3:
+                    with suppress(durable.WorkflowError):
+                        await node.handle("id").forget()
+
+        await asyncio.gather(*map(caller, range(3)))
+        await asyncio.sleep(60)
+        assert sorted(NOTED.values()) == list(range(30))
+        totals = await node.totals()
+        assert (totals.all, totals.failed) == (len(await node.list()), len(await node.list(status="FAILED")))
+        assert rows(store, keys.BORN) == totals.all and rows(store, keys.JOURNAL) <= 7
+
+
+@pytest.mark.slow
+def test_rival_callers_lose_and_double_nothing_in_a_failover() -> None:
+    async def caller(node: Any, first: int) -> None:
+        for number in range(first, 24, 2):
+            while True:
+                with suppress(durable.OutcomeUnknown, durable.ClusterError):
+                    await poke(node, number)
+                    break
+            await asyncio.sleep(1.7)
+
+    with SimWorld(1, make_node=partial(make_runner, tuning={})) as world:
+        world.start_converged(3)
+        world.run(5.0)
+        [owner] = [name for name in world.machines if world.node(name)._host.engine.owned.runs("id")]
+        others = [name for name in world.machines if name != owner]
+
+        async def begin(name: str, first: int) -> asyncio.Task[None]:
+            return asyncio.create_task(caller(world.node(name), first))
+
+        tasks = [world.call(name, begin(name, first)) for first, name in enumerate(others)]
+        world.run(6.8)
+        world.crash(owner)
+        world.run(90.0)
+        assert [task.result() for task in tasks] == [None, None]
+        assert sorted(NOTED.values()) == list(range(24))
+
+
+@in_virtual_time
+async def test_a_workflow_that_reads_no_message_runs_once_for_each() -> None:
+    async with await open_node(mailbox_max=3) as node:
+        for _ in range(3):
+            handle = await node.submit(naps, 1, "id", again=True, send=("poke", None))
+        await handle
+        assert len(NOTED) == 3
+        with pytest.raises(durable.MailRefused, match="holds 3 unread"):
+            await node.submit(naps, 1, "id", again=True, send=("poke", None))
+        assert await handle.status() is Status.COMPLETED
+
+
+@pytest.mark.parametrize("verb", ["cancel", "terminate"])
+@in_virtual_time
+async def test_a_stop_covers_the_messages_before_it_but_not_those_after(verb: str) -> None:
+    async with await open_node() as node:
+        for number in (1, 2):
+            handle = await node.submit(slow_to_stop, workflow_id="id", again=True, send=("in", number))
+        await getattr(handle, verb)()
+        with pytest.raises(durable.WorkflowCancelled):
+            await handle
+        await node.submit(slow_to_stop, workflow_id="id", again=True)
+        await getattr(handle, verb)()
+        await node.submit(slow_to_stop, workflow_id="id", again=True, send=("go", None))  # during the clean-up, if there is one
+        assert await handle == 1
+
+
+@durable.workflow("reuse-stops")
+async def stops(ctx: Context, workflow_id: str) -> None:
+    await ctx.cancel(workflow_id)
+
+
+@in_virtual_time
+async def test_a_cancel_from_a_workflow_covers_them_too() -> None:
+    async with await open_node() as node:
+        for number in (1, 2):
+            handle = await node.submit(slow_to_stop, workflow_id="id", again=True, send=("in", number))
+        await node.submit(stops, "id")
+        with pytest.raises(durable.WorkflowCancelled):
+            await handle
+
+
+@in_virtual_time
+async def test_a_question_that_the_old_run_took_is_refused() -> None:
+    async with await open_node() as node:
+        handle = await node.submit(never_replies, workflow_id="id", again=True)
+        await node.submit(never_replies, workflow_id="id", again=True, send=("other", None))
+        with pytest.raises(durable.WorkflowError, match="ended without replying"):
+            await handle.ask("q")
+
+
+@in_virtual_time
+async def test_keys_are_forgotten_after_a_week() -> None:
+    async with await open_node(store := InMemoryStore.open()) as node:
+        for number in range(130):
+            await (await poke(node, number))
+            await asyncio.sleep(DAY / 4)
+        assert 28 <= rows(store, keys.REQUEST) < 35
+
+
+@in_virtual_time
+async def test_what_is_refused_starts_nothing() -> None:
+    async with await open_node() as node:
+        await (await node.submit(parent, workflow_id="parent"))
+        with pytest.raises(durable.WorkflowAlreadyExists, match="child of 'parent'"):
+            await node.submit(naps, 1, "child", again=True)
+        bad: list[dict[str, Any]] = [{"again": "yes"}, {"send": "poke"}, {"send": (1, 2)}, {"send": ("in", object())}, {"key": 7}]
+        bad += [{"timeout": each} for each in (0, -1, "1", float("nan"), float("inf"))]
+        bad += [{"labels": each} for each in (["a"], {"a": 1}, {"": "b"}, {"a=": "b"}, {"a": "b" * 2_000}, {"a": "\ud800"})]
+        for keywords in bad:
+            with pytest.raises((TypeError, ValueError, durable.WorkflowError)):
+                await node.submit(naps, 1, "new", **keywords)
+        with pytest.raises(ValueError, match="again needs a workflow_id"):
+            await node.submit(naps, 1, again=True)
+        assert (await node.totals()).all == 2
+
+
+# --- timeouts and labels
+
+
+async def timed_out_after(handle: Any) -> float:
+    with pytest.raises(durable.WorkflowFailed, match="timed out"):
+        await handle
+    one = await handle.metadata()
+    return (one.updated_at - one.created_at) / 1000
+
+
+@in_virtual_time
+async def test_a_timeout_covers_every_run_and_a_pause_but_not_the_delay() -> None:
+    async with await open_node(store := InMemoryStore.open()) as node:
+        endless = await node.submit(for_ever, timeout=10.5, labels={"a": "b"})
+        delayed, paused = await node.submit(naps, 60, delay=100, timeout=20), await node.submit(naps, 1, timeout=DAY)
+        await paused.pause()
+        assert await (await node.submit(naps, 1, timeout=365 * DAY)) == 1
+        assert [await timed_out_after(each) for each in (endless, delayed, paused)] == [10.5, 120, DAY]
+        assert (await endless.metadata()).labels == {"a": "b"}
+        assert (len(NOTED), rows(store, keys.TIMER), (await node.totals()).failed) == (1, 0, 3)
+
+
+@pytest.mark.parametrize("park_after", [0, 100])
+@in_virtual_time
+async def test_no_function_begins_after_a_deadline_that_passed_in_an_outage(park_after: float) -> None:
+    async with await open_node(store := InMemoryStore.open(), park_after=park_after) as node:
+        await node.submit(naps, 10, "id", timeout=20)
+        await asyncio.sleep(1)
+    await asyncio.sleep(DAY)
+    async with await open_node(store) as node:
+        await timed_out_after(node.handle("id"))
+    assert not NOTED
+
+
+@in_virtual_time
+async def test_an_execution_without_its_code_times_out_too() -> None:
+    from durable.client.requests import Options, Submit
+
+    async with await open_node() as node:
+        await node._desk.ask(Submit("reuse-not-deployed", 1, b"null", "id", options=Options(timeout_ms=5_000)))
+        assert await timed_out_after(node.handle("id")) == 5
+
+
+@in_virtual_time
+async def test_a_retry_and_a_fork_get_the_whole_timeout_and_keep_the_labels() -> None:
+    async with await open_node() as node:
+        handle = await node.submit(naps, 25, timeout=10, labels={"a": "b"})
+        await timed_out_after(handle)
+        assert await timed_out_after(await handle.fork(0)) == 10
+        await handle.retry()
+        assert await handle == 25
+        assert len(await node.list(labels={"a": "b"})) == 2
+        assert len(await node.retry(labels={"a": "c"})) == 0 and len(await node.retry(labels={"a": "b"}, from_start=True)) == 1
+
+
+@in_virtual_time
+async def test_a_new_run_has_its_own_timeout_and_follows_one_that_timed_out() -> None:
+    async with await open_node() as node:
+        await (await node.submit(naps, 1, "id", timeout=3))
+        assert await (await node.submit(naps, 5, "id", again=True)) == 5
+        handle = await node.submit(naps, DAY, "id", again=True, timeout=3)
+        await node.submit(naps, 7, "id", again=True, send=("poke", None))
+        assert await handle == 7
+
+
+@durable.workflow("reuse-limited", limit=durable.Limit(at_once=1))
+async def limited(ctx: Context, seconds: float) -> None:
+    await ctx.call(note, [ctx.workflow_id, await ctx.receive("in", int)])
+    await ctx.sleep(seconds)
+
+
+@in_virtual_time
+async def test_each_run_queues_at_its_workflows_limit_and_may_time_out_there() -> None:
+    async with await open_node() as node:
+        for name, number, timeout in (("a", 1, None), ("a", 2, None), ("b", 3, None), ("c", 4, 5)):
+            handle = await node.submit(limited, 10, name, again=True, send=("in", number), timeout=timeout)
+            await asyncio.sleep(1)
+        assert await timed_out_after(handle) == 5
+        await node.handle("a")
+        assert list(NOTED.values()) == [["a", 1], ["b", 3], ["a", 2]]
+
+
+# --- schedules
+
+
+@durable.workflow("reuse-tick")
+async def tick(ctx: Context, at: datetime) -> None:
+    await ctx.call(note, at.isoformat())
+    await ctx.sleep(3 * 3_600)
+
+
+def test_a_schedule_that_a_client_made_outlives_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    own_schedules(monkeypatch)
+    start = datetime(2030, 1, 1, 0, 30, tzinfo=UTC)
+
+    async def main() -> None:
+        async with await open_node(store := InMemoryStore.open()) as node:
+            await node.schedule("s", tick, every=3_600)
+        async with await open_node(store) as node:
+            await asyncio.sleep(3_600)
+            await node.schedule("s", tick, cron="0 12 * * *")  # while the run of one o'clock is going
+            [listed] = await node.schedules()
+            assert (listed.declared, listed.when) == (True, "0 12 * * * (UTC)")
+            assert len(await node.backfill("s", start - timedelta(days=1), start + timedelta(days=9))) == 1
+            await node.trigger("s")
+            with pytest.raises(durable.WorkflowError, match="over 10,000"):
+                await node.schedule("often", tick, every=1)
+                await node.backfill("often", start - timedelta(days=1))
+            await node.schedule("often", None)
+            await asyncio.sleep(DAY)
+
+    testing.run(main(), start=start)
+    assert [each[5:16] for each in NOTED.values()] == ["01-01T01:00", "12-31T12:00", "01-01T01:30", "01-01T12:00"]
+
+
+@in_virtual_time
+async def test_a_folder_without_a_host_takes_schedules_and_ids_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    own_schedules(monkeypatch)
+    async with durable.open(tmp_path) as node:
+        await (await poke(node, 1))
+        await node.schedule("s", tick, every=DAY)
+    async with unattended(tmp_path) as client:
+        for number in (2, 3):
+            await poke(client, number)
+        await client.schedule("s", None)
+        await client.schedule("s", tick, every=7 * DAY)
+    async with durable.open(tmp_path) as node:
+        assert await node.handle("id") == 3 and list(NOTED.values()) == [1, 2, 3]
+        assert [(each.when, each.status.finished) for each in await node.schedules()] == [("every 7 days, 0:00:00", False)]
