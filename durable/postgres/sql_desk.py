@@ -49,7 +49,7 @@ from durable.postgres.reconnecting import ReconnectingConnection
 from durable.postgres.request_queue import Asking, QueuedRequest, value_of
 from durable.postgres.row_cache import RowCache
 from durable.postgres.snapshot_reads import Reading
-from durable.postgres.stream_reads import head_rows, value_rows
+from durable.postgres.stream_reads import head_row, value_rows
 from durable.postgres.submit_checks import ANNOUNCED_S, WorkersCache
 from durable.runtime import inspection, purging, streams, time_index, watchers
 from durable.runtime.engine import Engine
@@ -290,8 +290,8 @@ class PostgresDesk:
     async def stream_after(self, workflow_id: str, timeout_s: float | None, after: int) -> StreamPage | None:
         async def look() -> StreamPage | None:
             row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may emit and then finish
-            rows = await head_rows(self._connection, head := keys.stream_head(workflow_id, row.incarnation))
-            rows += await value_rows(self._connection, head, streams.wanted(self._reading(rows), head, row, after))
+            rows = await head_row(self._connection, head := keys.stream_head(workflow_id, row.incarnation))
+            rows += await value_rows(self._connection, head, streams.wanted(after, self._reading(rows).number_at(head) or 0))
             return streams.page(self._reading(rows), workflow_id, row, after)
 
         return await self._poll(look, timeout_s)

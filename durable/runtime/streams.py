@@ -4,9 +4,6 @@ Each value is a row, which goes into the partition's batch like any other write.
 and the next owner continues the numbering. The *head* row holds the last position. Another row for each call holds the last
 attempt that has emitted, by which a repeat is recognised even if a crash has left no other trace of that attempt.
 
-An id that is submitted again continues the numbering too, so an old position never means another value. The *origin* row tells
-where the values of the latest submit begin, and a new reader begins there.
-
 Values are only ever read by position. PostgreSQL can therefore keep them out of a worker's memory: see `durable.postgres.columns`.
 """
 
@@ -32,22 +29,17 @@ class StreamWriter:
         """The last position of each stream, for as long as its row is not durable."""
 
     def append(self, execution: Execution, outlet: Outlet, value_json: bytes) -> None:
-        call, batch, storage = outlet.call, self._engine.batch(execution), self._engine.storage
+        call, batch = outlet.call, self._engine.batch(execution)
         head = keys.stream_head(execution.workflow_id, execution.incarnation)
         batch.cut()
-        is_restart, submitted = False, keys.number(execution.created_at, 8)
-        last_position = self._heads.get(execution)
-        if last_position is None:  # all of the stream's rows are durable
-            last_position = storage.number_at(head) or 0
-            if outlet.is_fresh and not (storage.get(keys.stream_origin(head)) or b"").startswith(submitted):
-                batch.writes.append((keys.stream_origin(head), submitted + keys.number(last_position, 8)))
+        is_restart = False
         if outlet.is_fresh:
             key, run = head + keys.number(call.sequence_number), keys.number(call.run)
-            stored = storage.get(key) or b""  # an attempt begins only when the rows of the one before are durable
+            stored = self._engine.storage.get(key) or b""  # an attempt begins only when the rows of the one before are durable
             last = outlet.attempt or (int.from_bytes(stored[len(run) :], "big") if stored.startswith(run) else 0)
             outlet.attempt, outlet.is_fresh, is_restart = max(call.attempt, last + 1), False, last > 0
             batch.writes.append((key, run + keys.number(outlet.attempt)))
-        position = self._heads[execution] = last_position + 1
+        position = self._heads[execution] = (self._heads.get(execution) or self._engine.storage.number_at(head) or 0) + 1
         name = execution.calls[call.sequence_number].operation.name
         row = Emitted(value_json, name, call.run, call.sequence_number, outlet.attempt, is_restart)
         batch.writes += (keys.stream_value(head, position), pack(row)), (head, keys.number(position, 8))
@@ -62,13 +54,9 @@ class StreamWriter:
         self._heads = {execution: last for execution, last in self._heads.items() if execution.partition != partition}
 
 
-def wanted(storage: NodeStorage, head: bytes, row: StatusRow, after: int) -> range:
-    """Return the positions that a page may hold. 0 stands for the origin, and a negative ``after`` counts back from the end."""
-    last = storage.number_at(head) or 0
-    if after <= 0:
-        origin = storage.get(keys.stream_origin(head)) or b""
-        first = int.from_bytes(origin[8:], "big") if origin.startswith(keys.number(row.created_at, 8)) else last
-        after = max(first, last + after) if after else first
+def wanted(after: int, last: int) -> range:
+    """Return the positions that a page may hold. A negative ``after`` counts back from ``last``, the end of the stream."""
+    after = max(0, last + after) if after < 0 else after
     return range(after + 1, min(last, after + ROWS_MAX) + 1)
 
 
@@ -76,7 +64,7 @@ def page(storage: NodeStorage, workflow_id: str, row: StatusRow, after: int) -> 
     """Return the values after a position, or None if there are none yet and more may come."""
     head = keys.stream_head(workflow_id, row.incarnation)
     last, size = storage.number_at(head) or 0, 0
-    positions, values = wanted(storage, head, row, after), list[Emitted]()
+    positions, values = wanted(after, last), list[Emitted]()
     for position in positions:
         if size >= BYTES_MAX or (value := storage.emitted(head, position)) is None:
             break

@@ -26,3 +26,12 @@ def store(request, tmp_path_factory):
 def deploy(request, tmp_path_factory):
     with ExitStack() as stack:
         yield lambda *configs: stack.enter_context(deployed(request.param, tmp_path_factory.mktemp("store"), *configs))
+
+
+def pytest_collection_finish(session):
+    """The manual's table is made from the ``feature`` marks, so a marked test must run on every store that its row claims."""
+    for item in session.items:
+        if mark := item.get_closest_marker("feature"):
+            own = [each for each in item.iter_markers("parametrize") if each.args[0] == "store"]
+            tried = own[0].args[1] if own else KINDS if {"store", "deploy"} & set(item.fixturenames) else []
+            assert {*tried, *mark.kwargs.get("not_on", ())} == set(KINDS), f"{item.nodeid} does not run on every store"

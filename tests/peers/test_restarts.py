@@ -1,7 +1,9 @@
 """What a restart repeats, and what it does not."""
 
 import asyncio
+import time
 from collections import Counter
+from datetime import datetime
 
 import pytest
 from support.deployments import PATIENCE_S, until
@@ -67,16 +69,36 @@ async def nap(ctx: Context) -> float:
     return (ctx.now() - began).total_seconds()
 
 
+@durable.workflow("restarts-tick")
+async def tick(ctx: Context, at: datetime) -> int:
+    await ctx.call(step, "tick")
+    return int(at.timestamp())
+
+
+@durable.workflow("restarts-stay")
+async def stay(ctx: Context) -> None:
+    await ctx.receive("go")
+
+
+def runs_of(store, workflow):
+    return store.client.list(workflow=workflow.name, limit=10_000)
+
+
 @pytest.fixture(scope="module")
 def drawn(store):
-    """Leaves four executions halfway, and restarts everything. Returns what ``order`` had drawn."""
+    """Leaves four executions halfway and two schedules running, and restarts everything. Returns what ``order`` had drawn."""
     RAN.clear()
     for workflow in order, pay, migrate, nap:
         store.client.submit(workflow, workflow_id=workflow.__name__)
     value = until(lambda: store.client.handle("order").state().get("drawn"))
     until(lambda: RAN["pay", "wire"])
     next(each for each in store.client.handle("migrate").follow() if isinstance(each, durable.Heartbeat))
-    store.restart()
+    store.client.schedule("ticks", tick, every=1, missed="all")
+    store.client.schedule("skips", stay, every=1, overlap="skip")
+    until(lambda: runs_of(store, tick) and runs_of(store, stay))
+    store.stop()
+    time.sleep(2.1)  # the outage, in which each schedule misses two times
+    store.start()
     store.client.handle("order").send("go")
     return value
 
@@ -106,3 +128,31 @@ def test_the_next_attempt_finds_the_last_heartbeat(store, drawn):
 
 def test_a_sleep_lasts_through_a_restart(store, drawn):
     assert store.client.handle("nap").result(PATIENCE_S) >= 1
+
+
+def times_run(store):
+    return sorted(store.client.handle(each.workflow_id).result(PATIENCE_S) for each in runs_of(store, tick))
+
+
+@pytest.mark.feature("schedules, also after an outage")
+def test_a_schedule_runs_once_for_each_time_and_catches_up_after_an_outage(store, drawn):
+    now = int(time.time())
+    until(lambda: times_run(store)[-1] >= now)
+    times = [each for each in times_run(store) if each <= now]
+    assert len(times) >= 3 and times == list(range(times[0], now + 1))
+
+
+def test_a_schedule_skips_its_times_while_a_run_goes_on(store, drawn):
+    (first,) = runs_of(store, stay)
+    store.client.handle(first.workflow_id).send("go")
+    until(lambda: len(runs_of(store, stay)) == 2)
+
+
+def test_a_paused_schedule_starts_nothing_until_it_is_resumed(store, drawn):
+    schedule = store.client.handle("schedule:ticks")
+    schedule.pause()
+    paused_at = time.time()
+    time.sleep(2.1)
+    assert times_run(store)[-1] <= paused_at + 1  # a run may have been on its way
+    schedule.resume()
+    until(lambda: times_run(store)[-1] > paused_at + 2)

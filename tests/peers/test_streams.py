@@ -146,17 +146,6 @@ def test_a_stream_spans_runs_and_a_fork_has_its_own(store):
     assert [item.position for item in handle.fork(0).stream()] == [1, 2]
 
 
-def test_an_id_that_is_used_again_streams_only_its_new_values(store):
-    def submit(count):
-        handle = store.client.submit(stream_of, (on_loop.name, count), "streams-again", again=True)
-        return handle, [item.position for item in handle.stream()]
-
-    assert [submit(count)[1] for count in (2, 0)] == [[1, 2], []]
-    handle, positions = submit(2)
-    assert positions == [3, 4]
-    assert [item.position for item in handle.stream(after=1)] == [2, 3, 4]
-
-
 def test_a_purge_deletes_the_stream(store):
     handle = start(store, on_loop, 600)
     handle.result(60)

@@ -32,7 +32,7 @@ def bank(monkeypatch):
     return debit, pays
 
 
-@pytest.mark.feature("`@durable.transaction`, in the journal's database", refused_on=["folder", "cluster"])
+@pytest.mark.feature("a step that commits together with the journal", not_on=["folder", "cluster"])
 def test_a_transaction_needs_postgresql(bank, deploy, caplog):
     store = deploy()
     warnings = [each for each in caplog.records if each.levelno == logging.WARNING and "peers-debit" in each.getMessage()]
@@ -46,7 +46,7 @@ def test_a_transaction_needs_postgresql(bank, deploy, caplog):
 
 
 @pytest.mark.slow
-@pytest.mark.feature("`@durable.transaction(database=…)`")
+@pytest.mark.feature("a step that is a transaction in a named database")
 def test_a_transaction_in_a_named_database(store):
     @durable.transaction("peers-credit", database=postgres_servers.Schema().url)
     async def credit(db, amount: int) -> int:
@@ -59,7 +59,7 @@ def test_a_transaction_in_a_named_database(store):
     assert store.client.submit(refunds, 30).result(PATIENCE_S) == 30
 
 
-@pytest.mark.feature("submit in the caller's transaction", refused_on=["folder", "cluster"])
+@pytest.mark.feature("a submit in the caller's transaction", not_on=["folder", "cluster"])
 @pytest.mark.parametrize("store", ["postgres"], indirect=True)
 def test_a_submit_commits_with_the_callers_transaction(store):
     from durable import postgres

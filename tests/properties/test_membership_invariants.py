@@ -32,7 +32,7 @@ class Members(RuleBasedStateMachine):
     @initialize(seed=st.integers(0, 10_000), loss=st.sampled_from([0.0, 0.05, 0.3]))
     def start(self, seed: int, loss: float) -> None:
         self.world = SimWorld(seed, Faults(loss=loss, duplication=0.05, reorder=0.05), seeds=NAMES)
-        self.invariants = [Membership(self.world), NothingUnhandled(self.world)]
+        self.watching = [Membership(self.world), NothingUnhandled(self.world)]
         self.leaving: set[str] = set()
         for name in NAMES:
             self.world.start(name)
@@ -98,7 +98,7 @@ class Members(RuleBasedStateMachine):
         for name in NAMES:
             self.world.resume(name)
         try:
-            hold_in_the_end(self.world, self.invariants, 300.0)
+            hold_in_the_end(self.world, self.watching, 300.0)
         finally:
             self.world.close()
 

@@ -87,7 +87,7 @@ def test_every_result_can_be_printed_and_displayed(orders: durable.Opening) -> N
     handle = orders.handle(f"order-{HOSTILE}")
     schedule = Schedule(HOSTILE, HOSTILE, "every day", Status.WAITING, 0, HOSTILE)
     results = [orders, handle, handle.metadata(), handle.journal(), handle.journal()[1], orders.list(), orders.latest()]
-    results += [orders.totals(), orders.schedules(), Schedules([schedule]), schedule, RetryPolicy()]
+    results += [orders.totals(), orders.versions(), orders.schedules(), Schedules([schedule]), schedule, RetryPolicy()]
     results += [durable.testing.check_replay(order, orders.export(handle.workflow_id))]
     results += [Health("degraded", [Problem("down", "node-1", HOSTILE, HOSTILE)], [HOSTILE])]
     results += [NodeView(NodeId("node-1"), (member(MemberStatus.ALIVE),), {}, 0)]

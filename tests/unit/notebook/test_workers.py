@@ -436,7 +436,7 @@ def test_a_request_does_not_carry_a_workflow_past_the_next_breakpoint(after_a_wo
     async def main():
         disk = InMemoryStore()
         node = SteppedNode(lambda: disk)
-        await node.submit(errands.name, (after_a_word,), "e")
+        await node.submit(errands.name, 1, (after_a_word,), "e")
         if after_a_word:
             await node.run_until(Breakpoint("started", "word", 1))
             await node.send("e", "word", None)
@@ -445,7 +445,7 @@ def test_a_request_does_not_carry_a_workflow_past_the_next_breakpoint(after_a_wo
         await node.run_until(Breakpoint("started", "add_one", 1))
         assert capsys.readouterr().out == ""
         with pytest.raises(durable.WorkflowAlreadyExists):
-            await node.submit(errands.name, (not after_a_word,), "e")
+            await node.submit(errands.name, 1, (not after_a_word,), "e")
         assert await node.result("e") == "2"
         await node.stop()
 
