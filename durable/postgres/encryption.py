@@ -14,6 +14,8 @@ reveal a change to a sealed one, but do not stop somebody who may write to the t
 from __future__ import annotations
 
 import base64
+import functools
+import logging
 import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -24,6 +26,7 @@ from durable.storage.format import MARK, PROOF_KEY
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring
 
+log = logging.getLogger("durable")
 KEYS = "DURABLE_KEYS"
 _PROOF_BYTES = 42
 _ROW = f"decode('{PROOF_KEY.hex()}', 'hex')"
@@ -60,6 +63,8 @@ class Cipher:
         """Take the answer to `PROOFS`. Raises `StoreError` if a key is missing or wrong."""
         if not proofs:
             self._sealing = None
+            if self.keyring is None and KEYS in os.environ:
+                _warn_of_unused_keys(what)
             return
         if self.keyring is None and not self.is_worker and KEYS in os.environ:
             from durable.storage.keyring import Keyring
@@ -123,6 +128,11 @@ class Cipher:
     def open_json(self, place: str, text: str) -> bytes:
         value = text.encode()
         return self.open(place.encode(), base64.b64decode(value[1:-1])) if self.is_on and value.startswith(_IN_JSON) else value
+
+
+@functools.cache
+def _warn_of_unused_keys(what: str) -> None:
+    log.warning("%s is set, but %s is not encrypted. Start its workers with the keys, or run `durable seal`.", KEYS, what)
 
 
 PLAIN = Cipher(is_worker=True)

@@ -42,11 +42,8 @@ def seal_all(database: Database) -> int:
         run(f"lock table {_TABLES} in exclusive mode")
         count = _seal_rows(run, cipher) + _seal_requests(run, cipher)
         for key, output in run(_OUTPUTS).fetchall():
-            run(
-                "update durable.outputs set output = %s::json where key = %s",
-                cipher.seal_json(key, cipher.open_json(key, output)),
-                key,
-            )
+            sealed = cipher.seal_json(key, cipher.open_json(key, output))
+            run("update durable.outputs set output = %s::json where key = %s", sealed, key)
         run(DROP_PROOFS)
         cipher.prove(run, what)
     with schema.connected(database, SEAL_S) as connection:  # the files still hold the old form of each row, and so may statistics
@@ -89,9 +86,7 @@ def _seal_requests(run: Run, cipher: Cipher) -> int:
     for number, workflow_id in found:
         body, answer = run("select body, answer from durable.requests where id = %s", number).fetchone()
         place = columns.request_place(workflow_id)
-        body, answer = (
-            cipher.seal(place, cipher.open(place, body)),
-            answer and cipher.seal(columns.ANSWER, cipher.open(columns.ANSWER, answer)),
-        )
+        body = cipher.seal(place, cipher.open(place, body))
+        answer = answer and cipher.seal(columns.ANSWER, cipher.open(columns.ANSWER, answer))
         run("update durable.requests set body = %s, answer = %s where id = %s", body, answer, number)
     return len(found)

@@ -3,6 +3,8 @@
 import asyncio
 import itertools
 import json
+import subprocess
+import sys
 from types import ModuleType
 
 import httpx
@@ -13,6 +15,7 @@ from support.deployments import until
 import durable
 from durable import Status
 from durable.cli import main
+from durable.notebook import start_worker
 from durable.testing import check_replay, run
 from durable.workflows.registry import REGISTRY
 
@@ -308,3 +311,47 @@ def test_the_command_and_the_page_read_a_folder_that_nobody_runs(name, tmp_path,
 
     page = asyncio.run(look())
     assert "version 3" in page and "&lt;b&gt;thanks&lt;/b&gt;</code>: 1 marked, 0 not" in page
+
+
+@pytest.mark.slow
+def test_a_notebook_worker_runs_the_version_that_it_is_given(name, tmp_path):
+    async def work():
+        versions = define(name, 2), define(name, 1)
+        worker = await start_worker(tmp_path, *versions)
+        try:
+            await worker.submit(versions[1], workflow_id="old")
+            await worker.send("old", "go-1")
+            return await worker.result("old")
+        finally:
+            await worker.kill()
+
+    assert asyncio.run(work()) == 1
+
+
+SHARING = """
+import sys, durable
+folder, *versions = sys.argv[1:]
+made = {}
+for number in map(int, versions):
+    async def order(ctx) -> int:
+        await ctx.receive(f"go-{ctx._machine.workflow.version}")
+        return ctx._machine.workflow.version
+    made[number] = durable.workflow("order", version=number)(order)
+with durable.open(folder) as orders:
+    if 1 in made:
+        handle = orders.submit(made[1])
+        handle.send("go-1")
+        print(handle.result(60))
+    else:
+        print("hosting", flush=True)
+        sys.stdin.read()
+"""
+
+
+@pytest.mark.slow
+def test_a_host_hands_a_folder_to_a_process_that_has_the_old_version_too(tmp_path):
+    command = [sys.executable, "-c", SHARING, str(tmp_path)]
+    with subprocess.Popen([*command, "2"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as host:
+        assert host.stdout.readline() == "hosting\n"
+        guest = subprocess.run([*command, "1", "2"], capture_output=True, text=True, timeout=120, check=False)
+    assert guest.stdout == "1\n", guest.stderr

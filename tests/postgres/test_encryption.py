@@ -148,7 +148,7 @@ def test_a_missing_or_wrong_key_is_refused_at_the_start(db: Schema, environment)
     assert (contents(db), db.sql("select * from durable.partitions order by 1")) == before
 
 
-def test_a_plain_schema_gets_keys_only_while_no_worker_lacks_them(db: Schema, environment) -> None:
+def test_a_plain_schema_gets_keys_only_while_no_worker_lacks_them(db: Schema, environment, caplog) -> None:
     with durable.connect(db.url) as keyless:
         with worker(db, None) as orders:
             begin(orders, "order-1")
@@ -162,6 +162,8 @@ def test_a_plain_schema_gets_keys_only_while_no_worker_lacks_them(db: Schema, en
         keyless.submit(order, SECRET, "queued")
         assert is_readable(db)
         environment(1)
+        with durable.connect(db.url, patience=11):
+            assert "DURABLE_KEYS is set, but" in caplog.text
         assert main(["seal", "--store", db.url]) == 0
         assert not is_readable(db)
         with pytest.MonkeyPatch.context() as patch, pytest.raises(StoreError, match="is encrypted"):

@@ -144,7 +144,7 @@ def test_a_move_that_is_killed_again_and_again_completes_and_no_function_runs_ag
 
 def test_a_folder_that_has_run_since_the_kill_is_copied_afresh(folder: Path, target: Schema, pooler: Callable[..., Pooler]) -> None:
     url = pooler().before(target.url)
-    kill_move("call _clocks 1", folder, url)
+    kill_move("call _of_the_node 1", folder, url)
 
     @durable.transaction(database=url)
     def books(connection: Any) -> None: ...
@@ -162,7 +162,7 @@ def test_a_folder_that_has_run_since_the_kill_is_copied_afresh(folder: Path, tar
 
 
 def test_an_abandoned_move_cannot_be_finished_after_another(folder: Path, target: Schema) -> None:
-    kill_move("call _clocks 1", folder, target.url)
+    kill_move("call _of_the_node 1", folder, target.url)
     assert (main(["move", str(folder), Schema().url]), main(["move", str(folder), target.url])) == (0, 1)
     assert not has_clients(target.url)
 
