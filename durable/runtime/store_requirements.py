@@ -37,11 +37,11 @@ def warn(engine: object) -> None:
                 log.warning("%s", problem)
 
 
-def check(engine: object, workflow: str, module: str) -> None:
+def check(engine: object, workflow: str, module: str, version: int | None) -> None:
     """Raise `NotAllowedHere` if every successful run of this workflow would call a function that the engine cannot run."""
     if not REQUIREMENTS or workflow not in REGISTRY.workflows:
         return
-    body = inspect.unwrap(REGISTRY.workflow(workflow, module).body)
+    body = inspect.unwrap(REGISTRY.workflow(workflow, module, version).body)
     if not inspect.isfunction(body):
         return
     for first, *attributes in _always_called(body):

@@ -42,7 +42,7 @@ def resolved(engine: NodeState, request: Submit) -> Submit:
 
 def check_can_start(engine: NodeState, request: Submit) -> None:
     """Raises `NotAllowedHere` or `Overloaded`."""
-    store_requirements.check(engine, request.workflow, request.module)
+    store_requirements.check(engine, request.workflow, request.module, request.version)
     _check_room(len(engine.live), engine.config.max_pending)
 
 

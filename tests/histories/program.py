@@ -108,8 +108,12 @@ async def _take(ctx: Context, number: int, step: Step) -> Any:
     except TimeoutError:
         return None
     started = None if step.kind == "sleep" else ctx.start(child, (ctx.workflow_id, _start_of_tick(ctx, 1), step.kind != "child"))
+    watched = ctx.result_of(started.workflow_id) if started is not None and step.ticks % 2 else None
     await ctx.sleep_until(until)
-    return None if started is None else await started
+    result = None if started is None else await started
+    if watched is not None:  # it may have heard of an end before a retry, but it must never wait for ever
+        await asyncio.gather(watched, return_exceptions=True)
+    return result
 
 
 def _start_of_tick(ctx: Context, ticks: int) -> datetime:

@@ -218,6 +218,21 @@ def test_a_fork_a_pause_and_a_retry_of_the_waiter_get_the_result():
     in_memory(work)
 
 
+def test_a_waiter_hears_of_a_timeout_and_of_each_run_under_a_reused_id():
+    async def work(runtime):
+        await runtime.submit(job, workflow_id="slow", timeout=60)
+        [outcome] = await (await runtime.submit(waiter, ["slow"])).result()
+        assert outcome.startswith(("WorkflowFailed", "WorkflowCancelled"))
+        for number in range(2):
+            other = await runtime.submit(job, workflow_id="reused", again=True)
+            watching = await runtime.submit(strict, "reused")
+            await asyncio.sleep(1)
+            await other.send("go", number)
+            assert await watching.result() == number
+
+    in_memory(work)
+
+
 def test_a_result_of_another_type_and_a_wait_for_oneself_are_errors_in_the_workflow():
     @durable.workflow("others-word")
     async def word(ctx) -> str:
