@@ -165,6 +165,28 @@ def test_rival_callers_lose_and_double_nothing_in_a_failover() -> None:
         assert sorted(NOTED.values()) == list(range(24))
 
 
+@pytest.mark.slow
+def test_a_replica_that_lags_does_not_give_the_result_of_the_old_run() -> None:
+    async def result(node: Any, seconds: float, **keywords: Any) -> float:
+        return await (await node.submit(naps, seconds, "id", **keywords))
+
+    with SimWorld(1, make_node=partial(make_runner, tuning={})) as world:
+        world.start_converged(3)
+        world.run(5.0)
+        [owner] = [name for name in world.machines if world.node(name)._host.engine.owned.runs("id")]
+        asker, cut_off = (name for name in world.machines if name != owner)
+        assert world.call(asker, result(world.node(asker), 1)) == 1
+        world.run(5.0)
+        desk = world.node(asker)._host.desk
+        desk._copy = {"id": desk._copy("id")}.get  # its replica stands still from here on
+        assert world.call(asker, result(world.node(asker), 2, again=True)) == 2
+        world.run(5.0)
+        world.partition([[owner, asker], [cut_off]])
+        assert world.call(owner, result(world.node(owner), 3, again=True)) == 3
+        with pytest.raises(durable.ClusterError):
+            world.call(cut_off, world.node(cut_off).handle("id").result(1))
+
+
 @in_virtual_time
 async def test_a_workflow_that_reads_no_message_runs_once_for_each() -> None:
     async with await open_node(mailbox_max=3) as node:
