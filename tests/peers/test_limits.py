@@ -74,15 +74,15 @@ def test_no_more_run_at_once_than_each_key_allows_and_the_rest_say_why_they_wait
 def test_the_most_urgent_goes_first_and_then_the_oldest_and_a_cancelled_one_never(store: Deployment, whole: bool) -> None:
     name, handles = f"peers-priority-{whole}", []
     service = limited(name, whole, Limit(name, at_once=1, priority=lambda n: n % 3 == 0))
-    for n in range(7):
+    for n in range(9):
         handles.append(store.client.submit(name, n))
         until(lambda n=n: service.order and waiting(store, name) == n)
     handles[2].cancel()
     with pytest.raises(WorkflowCancelled):
         handles.pop(2).result(PATIENCE_S)
     service.open.set()
-    assert [handle.result(PATIENCE_S) for handle in handles] == [0, 1, 3, 4, 5, 6]
-    assert service.order == [0, 3, 6, 1, 4, 5]
+    assert [handle.result(PATIENCE_S) for handle in handles] == [0, 1, 3, 4, 5, 6, 7, 8]
+    assert service.order == [0, 3, 6, 1, 4, 5, 7, 8]
 
 
 def test_no_more_calls_begin_in_a_second_than_the_rate_allows(store: Deployment) -> None:

@@ -43,9 +43,10 @@ class Bank:
             self.peak = max(self.peak, self.running)
             if self.running == bank_app.AT_ONCE:
                 self._was_full.set()
-            if int(process) == self.victim and sum(call[0] == self.victim for call in self.calls) == 2:
-                os.kill(self.victim, signal.SIGKILL)
+            is_fatal = int(process) == self.victim and sum(call[0] == self.victim for call in self.calls) == 2
             await self._was_full.wait()
+            if is_fatal:
+                os.kill(self.victim, signal.SIGKILL)
             await asyncio.sleep(0.1)
             self.running -= 1
         writer.close()

@@ -216,6 +216,28 @@ async def test_a_request_to_a_folder_without_a_host_frees_the_place(
     assert [n for n, _ in imports.begun] == order
 
 
+@in_virtual_time
+async def test_each_run_of_an_id_that_is_used_again_waits_for_a_place() -> None:
+    imports, store = Imports(Limit(at_once=1)), InMemoryStore.open()
+    async with await open_node(store) as node:
+        await submit(node, 2)
+        await (await node.submit("queued-import", 0, "import-0", again=True, send=("unread", None)))  # which starts a second run
+        await (await node.submit("queued-import", 1, "import-1", again=True))
+        assert not await tickets(store)
+    assert imports.begun == [(0, 0), (1, 10), (0, 20), (1, 30)]
+
+
+@in_virtual_time
+async def test_the_timeout_of_an_execution_runs_while_it_waits_for_a_place() -> None:
+    imports, store = Imports(Limit(at_once=1)), InMemoryStore.open()
+    async with await open_node(store) as node:
+        await submit(node, 1)
+        with pytest.raises(WorkflowFailed, match="timed out"):
+            await (await node.submit("queued-import", 1, timeout=5))
+        assert not await tickets(store)
+    assert imports.begun == [(0, 0)]
+
+
 @pytest.mark.slow
 def test_no_crash_loses_or_keeps_a_place() -> None:
     @function("queued-step", limit=[Limit(per_hour=100), Limit(at_once=1)])
