@@ -45,7 +45,6 @@ for executor in ("thread", "process"):
     durable.function(f"predicate-{executor}", executor=executor, retry=WHILE_TEMPORARY)(fetch)
     durable.function(f"stall-{executor}", executor=executor, retry=TWICE, heartbeat_timeout=0.5)(stall)
 durable.function("stall-once", once=True, retry=TWICE, heartbeat_timeout=0.2)(stall)
-EXECUTORS = ["thread", pytest.param("process", marks=pytest.mark.slow)]
 
 
 @durable.function("steady", heartbeat_timeout=10)
@@ -64,7 +63,13 @@ async def attempts_of(ctx: Context, what: tuple[str, list[int] | None]) -> str:
         return f"{type(error).__name__}: {error}"
 
 
-@pytest.mark.parametrize("executor", EXECUTORS)
+@pytest.fixture(params=["thread", pytest.param("process", marks=pytest.mark.slow)])
+def executor(request, store):
+    if request.param == "process" and store.kind != "folder":
+        pytest.skip("a process does not know the store")
+    return request.param
+
+
 def test_a_predicate_decides_what_is_retried(store, executor):
     handle = store.client.submit(attempts_of, (f"predicate-{executor}", [503, 404, 503]))
     assert "status 404" in handle.result(60)
@@ -92,7 +97,6 @@ def test_a_predicate_must_be_a_plain_function(wrong):
         RetryPolicy(retry_if=wrong)
 
 
-@pytest.mark.parametrize("executor", EXECUTORS)
 def test_a_silent_attempt_is_repeated_from_its_last_heartbeat(store, executor):
     handle = store.client.submit(attempts_of, (f"stall-{executor}", None))
     assert handle.result(60) == "half"

@@ -204,11 +204,10 @@ def hold(_: str) -> str:
 
 @pytest.mark.slow
 def test_a_process_that_has_only_functions_serves_them_and_may_be_killed(store, tmp_path, monkeypatch):
-    if store.kind == "cluster":
-        pytest.skip("a killed node would stay a voter of the shared cluster")
+    if store.schema is None:
+        pytest.skip("only a database's worker would otherwise take a share of the executions")
     (tmp_path / "painter.py").write_text(PAINTER)
-    where = ["worker", "--store"] if store.schema else ["serve"]
-    command = [sys.executable, "-m", "durable", *where, store.address, "--app", "painter", "--serves", "gpu"]
+    command = [sys.executable, "-m", "durable", "worker", "--store", store.address, "--app", "painter", "--serves", "gpu"]
     with ExitStack() as stack:
         processes = [stack.enter_context(subprocess.Popen(command, cwd=tmp_path)) for _ in range(2)]
         for process in processes:
@@ -219,7 +218,7 @@ def test_a_process_that_has_only_functions_serves_them_and_may_be_killed(store, 
         next(process for process in processes if process.pid == pid).kill()
         monkeypatch.setattr(dispatcher, "LEASE_S", 4.0)
         assert handle.result(90) == "'half'"
-        assert not store.schema or store.schema.one("select count(*) from durable.workers") == 2
+        assert store.schema.one("select count(*) from durable.workers") == 2
 
 
 def running_elsewhere(store):

@@ -112,8 +112,9 @@ def test_a_repeated_attempt_is_marked(store):
     assert marks(items) == [(1, Token("a"), 1, False), (2, Token("a"), 2, True), (3, Token("b"), 2, False)]
 
 
-def test_an_attempt_that_a_restart_interrupted_is_marked(deploy):
-    store = deploy()
+def test_an_attempt_that_a_restart_interrupted_is_marked(store):
+    if store.kind == "cluster":
+        pytest.skip("the simulator crashes a cluster's nodes, in less time")
     handle = start(store, gated)
     first = next(handle.stream())
     store.restart()
