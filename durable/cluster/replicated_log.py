@@ -7,12 +7,12 @@ and no network. This is where its effects become writes, fsyncs and frames.
 **How it works.** The core is told of all appends, frames and timers in one turn of the event loop. At the end of the turn, its
 effects are carried out together: one batch for the store, one frame for each peer, one fsync. Safety depends on this order:
 
-=  ==============================================================================================
-1  rows are written, in the order of the effects
-2  messages that need no fsync are sent: an owner's Append is on its way while its own disk works
-3  one fsync covers everything that was written before it began
-4  promises and acknowledgements are sent, and the core is told that its own replica counts
-=  ==============================================================================================
+====  ==============================================================================================
+1     rows are written, in the order of the effects
+2     messages that need no fsync are sent: an owner's Append is on its way while its own disk works
+3     one fsync covers everything that was written before it began
+4     promises and acknowledgements are sent, and the core is told that its own replica counts
+====  ==============================================================================================
 
 An append is done when it is committed *and* applied here, so whoever waited for it can read it.
 
