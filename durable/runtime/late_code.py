@@ -73,7 +73,8 @@ class LateCode:
         for workflow_id in self._waiting.pop(name, {}):
             if not engine.owned.runs(workflow_id):
                 continue  # its new owner keeps track of it
-            execution = engine.find(workflow_id) if engine.storage.at_hand(workflow_id) else None  # or else it has ended
+            # On PostgreSQL, a new execution is in memory before its rows are at hand. One that is neither has ended.
+            execution = engine.find(workflow_id) if workflow_id in engine.live or engine.storage.at_hand(workflow_id) else None
             if execution is not None and execution.machine is None and not execution.paused:
                 if execution.status in (Status.WAITING, Status.DIVERGED):
                     execution.move(Trigger.NEW_CODE)
