@@ -42,7 +42,7 @@ from durable.runtime.worker import Elsewhere, Worker
 from durable.storage import open_store
 from durable.storage.folder_lock import locked
 from durable.storage.fork_safety import keep_for_ever
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.storage.urls import SCHEMES, engine_and_path, is_database, named_folder, without_password
 from durable.workflows.observer import Observer
 from durable.world import IN_BROWSER, SystemEntropy, no_fork

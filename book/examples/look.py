@@ -3,7 +3,7 @@
 from durable.journal.journal import entries
 from durable.notebook import journal_table
 from durable.storage import open_read_only
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 files = open_read_only("orders.db")
 storage = NodeStorage(files)

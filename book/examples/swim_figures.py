@@ -6,7 +6,7 @@ from durable.cluster.membership.member import SUPERSEDES, MemberStatus, NodeId
 from durable.cluster.membership.suspicion import timeout_s
 from durable.cluster.routing.ring import HashRing
 from durable.notebook import Figure, hash_ring, membership_timeline, packet_exchange, ring_changes, rumour, rumour_graph, table
-from durable.sim.experiments.swim_swarm import Swarm
+from durable.sim.experiments.swim_at_scale import Swarm
 from durable.sim.records import Sent
 
 ORDERS = [f"order-{number}" for number in range(1, 41)]

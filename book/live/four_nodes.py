@@ -1,7 +1,7 @@
 """Four nodes that ask each other whether they are there, and what happens to node-3.
 
-Each of them is the membership core of production, in a simulated network (`durable.sim.experiments.swim_swarm`). Only the numbers
-differ: a packet takes half a second, and a period five, so that each packet can be followed.
+Each of them is the membership core of production, in a simulated network (`durable.sim.experiments.swim_at_scale`). Only the
+numbers differ: a packet takes half a second, and a period five, so that each packet can be followed.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from durable.cluster.membership.member import Member, MemberStatus, NodeId
 from durable.cluster.membership.messages import Ack, Exchange, Nack, Ping, PingReq
 from durable.cluster.membership.tuning import Tuning
-from durable.sim.experiments.swim_swarm import Process, Swarm
+from durable.sim.experiments.swim_at_scale import Process, Swarm
 from durable.sim.network import Faults
 from durable.sim.records import Belief, Sent
 

@@ -29,7 +29,7 @@ from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal.entries import Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import Journal, entries
 from durable.runtime.inspection import export
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 if TYPE_CHECKING:
     pass

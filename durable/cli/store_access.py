@@ -21,7 +21,7 @@ from durable.client.base import Client
 from durable.errors import StoreError, StoreLocked
 from durable.opening import connect
 from durable.storage.format import moved_to
-from durable.storage.node import NodeStorage, decrypted
+from durable.storage.queries import NodeStorage, decrypted
 from durable.storage.urls import is_database
 
 if TYPE_CHECKING:

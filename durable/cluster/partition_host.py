@@ -73,7 +73,7 @@ from durable.runtime.routing.server import CallServer
 from durable.runtime.schedule_registration import Declarer
 from durable.storage.diskstore import on_disk
 from durable.storage.folder import distrust
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.storage.syncer import Syncs
 from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 

@@ -48,7 +48,7 @@ from durable.storage import open_store
 from durable.storage.folder import distrusted, engine_of
 from durable.storage.folder_lock import is_held, locked
 from durable.storage.format import is_sealed
-from durable.storage.node import NodeStorage, decrypted
+from durable.storage.queries import NodeStorage, decrypted
 from durable.storage.read_only import open_read_only
 from durable.storage.urls import engine_and_path, named_folder
 

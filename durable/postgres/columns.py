@@ -23,7 +23,7 @@ from durable.journal.bounds import is_deeper
 from durable.journal.codec import CorruptRow, pack, unpack_row
 from durable.journal.entries import Command, Completion, EntryType, Failure, Row, Start, Status, StatusRow
 from durable.postgres.encryption import PLAIN, Cipher
-from durable.storage.node import STATUS_ROW
+from durable.storage.queries import STATUS_ROW
 
 LOAD = "select * from durable.load(%s::text[], %s)"
 EXCERPT = "select * from durable.excerpt(%s::text[], %s::bigint, %s::int)"

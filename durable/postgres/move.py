@@ -45,7 +45,7 @@ from durable.runtime.worker import UNRECORDED_MS
 from durable.storage import open_store
 from durable.storage.folder import MOVED, engine_of, typed_error
 from durable.storage.format import FORMAT_KEY, MOVED_FORMAT, MOVED_TO_KEY, is_sealed, moved_to
-from durable.storage.node import PURGE_ROW, NodeStorage
+from durable.storage.queries import PURGE_ROW, NodeStorage
 from durable.world import SystemClock, SystemEntropy
 
 BATCH_ROWS = 5_000

@@ -24,7 +24,7 @@ from durable.postgres import columns
 from durable.postgres.query_batching import PAUSE_MAX_S, BackgroundTasks, Gathering
 from durable.postgres.reconnecting import ReconnectingConnection
 from durable.storage.memory import InMemoryStore
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.world import begin_later, monotonic_s
 
 LINGER_S = 10.0

@@ -23,7 +23,7 @@ from durable.runtime.execution import PYTHON
 from durable.runtime.local_desk import not_found
 from durable.runtime.submits import check_same, has_finished, purged_lately
 from durable.storage.memory import InMemoryStore
-from durable.storage.node import TOMBSTONE_MS, NodeStorage, journal_prefix
+from durable.storage.queries import TOMBSTONE_MS, NodeStorage, journal_prefix
 from durable.world import SystemClock
 
 _NOT_BORN = bytes(8)

@@ -55,7 +55,7 @@ from durable.runtime import inspection, purging, streams, time_index, watchers
 from durable.runtime.engine import Engine
 from durable.runtime.local_desk import LocalDesk
 from durable.runtime.time_slices import Slices
-from durable.storage.node import awaited_limits
+from durable.storage.queries import awaited_limits
 from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 from durable.world import SystemClock, check_loop
 

@@ -17,7 +17,7 @@ from durable.runtime.execution import Execution, Folded, child_base
 from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
 from durable.runtime.write_barrier import PartitionBatch
-from durable.storage.node import journal_prefix
+from durable.storage.queries import journal_prefix
 from durable.workflows.machine import Outcome, WorkflowMachine
 from durable.workflows.registry import REGISTRY, SCHEDULE_ID
 

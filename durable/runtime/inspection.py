@@ -14,7 +14,7 @@ from durable.journal import keys
 from durable.journal.codec import CorruptRow, unpack_row
 from durable.journal.entries import Command, EntryType, StatusRow, WorkflowMetadata
 from durable.runtime.engine import Engine
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")

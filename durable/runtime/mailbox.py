@@ -14,7 +14,7 @@ from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import Envelope, Mail
 from durable.ports import Write
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 KEPT_FROM = 32
 """A parked execution's mailbox stays in memory if it has this many unread messages. A smaller one is quickly read again."""

@@ -23,7 +23,7 @@ from durable.runtime.execution import child_base
 from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
 from durable.runtime.write_barrier import size_of
-from durable.storage.node import attempt_write, journal_prefix
+from durable.storage.queries import attempt_write, journal_prefix
 from durable.workflows import questions
 from durable.workflows.registry import REGISTRY
 from durable.workflows.replayer import replay_registered

@@ -26,7 +26,7 @@ from durable.storage import open_store
 from durable.storage.folder import engine_of
 from durable.storage.format import is_sealed
 from durable.storage.host_file import say_busy
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring

@@ -29,7 +29,7 @@ from durable.journal.codec import pack
 from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Status, StatusRow
 from durable.runtime import message_acceptance
 from durable.runtime.operations import Answer
-from durable.storage.node import ENVELOPE_ROW
+from durable.storage.queries import ENVELOPE_ROW
 
 if TYPE_CHECKING:
     from durable.runtime.state import NodeState

@@ -14,10 +14,10 @@ from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import OPEN, Emitted, StatusRow
 from durable.runtime.execution import Execution
-from durable.runtime.executors.outlet import Outlet
+from durable.runtime.executors.emit_channel import EmitChannel
 from durable.runtime.state import NodeState
 from durable.runtime.watchers import BYTES_MAX, ROWS_MAX
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 
 class StreamWriter:
@@ -28,27 +28,27 @@ class StreamWriter:
         self._heads: dict[Execution, int] = {}
         """The last position of each stream, for as long as its row is not durable."""
 
-    def append(self, execution: Execution, outlet: Outlet, value_json: bytes) -> None:
-        call, batch = outlet.call, self._engine.batch(execution)
+    def append(self, execution: Execution, channel: EmitChannel, value_json: bytes) -> None:
+        call, batch = channel.call, self._engine.batch(execution)
         head = keys.stream_head(execution.workflow_id, execution.incarnation)
         batch.cut()
         is_restart = False
-        if outlet.is_fresh:
+        if channel.is_fresh:
             key, run = head + keys.number(call.sequence_number), keys.number(call.run)
             stored = self._engine.storage.get(key) or b""  # an attempt begins only when the rows of the one before are durable
-            last = outlet.attempt or (int.from_bytes(stored[len(run) :], "big") if stored.startswith(run) else 0)
-            outlet.attempt, outlet.is_fresh, is_restart = max(call.attempt, last + 1), False, last > 0
-            batch.writes.append((key, run + keys.number(outlet.attempt)))
+            last = channel.attempt or (int.from_bytes(stored[len(run) :], "big") if stored.startswith(run) else 0)
+            channel.attempt, channel.is_fresh, is_restart = max(call.attempt, last + 1), False, last > 0
+            batch.writes.append((key, run + keys.number(channel.attempt)))
         position = self._heads[execution] = (self._heads.get(execution) or self._engine.storage.number_at(head) or 0) + 1
         name = execution.calls[call.sequence_number].operation.name
-        row = Emitted(value_json, name, call.run, call.sequence_number, outlet.attempt, is_restart)
+        row = Emitted(value_json, name, call.run, call.sequence_number, channel.attempt, is_restart)
         batch.writes += (keys.stream_value(head, position), pack(row)), (head, keys.number(position, 8))
-        batch.effects.append((self._kept, execution, position, outlet, len(value_json)))
+        batch.effects.append((self._kept, execution, position, channel, len(value_json)))
 
-    def _kept(self, execution: Execution, position: int, outlet: Outlet, size: int) -> None:
+    def _kept(self, execution: Execution, position: int, channel: EmitChannel, size: int) -> None:
         if self._heads.get(execution) == position:
             del self._heads[execution]
-        outlet.kept(size)
+        channel.kept(size)
 
     def drop_partition(self, partition: int) -> None:
         self._heads = {execution: last for execution, last in self._heads.items() if execution.partition != partition}

@@ -4,7 +4,7 @@ Three tables of empty rows serve as indexes (see `durable.journal.keys`): every 
 may have left memory. All other open ones are in memory. So an execution that runs straight through costs one row, and a step none.
 
 Version 0.1.0 does not maintain these tables. A partition's clock row tells whether it has written there
-(`durable.storage.node.clock_write`), and such a partition is indexed again when it is first searched. That is why old and new
+(`durable.storage.queries.clock_write`), and such a partition is indexed again when it is first searched. That is why old and new
 versions can take turns on a store, or share a cluster.
 
 The generators here are run in slices of time: see `durable.runtime.time_slices`.
@@ -25,7 +25,7 @@ from durable.journal import keys
 from durable.journal.entries import INSTANT, OPEN, Command, EntryType, Row, StatusRow, WorkflowMetadata
 from durable.runtime.execution import shelf_of
 from durable.runtime.state import NodeState
-from durable.storage.node import NodeStorage, clock_write
+from durable.storage.queries import NodeStorage, clock_write
 
 log = logging.getLogger("durable")
 MISSES_MAX = 500

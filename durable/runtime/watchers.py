@@ -17,7 +17,7 @@ from durable.errors import WorkflowError
 from durable.journal import keys
 from durable.journal.entries import OPEN, Row, StatusRow
 from durable.runtime.write_barrier import Batches, PartitionBatch
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 ROWS_MAX, BYTES_MAX = 1_000, 1 << 20
 """An answer takes no further row once it has this many rows or bytes."""

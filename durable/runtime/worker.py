@@ -20,7 +20,7 @@ from durable.runtime.sharing.host_choice import HostCard
 from durable.runtime.sharing.process_identity import own_card
 from durable.runtime.time_slices import Slices
 from durable.storage.log import LocalLog
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.storage.syncer import Syncs
 from durable.world import SystemClock, SystemEntropy
 

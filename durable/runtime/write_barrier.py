@@ -25,7 +25,7 @@ from typing import Any
 
 from durable.errors import ClusterError, StoreError, ValueTooLarge
 from durable.ports import Batch, Log, Write
-from durable.storage.node import clock_write
+from durable.storage.queries import clock_write
 
 log = logging.getLogger("durable")
 CLOCK_ROW_MS = 1_000

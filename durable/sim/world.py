@@ -50,7 +50,7 @@ from durable.sim.event_queue import EventQueue
 from durable.sim.network import Faults, SimNetwork
 from durable.sim.process import Machine, MakeNode, SimNode, SimProcess, Watcher
 from durable.sim.records import Note, Sent, Transmission, packet_of
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 if TYPE_CHECKING:
     from durable.ports import Clock, Entropy, Store, Transport

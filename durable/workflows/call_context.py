@@ -31,8 +31,8 @@ class Call(msgspec.Struct, eq=False):
     cancelled: bool = False
     """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
     _emit: Callable[[Call, Any], Awaitable[None]] | None = None
-    _outlet: Any = None
-    """Its `durable.runtime.executors.outlet.Outlet`, from the first value that it emits."""
+    _channel: Any = None
+    """Its `durable.runtime.executors.emit_channel.EmitChannel`, from the first value that it emits."""
     _heard_s: float | None = None
     """When the body last showed that it is alive, by the event loop's clock. None until it has begun."""
 

@@ -61,7 +61,7 @@ async def recorded(peer: Any, folder: Path, size: Size) -> Metrics:
     A SIGKILL leaves what was written, synced or not, so that this is never less than what was durable.
     """
     from durable.journal.entries import Completion
-    from durable.storage.node import NodeStorage
+    from durable.storage.queries import NodeStorage
     from durable.storage.rocksdb import RocksDBStore
 
     copy = folder / "copy"

@@ -25,7 +25,7 @@ from durable.journal.entries import Command, Completion, EntryType
 from durable.ports import Store, Write
 from durable.storage import open_store
 from durable.storage.log import LocalLog
-from durable.storage.node import journal_prefix
+from durable.storage.queries import journal_prefix
 
 SIZE = WORKLOADS["W2"].size
 TURNS = 30

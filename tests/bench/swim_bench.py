@@ -14,6 +14,7 @@ from unittest.mock import patch
 
 from durable.cluster.membership import gossip
 from durable.cluster.membership.tuning import Tuning
+from durable.sim.experiments.swim_at_scale import Swarm
 from durable.sim.experiments.swim_measurements import (
     agreement_s,
     first_detection_rounds,
@@ -22,7 +23,6 @@ from durable.sim.experiments.swim_measurements import (
     pauses,
     spread_s,
 )
-from durable.sim.experiments.swim_swarm import Swarm
 from durable.sim.network import Faults
 
 SIZES = (3, 5, 10, 30, 100, 300, 1_000)

@@ -37,7 +37,7 @@ from durable.journal import keys
 from durable.journal.entries import Command, Completion, EntryType, Status, StatusRow
 from durable.ports import Reader
 from durable.sim.trials.client_history import ClientCall
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 TAKEOVER_S = 10.0
 """A fault may still cause a body to run again for so long after it was taken back."""

@@ -35,7 +35,7 @@ from durable.journal import keys  # noqa: E402
 from durable.journal.entries import Command, Completion, EntryType, Status  # noqa: E402
 from durable.ports import Store  # noqa: E402
 from durable.storage import InMemoryStore, open_store  # noqa: E402
-from durable.storage.node import NodeStorage  # noqa: E402
+from durable.storage.queries import NodeStorage  # noqa: E402
 
 LIFE_S_MAX = 60.0
 

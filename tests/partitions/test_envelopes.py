@@ -14,7 +14,7 @@ from durable.journal import failures, keys
 from durable.journal.entries import Address, Envelope, EnvelopeKind
 from durable.runtime import remote_delivery
 from durable.runtime.purging import FORGOTTEN_MS
-from durable.storage.node import TOMBSTONE_MS, journal_prefix
+from durable.storage.queries import TOMBSTONE_MS, journal_prefix
 from durable.testing import run
 
 SENDER = "letters-sender"

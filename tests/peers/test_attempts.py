@@ -97,6 +97,7 @@ def test_a_predicate_must_be_a_plain_function(wrong):
         RetryPolicy(retry_if=wrong)
 
 
+@pytest.mark.feature("heartbeat timeouts")
 def test_a_silent_attempt_is_repeated_from_its_last_heartbeat(store, executor):
     handle = store.client.submit(attempts_of, (f"stall-{executor}", None))
     assert handle.result(60) == "half"

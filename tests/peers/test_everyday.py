@@ -87,6 +87,7 @@ def ends_cancelled(handle):
 QUICKLY = {"initial_delay": 0.01, "jitter": 0}
 
 
+@pytest.mark.feature("retries and timeouts")
 def test_a_step_is_retried_until_it_succeeds(start, name):
     async def body(ctx):
         return await ctx.call(act, "flaky", retry=RetryPolicy(max_attempts=5, **QUICKLY))
@@ -221,6 +222,7 @@ def test_a_value_that_cannot_be_recorded_is_refused(store, start, name):
 # --- children
 
 
+@pytest.mark.feature("child workflows")
 def test_a_child_gets_messages_and_returns_a_result(start):
     async def body(ctx):
         child = ctx.start(listens, 2)
@@ -303,6 +305,7 @@ def test_an_end_goes_down_a_tree(store, start, name, verb):
 # --- messages and questions
 
 
+@pytest.mark.feature("messages")
 def test_messages_arrive_in_order_and_once_for_each_key(start):
     handle = start(listens, 3)  # the first message follows the submit at once
     for number in 1, 1, 2, 1, 3:
@@ -376,6 +379,7 @@ async def counter(ctx: Context) -> None:
         question.reply(ctx.state["total"])
 
 
+@pytest.mark.feature("questions and keyed state")
 def test_a_question_runs_steps_and_changes_state_that_can_be_read(start, name):
     handle = start(counter)
     assert [handle.ask("add", number, timeout=PATIENCE_S) for number in (2, 3)] == [2, 5]
@@ -419,6 +423,7 @@ def test_one_of_several_rival_submits_wins(store, name):
     store.run(rivals)
 
 
+@pytest.mark.feature("delayed starts")
 def test_a_delayed_execution_does_not_begin_early(start):
     submitted_ms = int(datetime.now(UTC).timestamp() * 1000) - 5  # the store has a clock of its own
     handle = start(acts, ["late"], delay=0.3)
@@ -433,6 +438,7 @@ def test_a_pending_execution_is_cancelled_without_running(start, name):
     assert SEEN[name] == []
 
 
+@pytest.mark.feature("retrying a failed execution")
 def test_a_failed_execution_continues_where_it_failed(start, name):
     handle = start(acts, ["first", "broken"])
     assert isinstance(cause_of(handle), ValueError)
@@ -453,6 +459,7 @@ def test_a_cancelled_execution_can_be_resumed(start, name):
     assert SEEN[name].count("first") == 1
 
 
+@pytest.mark.feature("forks")
 def test_a_fork_repeats_only_the_later_steps_and_outlives_its_origin(start, name):
     origin = start(acts, ["one", "two"])
     origin.result(PATIENCE_S)

@@ -81,6 +81,7 @@ def test_an_id_is_free_after_the_end_and_after_a_purge(store):
         client.submit(takes_one, 1, name, again=True)
 
 
+@pytest.mark.feature("using an id again, and send-with-start")
 def test_a_message_goes_with_the_start_or_to_the_run_under_way(store):
     client, name = store.client, new_id()
     assert client.submit(takes_one, 1, name, send=("in", 5), key="k").result(PATIENCE_S) == [1, 5]
@@ -158,6 +159,7 @@ def test_recipe_moving_a_start(store):
     assert RECIPES["DONE"].count(f"published {name}") == 1
 
 
+@pytest.mark.feature("labels")
 def test_executions_are_found_by_their_labels(store):
     client, shop = store.client, new_id()
     for number in range(6):
@@ -170,6 +172,7 @@ def test_executions_are_found_by_their_labels(store):
     assert not client.list(labels={"shop": shop, "other": ""})
 
 
+@pytest.mark.feature("a timeout for a whole execution")
 def test_an_execution_that_takes_too_long_cleans_up_and_fails(store):
     handle = store.client.submit(waits, timeout=0.2)
     with pytest.raises(durable.WorkflowFailed, match=r"timed out: its timeout is 0\.2 s") as failed:
@@ -178,6 +181,7 @@ def test_an_execution_that_takes_too_long_cleans_up_and_fails(store):
     assert SEEN[handle.workflow_id] == ["cleaned up"]
 
 
+@pytest.mark.feature("schedules made at run time, trigger and backfill")
 def test_a_client_makes_changes_triggers_and_ends_a_schedule(store):
     client, name = store.client, new_id()
 
@@ -218,6 +222,7 @@ def test_the_owner_checks_the_schedule_of_a_client_without_the_code(store):
     store.client.schedule(name, None)
 
 
+@pytest.mark.feature("refusing a misspelt workflow name")
 def test_a_misspelt_name_is_refused(store):
     with pytest.raises(durable.NotRegistered, match="ids-ehco"):
         store.client.submit("ids-ehco", 1, name := new_id())
@@ -225,6 +230,7 @@ def test_a_misspelt_name_is_refused(store):
     assert store.client.handle(name).result(PATIENCE_S) == 4
 
 
+@pytest.mark.feature("refusing a submit at max_pending")
 def test_a_client_hears_that_there_is_no_room_and_a_timeout_outlasts_a_restart(deploy):
     store = deploy(NodeConfig(max_pending=2, park_after=3_600))
 

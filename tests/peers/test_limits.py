@@ -56,6 +56,7 @@ def waiting(store: Deployment, name: str) -> int:
 WHOLE = pytest.mark.parametrize("whole", [False, True], ids=["function", "workflow"])
 
 
+@pytest.mark.feature("limits on how many run at once")
 @WHOLE
 @pytest.mark.parametrize("lanes", [1, 2])
 def test_no_more_run_at_once_than_each_key_allows_and_the_rest_say_why_they_wait(
@@ -70,6 +71,7 @@ def test_no_more_run_at_once_than_each_key_allows_and_the_rest_say_why_they_wait
     assert service.peak == dict.fromkeys(range(lanes), 2)
 
 
+@pytest.mark.feature("priorities, for calls and for whole workflows")
 @WHOLE
 def test_the_most_urgent_goes_first_and_then_the_oldest_and_a_cancelled_one_never(store: Deployment, whole: bool) -> None:
     name, handles = f"peers-priority-{whole}", []
@@ -85,6 +87,7 @@ def test_the_most_urgent_goes_first_and_then_the_oldest_and_a_cancelled_one_neve
     assert service.order == [0, 3, 6, 1, 4, 5, 7, 8]
 
 
+@pytest.mark.feature("rate limits")
 def test_no_more_calls_begin_in_a_second_than_the_rate_allows(store: Deployment) -> None:
     @function("peers-rate-step", limit=Limit(per_second=4))
     async def step() -> float:

@@ -108,6 +108,7 @@ def test_no_waiter_misses_an_end_that_comes_at_the_same_moment(store):
     assert store.run(work) == list(range(20))
 
 
+@pytest.mark.feature("awaiting and cancelling another execution")
 def test_a_workflow_cancels_a_stranger_and_waits_for_its_clean_up(store):
     running, done = store.client.submit(job, workflow_id="stranger"), store.client.submit(job, workflow_id="done")
     done.send("go", 5)

@@ -121,6 +121,7 @@ def unserved(handle):
     return next((entry.unserved for entry in handle.journal()), None)
 
 
+@pytest.mark.feature("functions that need a certain worker")
 def test_the_body_moves_with_its_retries_heartbeats_and_values(store):
     with serving(store):
         handles = {how: start(store, "draw", how) for how in ("long", "flaky", "final", "busy")}

@@ -86,6 +86,7 @@ def marks(items):
     return [(item.position, item.value, item.attempt, item.is_restart) for item in items]
 
 
+@pytest.mark.feature("streams from a step")
 @pytest.mark.parametrize("function", [on_loop, in_thread, pytest.param(in_process, marks=pytest.mark.slow)], ids=repr)
 def test_every_value_arrives_once_and_in_order(store, function):
     handle = start(store, function, 2_500)  # more than a page, and more than the window

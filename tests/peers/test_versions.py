@@ -71,6 +71,7 @@ async def finish(handle, version):
     return await handle.result()
 
 
+@pytest.mark.feature("several versions of a workflow at once")
 def test_an_execution_stays_on_its_version_across_a_restart(deploy, name):
     store = deploy()
     define(name, 1)

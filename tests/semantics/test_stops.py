@@ -26,7 +26,7 @@ from durable import (
 )
 from durable.journal import keys
 from durable.storage import InMemoryStore
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.world import SystemClock
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 
 from durable.cluster.membership.member import NodeId
-from durable.sim.experiments.swim_swarm import Swarm
+from durable.sim.experiments.swim_at_scale import Swarm
 from durable.sim.network import Faults
 from durable.sim.trials.seed_runner import play
 

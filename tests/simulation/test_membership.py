@@ -15,6 +15,7 @@ import pytest
 from durable.cluster.membership import gossip
 from durable.cluster.membership.messages import Ping
 from durable.cluster.membership.tuning import Tuning
+from durable.sim.experiments.swim_at_scale import Swarm
 from durable.sim.experiments.swim_measurements import (
     agreement_s,
     first_detection_rounds,
@@ -23,7 +24,6 @@ from durable.sim.experiments.swim_measurements import (
     pauses,
     spread_s,
 )
-from durable.sim.experiments.swim_swarm import Swarm
 from durable.sim.records import Sent
 
 LAN = Tuning(interval_s=0.1, suspect_timeout_s=0.5)

@@ -23,8 +23,8 @@ import pytest
 from durable.cluster.membership import gossip, member, probe, probe_order, view
 from durable.cluster.membership.member import MemberStatus, NodeId
 from durable.cluster.membership.swim import Swim
+from durable.sim.experiments.swim_at_scale import Swarm
 from durable.sim.experiments.swim_measurements import first_detection_rounds, message_load, spread_s
-from durable.sim.experiments.swim_swarm import Swarm
 from durable.sim.invariants import Law, LawBroken, Membership, missing
 from durable.sim.network import Faults
 from durable.sim.world import SimWorld
@@ -114,7 +114,7 @@ def test_without_calls_to_the_dead_two_halves_never_meet(monkeypatch: pytest.Mon
 def test_one_ride_a_rumour_leaves_somebody_in_the_dark(monkeypatch: pytest.MonkeyPatch) -> None:
     quick = max(spread_s(64, seed) for seed in range(4))
     monkeypatch.setattr(gossip, "rides_max", lambda members: 1)
-    monkeypatch.setattr("durable.cluster.membership.outbox.rides_max", lambda members: 1)
+    monkeypatch.setattr("durable.cluster.membership.packet_builder.rides_max", lambda members: 1)
     assert max(spread_s(64, seed) for seed in range(4)) > 2 * quick
 
 

@@ -18,7 +18,7 @@ import msgspec
 
 from durable.runtime.inspection import export
 from durable.storage.memory import InMemoryStore
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.testing.crashes import _same_ending
 from durable.testing.lives import Death, Ending, Scenario, Witness, live
 from support.demo_workflows import staged

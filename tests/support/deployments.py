@@ -34,13 +34,13 @@ class Deployment:
         """What `durable.connect` takes. A cluster's is known once it has started."""
         self.workers: list[Any] = []
         """The runtimes or nodes. They belong to the thread's event loop: use them inside `on_workers_loop`."""
-        self._stores = [durable.InMemoryStore.open() for _ in range(3)] if kind == "cluster" else []
+        self.disks = [durable.InMemoryStore.open() for _ in range(3)] if kind == "cluster" else []
         self.client: Any = None
         """A blocking client. On a folder, it is a guest."""
 
     def start(self) -> None:
         self._portal.call(self._start_cluster if self.kind == "cluster" else self._start_runtimes)
-        self.client = durable.connect(self.address)
+        self.client = self._connect()
 
     def stop(self) -> None:
         """Running functions are cut off, and run again after `start`."""
@@ -61,7 +61,7 @@ class Deployment:
         """Await ``work(client)`` with an async client."""
 
         async def connected() -> T:
-            async with asyncio.timeout(PATIENCE_S), durable.connect(self.address) as client:
+            async with asyncio.timeout(PATIENCE_S), self._connect() as client:
                 return await work(client)
 
         return asyncio.run(connected())
@@ -69,6 +69,9 @@ class Deployment:
     def on_workers_loop(self, work: Callable[[Any], Awaitable[T]]) -> T:
         """Await ``work(worker)`` with the first worker itself."""
         return self._portal.call(work, self.workers[0])
+
+    def _connect(self) -> Any:
+        return durable.connect(self.address, keyring=self._configs[0].keyring if self.schema else None)
 
     def _config(self, number: int) -> NodeConfig:
         return replace(self._configs[number % len(self._configs)], drain=0)
@@ -86,10 +89,12 @@ class Deployment:
                 await asyncio.sleep(0.02)
 
     async def _start_cluster(self) -> None:
-        for number, store in enumerate(self._stores):
+        for number, store in enumerate(self.disks):
             # The timeouts are long, so that a busy machine causes no failover.
             config = ClusterConfig(f"node-{number}", "127.0.0.1:0", gossip_interval=0.2, suspect_timeout=30)
-            self.workers.append(ClusterNode(config, NodeStorage.make(store), node_config=self._config(number)))
+            self.workers.append(
+                ClusterNode(config, NodeStorage.make(store, self._config(number).keyring), node_config=self._config(number))
+            )
         seeds = [await node.start() for node in self.workers]
         await asyncio.gather(*(node.join(seeds=seeds) for node in self.workers))
         self.address = ",".join(map(str, seeds))

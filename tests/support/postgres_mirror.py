@@ -91,6 +91,6 @@ class _ByCaller:
 
     def __getattr__(self, name: str) -> Any:
         frame: Any = sys._getframe(1)
-        while frame.f_globals["__name__"] == "durable.storage.node":
+        while frame.f_globals["__name__"] == "durable.storage.queries":
             frame = frame.f_back
         return getattr(self._rows if frame.f_globals["__name__"].startswith("durable.") else self._store, name)

@@ -44,7 +44,7 @@ from durable.journal.codec import encode_value
 from durable.net.transports.sockets import SocketTransport
 from durable.os_compat import die_with_parent, take_stdin
 from durable.storage import open_store
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.workflows.registry import REGISTRY
 from durable.world import begin_later
 

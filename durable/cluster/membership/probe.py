@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections import Counter
     from random import Random
 
-    from durable.cluster.membership.outbox import Outbox
+    from durable.cluster.membership.packet_builder import PacketBuilder
     from durable.cluster.membership.probe_order import ProbeOrder
     from durable.cluster.membership.timers import Timers
     from durable.cluster.membership.tuning import Tuning
@@ -83,7 +83,7 @@ class Prober:
         self,
         view: View,
         order: ProbeOrder,
-        outbox: Outbox,
+        packets: PacketBuilder,
         timers: Timers,
         health: LocalHealth,
         random: Random,
@@ -92,7 +92,7 @@ class Prober:
     ) -> None:
         self._view = view
         self._order = order
-        self._outbox = outbox
+        self._packets = packets
         self._timers = timers
         self._health = health
         self._random = random
@@ -114,9 +114,9 @@ class Prober:
         if target_id is None:
             return
         target = self._view.others[target_id]
-        self._probe = Probe(target, self._outbox.next_sequence())
+        self._probe = Probe(target, self._packets.next_sequence())
         self._timers.set(INDIRECT, now + self._tuning.probe_timeout_s * multiplier)
-        self._outbox.send(target.address, target_id, Ping(self._probe.sequence, target_id))
+        self._packets.send(target.address, target_id, Ping(self._probe.sequence, target_id))
 
     def on_indirect(self, now: float, _: Any) -> None:
         """If the target has not answered, ask helpers that are not under suspicion themselves."""
@@ -132,13 +132,13 @@ class Prober:
         probe.asked = len(helpers)
         request = PingReq(probe.sequence, probe.target.node_id, probe.target.address)
         for helper in helpers:
-            self._outbox.send(helper.address, helper.node_id, request)
+            self._packets.send(helper.address, helper.node_id, request)
 
     def on_ack(self, now: float, sender: NodeAddress, packet: Packet, ack: Ack) -> None:
         """Record the answer to our own probe, or forward the answer to a relayed one."""
         relay = self._relays.pop(ack.sequence, None)
         if relay is not None:
-            self._outbox.send(relay.requester, relay.requester_id, Ack(relay.sequence))
+            self._packets.send(relay.requester, relay.requester_id, Ack(relay.sequence))
         elif self._probe is not None and self._probe.sequence == ack.sequence and not self._probe.answered:
             self._probe.answered = True
             self._health.record(Evidence.PROBE_ANSWERED)
@@ -169,25 +169,25 @@ class Prober:
             return
         accused = any(claim.node_id == me.node_id for claim in packet.claims)
         reply = (me,) if accused else ()
-        self._outbox.send(sender, packet.sender, Ack(ping.sequence), boot=packet.boot, reply=reply)
+        self._packets.send(sender, packet.sender, Ack(ping.sequence), boot=packet.boot, reply=reply)
 
     def on_ping_req(self, now: float, sender: NodeAddress, packet: Packet, request: PingReq) -> None:
         """Ping the target for another member, and schedule a Nack in case it does not answer."""
         if len(self._relays) >= RELAYS_MAX:
             self._dropped["too many relays"] += 1
             return
-        sequence = self._outbox.next_sequence()
+        sequence = self._packets.next_sequence()
         self._relays[sequence] = Relay(sender, packet.sender, request.sequence)
         if self._tuning.lifeguard:
             self._timers.set((NACK, sequence), now + self._tuning.nack_timeout_s)
         self._timers.set((RELAY, sequence), now + 2 * self._tuning.interval_s)
-        self._outbox.send(request.address, request.target, Ping(sequence, request.target))
+        self._packets.send(request.address, request.target, Ping(sequence, request.target))
 
     def on_nack_due(self, now: float, sequence: Any) -> None:
         """Send a Nack if the target has still not answered."""
         relay = self._relays.get(sequence)
         if relay is not None:
-            self._outbox.send(relay.requester, relay.requester_id, Nack(relay.sequence))
+            self._packets.send(relay.requester, relay.requester_id, Nack(relay.sequence))
 
     def on_relay_end(self, now: float, sequence: Any) -> None:
         """Forget a relayed probe that has expired."""

@@ -55,7 +55,7 @@ from durable.cluster.membership.messages import (
     PingReq,
     Refused,
 )
-from durable.cluster.membership.outbox import Outbox
+from durable.cluster.membership.packet_builder import PacketBuilder
 from durable.cluster.membership.probe import NACK, PERIOD, RELAY, Prober
 from durable.cluster.membership.probe_order import ProbeOrder
 from durable.cluster.membership.timers import Timers
@@ -108,12 +108,12 @@ class Swim:
         self._timers = Timers()
         self._queue = GossipQueue()
         self._effects: list[Effect] = []
-        """The effects that the shell has not collected yet. The view and the outbox append to the same list."""
+        """The effects that the shell has not collected yet. The view and the packet builder append to the same list."""
         order = ProbeOrder(random)
         self._view = View(me, self.tuning, self._timers, self._queue, order, self.health, self._effects, self.dropped)
         # Sequence numbers start at random, so that an answer from before a restart does not match a new request.
-        self._outbox = Outbox(self._view, self._queue, self.tuning, self._effects, sequence=random.getrandbits(32))
-        prober = Prober(self._view, order, self._outbox, self._timers, self.health, random, self.tuning, self.dropped)
+        self._packets = PacketBuilder(self._view, self._queue, self.tuning, self._effects, sequence=random.getrandbits(32))
+        prober = Prober(self._view, order, self._packets, self._timers, self.health, random, self.tuning, self.dropped)
         self._seeds = Seeds(self.tuning.interval_s, self.tuning.exchange_interval_s)
         self._when_received, self._when_due = self._tables(prober)
         """The handlers, by message type and by kind of timer."""
@@ -221,7 +221,7 @@ class Swim:
     def _on_suspect_due(self, now: float, node_id: Any) -> None:
         if self.tuning.lifeguard and self._view.last_call(now, node_id):
             suspect = self._view.others[node_id]
-            self._outbox.send(suspect.address, node_id, Ping(self._outbox.next_sequence(), node_id))
+            self._packets.send(suspect.address, node_id, Ping(self._packets.next_sequence(), node_id))
         else:
             self._view.bury(now, node_id)
 
@@ -230,7 +230,7 @@ class Swim:
     def _on_gossip(self, now: float, _: Any) -> None:
         reachable = [member for member in self._view.others.values() if member.status is not MemberStatus.LEFT]
         for member in self._random.sample(reachable, min(self.tuning.gossip_fanout, len(reachable))):
-            self._outbox.send(member.address, member.node_id, None)
+            self._packets.send(member.address, member.node_id, None)
         if self.me.status is MemberStatus.LEFT and (self.me.node_id not in self._queue or not reachable):
             self._on_leave(now, "")
 
@@ -243,7 +243,7 @@ class Swim:
         ):
             if candidates:
                 member = candidates[self._random.randrange(len(candidates))]
-                self._outbox.stream(member.address, member.node_id, self._everybody(answer=False))
+                self._packets.stream(member.address, member.node_id, self._everybody(answer=False))
 
     def _on_exchange_message(self, now: float, sender: NodeAddress, packet: Packet, exchange: Exchange) -> None:
         if settings_that_differ(self.tuning.settings, exchange.settings):
@@ -251,7 +251,7 @@ class Swim:
             return
         if not exchange.answer:
             # Send our list before merging theirs, or we would only repeat what they have just said.
-            self._outbox.stream(sender, packet.sender, self._everybody(answer=True))
+            self._packets.stream(sender, packet.sender, self._everybody(answer=True))
         for claim in exchange.members:
             self._view.hear(now, claim)
 
@@ -263,7 +263,7 @@ class Swim:
         newcomer = known is None or packet.boot > known.boot
         if newcomer and now - self._asked_at >= self.tuning.interval_s:
             self._asked_at = now
-            self._outbox.stream(sender, packet.sender, self._everybody(answer=False))
+            self._packets.stream(sender, packet.sender, self._everybody(answer=False))
 
     def _everybody(self, *, answer: bool) -> Exchange:
         return Exchange(self._view.claims(), dict(self.tuning.settings), answer)
@@ -271,8 +271,8 @@ class Swim:
     # Coming and going
 
     def _on_join_timer(self, now: float, _: Any) -> None:
-        for seed, sequence in self._seeds.attempt(self._outbox.next_sequence):
-            self._outbox.stream(seed, None, Join(sequence, self.me, dict(self.tuning.settings)))
+        for seed, sequence in self._seeds.attempt(self._packets.next_sequence):
+            self._packets.stream(seed, None, Join(sequence, self.me, dict(self.tuning.settings)))
         if self._seeds:
             self._timers.set(JOIN, now + self._seeds.next_pause_s())
 
@@ -280,7 +280,7 @@ class Swim:
         no = refusal(self._view, self.tuning, join)
         if no is None:
             self._view.hear(now, join.joiner)
-        self._outbox.stream(sender, packet.sender, no or JoinAck(join.sequence, self._view.claims()))
+        self._packets.stream(sender, packet.sender, no or JoinAck(join.sequence, self._view.claims()))
 
     def _on_join_ack(self, now: float, sender: NodeAddress, packet: Packet, ack: JoinAck) -> None:
         if not self._seeds.answered(ack.sequence):
@@ -307,7 +307,7 @@ class Swim:
         self.dropped["another cluster of this name"] += 1
         if isinstance(packet.message, Join):
             final = self._view.live > 1  # a cluster of one may itself be the mistake, and must not stop others
-            self._outbox.stream(sender, None, Refused(packet.message.sequence, OTHER_CLUSTER, final))
+            self._packets.stream(sender, None, Refused(packet.message.sequence, OTHER_CLUSTER, final))
 
     def _on_refused(self, now: float, sender: NodeAddress, packet: Packet, no: Refused) -> None:
         if not self._seeds.asked(no.sequence):

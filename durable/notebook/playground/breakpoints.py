@@ -22,7 +22,7 @@ from durable.ports import Batch, Store
 from durable.runtime.runtime import NodeRuntime
 from durable.storage import open_store
 from durable.storage.log import LocalLog
-from durable.storage.node import NodeStorage, journal_prefix
+from durable.storage.queries import NodeStorage, journal_prefix
 from durable.workflows.registry import REGISTRY
 
 

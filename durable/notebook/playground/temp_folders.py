@@ -14,7 +14,7 @@ from durable.journal.journal import Journal, entries
 from durable.notebook.playground.child_process import kill_all
 from durable.storage import STAND_INS, open_read_only
 from durable.storage.memory import InMemoryStore
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.world import IN_BROWSER
 
 

@@ -1,5 +1,5 @@
 """Runs the bodies of functions on the event loop, in threads, or in separate processes.
 
 In reading order: `runner` (attempts, timeouts, cancellation), `exit_detection`, `threads`, `django` (its connections), `processes`,
-`outlet` (emitted values), `stuck_queue_warning`. `durable.runtime.calls` decides what happens to a result.
+`emit_channel` (emitted values), `stuck_queue_warning`. `durable.runtime.calls` decides what happens to a result.
 """

@@ -41,8 +41,8 @@ from durable.journal.codec import ANY, SCALARS, encode_scalars, encode_value
 from durable.journal.entries import Address, Attempt, Failure, Start
 from durable.os_compat import children_ended
 from durable.runtime.executors.django import recycle_async_connections
+from durable.runtime.executors.emit_channel import EmitChannel
 from durable.runtime.executors.exit_detection import LAST_WORD_S, LIVES_ON_S, BodyTask, is_doubtful, sleeps_until, was_closed
-from durable.runtime.executors.outlet import Outlet
 from durable.runtime.executors.processes import run_in_process, unencodable
 from durable.runtime.executors.threads import ThreadPool
 from durable.workflows.call_context import CURRENT_CALL, Call
@@ -151,7 +151,7 @@ class FunctionRunner:
         failed: Callable[[RunningCall, Attempt], None],
         beat: Callable[[Call, bytes], None],
         lost: Callable[[RunningCall], None],
-        emitted: Callable[[Outlet, bytes], None],
+        emitted: Callable[[EmitChannel, bytes], None],
     ) -> None:
         self.threads = ThreadPool(max_threads)
         self._value_bytes_max = value_bytes_max
@@ -161,7 +161,7 @@ class FunctionRunner:
         self._lost = lost
         self._emitted = emitted
         self._on_heartbeat, self._on_emit = self._heartbeat, self._emit  # bound once, and not for every call
-        self._making_outlet = threading.Lock()
+        self._making_channel = threading.Lock()
         self.observers: Observers | None = None
         self.closing = False
         """Whether the node has begun to close."""
@@ -411,7 +411,7 @@ class FunctionRunner:
     def _check_pulse(self, running: RunningCall, timeout_s: float) -> None:
         """End an attempt that has been silent for ``timeout_s``. The wait for a thread or for a process to start does not count."""
         call = cast(Call, running.call)
-        if call._outlet is not None and call._outlet.is_full:  # the store holds the body back
+        if call._channel is not None and call._channel.is_full:  # the store holds the body back
             call._heard_s = self._loop.time()
         heard_s = call._heard_s
         left_s = timeout_s if heard_s is None else heard_s + timeout_s - self._loop.time()
@@ -458,8 +458,8 @@ class FunctionRunner:
                 watcher.ended()
         if running.pulse is not None:
             running.pulse.cancel()
-        if running.call is not None and running.call._outlet is not None:
-            running.call._outlet.close()
+        if running.call is not None and running.call._channel is not None:
+            running.call._channel.close()
         running.call = running.task = None
         if self.observers is not None:
             self.observers.tell("ended", running.observed, error)
@@ -523,16 +523,16 @@ class FunctionRunner:
         else:
             self._loop.call_soon_threadsafe(self._beat, call, data)
 
-    def _emit(self, call: Call, value: Any) -> Outlet:
+    def _emit(self, call: Call, value: Any) -> EmitChannel:
         return self._put(call, encode_value(value, "emit", self._value_bytes_max))
 
-    def _put(self, call: Call, value_json: bytes) -> Outlet:
+    def _put(self, call: Call, value_json: bytes) -> EmitChannel:
         call._heard_s = self._loop.time()
-        if call._outlet is None:
-            with self._making_outlet:  # a body may emit from several threads
-                call._outlet = call._outlet or Outlet(call, self._loop, self._emitted)
-        outlet: Outlet = call._outlet
-        return outlet.put(value_json)
+        if call._channel is None:
+            with self._making_channel:  # a body may emit from several threads
+                call._channel = call._channel or EmitChannel(call, self._loop, self._emitted)
+        channel: EmitChannel = call._channel
+        return channel.put(value_json)
 
     def hear(self, call: Call, progress: Progress) -> None:
         """Handle the progress of a body in another process."""
@@ -544,8 +544,8 @@ class FunctionRunner:
 
     async def _hear_and_wait(self, call: Call, progress: Progress) -> None:
         self.hear(call, progress)
-        if call._outlet is not None:
-            await call._outlet
+        if call._channel is not None:
+            await call._channel
 
 
 async def _replied(running: RunningCall, body: Callable[[], Awaitable[CallReply]]) -> bytes:

@@ -29,7 +29,7 @@ from durable.runtime.executors.runner import BodyWatcher, FunctionRunner, Runnin
 from durable.runtime.routing.board import Board
 from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
-from durable.storage.node import ATTEMPT_ROW, attempt_write
+from durable.storage.queries import ATTEMPT_ROW, attempt_write
 from durable.workflows.call_messages import BEAT_S, CallOrder, CallReply, WaitingCall, board_of
 from durable.world import begin_later
 

@@ -20,7 +20,7 @@ from durable.journal.entries import Attempt, Failure, Start
 from durable.journal.retry import NO_RETRY
 from durable.ports import Entropy
 from durable.runtime.config import NodeConfig
-from durable.runtime.executors.outlet import OVERHEAD_BYTES, WINDOW_BYTES, Outlet
+from durable.runtime.executors.emit_channel import OVERHEAD_BYTES, WINDOW_BYTES, EmitChannel
 from durable.runtime.executors.runner import CLEAN_UP_S, FunctionRunner, RunningCall
 from durable.workflows.call_context import Call
 from durable.workflows.call_messages import BEAT_S, CallOrder, CallReply, Progress, WaitingCall, board_of
@@ -62,7 +62,7 @@ class _Job:
         self.news = asyncio.Event()
         self.has_begun = self.is_over = False
         self.heartbeat_json: bytes | None = None
-        self.values: deque[tuple[Outlet, bytes]] = deque()
+        self.values: deque[tuple[EmitChannel, bytes]] = deque()
         self.reply: CallReply | None = None
 
     def began(self) -> None:
@@ -76,7 +76,7 @@ class _Job:
     def hold_off(self, for_s: float) -> None:
         """The owner learns that from the reply."""
 
-    def next_report(self, token: str, number: int) -> tuple[ReportCall, list[tuple[Outlet, bytes]]]:
+    def next_report(self, token: str, number: int) -> tuple[ReportCall, list[tuple[EmitChannel, bytes]]]:
         """Take the news, as far as it fits into one report. Return that, and the emitted values in it."""
         self.news.clear()
         values, size = [], 0
@@ -175,8 +175,8 @@ class CallServer:
                     await job.news.wait()
             report, values = job.next_report(token, number := number + 1)
             is_wanted = await self._insist(report)
-            for outlet, value_json in values:
-                outlet.kept(len(value_json))
+            for channel, value_json in values:
+                channel.kept(len(value_json))
             if is_wanted is None or report.is_over:
                 return
             if not is_wanted:
@@ -211,11 +211,11 @@ class CallServer:
             job.heartbeat_json = details_json
             job.news.set()
 
-    def _emitted(self, outlet: Outlet, value_json: bytes) -> None:
-        if (job := self._job_of(outlet.call)) is None:
-            outlet.close()
+    def _emitted(self, channel: EmitChannel, value_json: bytes) -> None:
+        if (job := self._job_of(channel.call)) is None:
+            channel.close()
         else:
-            job.values.append((outlet, value_json))
+            job.values.append((channel, value_json))
             job.news.set()
 
     # --- the end

@@ -1,6 +1,6 @@
 """Simulated runs for measurements, figures and transcripts. (`durable.sim.trials` checks runs against invariants.)
 
-1. `swim_swarm` (bare membership cores by the thousand), `swim_measurements` (what they do, against the papers' figures);
+1. `swim_at_scale` (bare membership cores by the thousand), `swim_measurements` (what they do, against the papers' figures);
 2. `swim_transcripts` (a run written down, as a test and as a figure at once), `replicas` and `replica_transcripts` (the same for
    replicas of a partition, each run by a `replica_shell`).
 

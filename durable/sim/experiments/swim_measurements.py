@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from durable.cluster.membership.member import MemberStatus, NodeId
 from durable.cluster.membership.messages import Ping, PingReq
 from durable.cluster.membership.tuning import Tuning
-from durable.sim.experiments.swim_swarm import Swarm
+from durable.sim.experiments.swim_at_scale import Swarm
 from durable.sim.network import Faults
 from durable.sim.records import Sent
 

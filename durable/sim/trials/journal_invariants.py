@@ -33,7 +33,7 @@ from durable.ports import Batch
 from durable.runtime.time_index import keys_of
 from durable.sim.invariants import Law, LawBroken
 from durable.sim.trials.log_invariants import Logs
-from durable.storage.node import MAIL_ROW, STATUS_ROW
+from durable.storage.queries import MAIL_ROW, STATUS_ROW
 
 if TYPE_CHECKING:
     from durable.sim.disk import SimDisk

@@ -22,7 +22,7 @@ from durable.journal import keys
 from durable.runtime.limit_tickets import limit_id
 from durable.sim.invariants import Law, LawBroken
 from durable.sim.trials.workloads import FEW, placed
-from durable.storage.node import STATUS_ROW
+from durable.storage.queries import STATUS_ROW
 from durable.workflows.call_context import current_call
 from durable.workflows.context import Context
 from durable.workflows.definition import function, workflow

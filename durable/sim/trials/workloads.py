@@ -33,7 +33,7 @@ from durable.cluster.node import ClusterNode
 from durable.cluster.replication.tuning import ReplicationTuning
 from durable.journal.keys import PARTITIONS, partition_of
 from durable.sim.trials.client_history import END
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.workflows.call_context import current_call
 from durable.workflows.context import Context
 from durable.workflows.definition import function, workflow

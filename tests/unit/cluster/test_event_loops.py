@@ -13,7 +13,7 @@ import durable
 from durable import Context
 from durable.cluster import ClusterClient, ClusterConfig, ClusterNode, LocalCluster
 from durable.storage import InMemoryStore
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 MakeLoop = Callable[[], asyncio.AbstractEventLoop]
 

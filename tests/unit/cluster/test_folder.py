@@ -19,7 +19,7 @@ from durable.errors import JoinRejected, Unreachable
 from durable.journal.keys import STORE_ID
 from durable.ports import Store
 from durable.storage import InMemoryStore, open_store
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 A, B, C = map(NodeId, "abc")
 TUNING = ReplicationTuning()

@@ -22,7 +22,7 @@ from durable.net.rpc.frames import MEMBERSHIP
 from durable.net.transports.encryption import Sealed, Secrets
 from durable.net.transports.sockets import SocketTransport
 from durable.storage.memory import InMemoryStore
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.world import SystemEntropy
 
 SECRET = "a-secret-of-the-tests-1"

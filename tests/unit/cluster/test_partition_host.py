@@ -34,7 +34,7 @@ from durable.net.transports.links import LINK_BYTES_MAX
 from durable.storage import RocksDBStore
 from durable.storage.folder import DISTRUSTED, distrusted
 from durable.storage.memory import InMemoryStore
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 pytestmark = pytest.mark.slow
 

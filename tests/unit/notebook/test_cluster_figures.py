@@ -32,7 +32,7 @@ from durable.notebook.membership_history import mark_rows, stretches
 from durable.notebook.partition_owners import owners_of
 from durable.notebook.rings import CIRCLE, arcs, changed_hands, moved, shares
 from durable.notebook.styles import colours, in_order, prefix_of, short_names
-from durable.sim.experiments.swim_swarm import Swarm
+from durable.sim.experiments.swim_at_scale import Swarm
 from durable.sim.records import Sent
 
 NASTY = '<script>alert("x")</script> & \x00 \''

@@ -23,7 +23,7 @@ from durable.journal import keys
 from durable.journal.entries import Status, StatusRow
 from durable.sim.trials.client_history import ACCEPTED, CREATED, FINISHED, NOT_FOUND, REFUSED, UNFINISHED, ClientCall, Seen
 from durable.storage.memory import InMemoryStore
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 
 INF = float("inf")
 

@@ -14,7 +14,7 @@ from durable import Context, Limit, NodeRuntime, Status, TryAgain, WorkflowCance
 from durable.journal import keys
 from durable.runtime.offline import unattended
 from durable.storage import InMemoryStore, open_store
-from durable.storage.node import NodeStorage
+from durable.storage.queries import NodeStorage
 from durable.testing import crash_everywhere
 
 PARKING = pytest.mark.parametrize("config", [{"park_after": 1e6}, {"park_after": 0.0}, {"max_waiting_in_memory": 0}], ids=str)

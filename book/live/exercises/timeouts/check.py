@@ -8,7 +8,7 @@ from bookstitch.cell import Wrong
 
 from durable.cluster.membership.member import MemberStatus
 from durable.cluster.membership.tuning import Tuning
-from durable.sim.experiments.swim_swarm import Swarm
+from durable.sim.experiments.swim_at_scale import Swarm
 
 SEEDS = range(1, 21)
 INTERVAL_MIN_S = 0.1

@@ -1,4 +1,4 @@
-"""`Outlet`: carries the values that one attempt emits to the event loop, and holds back a body that is faster than the store."""
+"""`EmitChannel`: carries the values that one attempt emits to the event loop, and holds back a body that outruns the store."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ OVERHEAD_BYTES = 512
 """What a value costs in memory until it is durable, besides its JSON."""
 
 
-class Outlet:
-    """``deliver(outlet, value_json)`` is called on the loop for each value, in order, and must lead to a call of `kept`.
+class EmitChannel:
+    """``deliver(channel, value_json)`` is called on the loop for each value, in order, and must lead to a call of `kept`.
 
-    Awaiting the outlet waits until the backlog is within `WINDOW_BYTES`.
+    Awaiting the channel waits until the backlog is within `WINDOW_BYTES`.
     """
 
-    def __init__(self, call: Call, loop: asyncio.AbstractEventLoop, deliver: Callable[[Outlet, bytes], None]) -> None:
+    def __init__(self, call: Call, loop: asyncio.AbstractEventLoop, deliver: Callable[[EmitChannel, bytes], None]) -> None:
         self.call = call
         self.attempt = 0
         """The attempt that its values are recorded under; 0 before the first."""
@@ -44,7 +44,7 @@ class Outlet:
     def is_full(self) -> bool:
         return self._backlog > WINDOW_BYTES
 
-    def put(self, value_json: bytes) -> Outlet:
+    def put(self, value_json: bytes) -> EmitChannel:
         """Send a value on its way. In a thread, wait for room first."""
         on_loop = events._get_running_loop() is self._loop
         with self._shrunk:

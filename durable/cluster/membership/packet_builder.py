@@ -1,4 +1,4 @@
-"""The outbox builds every packet, adding what the receiver should know about itself and as much news as fits.
+"""Builds every packet, adding what the receiver should know about itself and as much news as fits.
 
 **How it works.** A packet is filled in this order, within ``packet_bytes_max``:
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from durable.cluster.membership.view import View
 
 
-class Outbox:
+class PacketBuilder:
     """Builds packets and hands them to the shell as effects."""
 
     def __init__(self, view: View, queue: GossipQueue, tuning: Tuning, effects: list[Effect], sequence: int) -> None:
