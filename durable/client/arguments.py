@@ -42,7 +42,8 @@ def refuse_keywords(unknown: Mapping[str, object]) -> NoReturn:
     """Raises `TypeError` for the keywords that ``submit`` does not have. They are usually meant for the workflow."""
     raise TypeError(
         f"submit has no argument {', '.join(map(repr, unknown))}. A workflow takes one input: submit(workflow, value). Put several "
-        "values into one dataclass or dict, and give the id as workflow_id."
+        "values into one dataclass or dict, and give the id as workflow_id. Its own keywords are delay, at, timeout, labels, "
+        "again, send and key."
     )
 
 

@@ -39,6 +39,8 @@ async def described(desk: Desk, executions: Sequence[WorkflowMetadata]) -> Sched
 async def trigger(desk: Desk, entropy: Entropy, name: str, at: datetime | None) -> str:
     """Start one run, and return its id."""
     at_s = (loop_clock_ms() if at is None else checked_moment("at", at)) // 1000
+    if at is not None and at.timestamp() < 0:
+        raise ValueError(f"at is {at}; a schedule has no times before 1970")
     request = _run_of(await _plan_of(desk, name), at_s, "" if at is not None else f"/{entropy.random_bytes(4).hex()}")
     if not await _start(desk, request):
         raise WorkflowAlreadyExists(f"{request.workflow_id!r} has run, and was purged less than an hour ago. Nothing was started.")
@@ -61,9 +63,8 @@ async def backfill(desk: Desk, name: str, since: datetime, until: datetime | Non
 
 
 async def _latest_plan(desk: Desk, one: WorkflowMetadata) -> bytes | None:
-    if not one.status.finished:
-        with suppress(WorkflowError):  # it has stopped
-            return await desk.ask(ReplyTo(one.workflow_id, 0.0, LATEST_PLAN))
+    with suppress(WorkflowError):  # it has stopped, and was never changed
+        return await desk.ask(ReplyTo(one.workflow_id, 0.0, LATEST_PLAN))
     return None
 
 

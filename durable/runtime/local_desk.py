@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from itertools import chain, takewhile
 from typing import Any, TypeVar
@@ -367,11 +367,13 @@ class LocalDesk:
         if overrides or not engine.config.declare_schedules or workflow_id not in REGISTRY.schedules:
             plan = schedule_sync.sent_plan(workflow_id, plan_json, engine.config.value_bytes_max)
             if plan is None and schedule_sync.is_schedule(engine, workflow_id):
-                await self.cancel(workflow_id)
-            while plan is not None and not schedule_sync.bring_in(engine, engine.post, workflow_id, plan):
-                await engine.batches.barrier(partition)
-                await asyncio.sleep(schedule_sync.LOOK_S)
-                self._check(workflow_id)
+                with suppress(WorkflowNotFound):  # it had ended, and a rival has deleted it to make it again
+                    await self.cancel(workflow_id)
+            async with self._refusing(partition):
+                while plan is not None and not schedule_sync.bring_in(engine, engine.post, workflow_id, plan):
+                    await engine.batches.barrier(partition)
+                    await asyncio.sleep(schedule_sync.LOOK_S)
+                    self._check(workflow_id)
         await self._recorded(partition, workflow_id)
 
     async def post(self, envelope: Envelope) -> Failure | None:

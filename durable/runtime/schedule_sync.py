@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from durable.errors import JournalCorrupted, WorkflowError
+from durable.errors import JournalCorrupted, MailRefused, WorkflowAlreadyExists, WorkflowError
 from durable.journal import keys
 from durable.journal.codec import encode_value, value_type
 from durable.journal.entries import CANCEL
@@ -47,7 +47,7 @@ def install(engine: NodeState, post: PostOffice, workflow_id: str) -> None:
     try:
         if not bring_in(engine, post, workflow_id, REGISTRY.schedules[workflow_id]):
             engine.batches.after(keys.partition_of(workflow_id), engine.loop.call_later, LOOK_S, install, engine, post, workflow_id)
-    except JournalCorrupted as error:
+    except (JournalCorrupted, MailRefused, WorkflowAlreadyExists) as error:
         log.error("%r cannot be updated: %s", workflow_id, error)
 
 
@@ -67,12 +67,18 @@ def is_schedule(engine: NodeState, workflow_id: str) -> bool:
 
 
 def bring_in(engine: NodeState, post: PostOffice, workflow_id: str, plan: Declaration | None) -> bool:
-    """Act on one declaration. Returns False if an ended schedule is still in the way, so that the caller has to try again."""
+    """Act on one declaration. Returns False if an ended schedule is still in the way, so that the caller has to try again.
+
+    Raises `WorkflowAlreadyExists` if another workflow has its id, and `MailRefused` if too many plans wait for it to be resumed.
+    """
     partition = keys.partition_of(workflow_id)
     start = creation.start_of(engine, workflow_id)
     if start is not None and start.workflow != keep_time.name:
-        log.error("%r is not scheduled, because an execution of %r has that id", workflow_id, start.workflow)
-        return True
+        if plan is None:
+            return True
+        raise WorkflowAlreadyExists(
+            f"{workflow_id!r} is an execution of workflow {start.workflow!r}. Nothing was scheduled; use another name."
+        )
     execution = engine.find(workflow_id)
     if plan is None:
         if execution is not None:
@@ -82,10 +88,9 @@ def bring_in(engine: NodeState, post: PostOffice, workflow_id: str, plan: Declar
         creation.create(engine, creation.new_start(engine, keep_time.name, 1, input_json, workflow_id), workflow_id)
     elif execution is not None and not execution.cancelled:
         if refused := post.accept(execution, workflow_id, NEW_PLAN, encode_value(plan), ""):
-            log.error("%r cannot be updated: %s", workflow_id, refused)
-        else:
-            latest = keys.reply(workflow_id, execution.incarnation, LATEST_PLAN)
-            engine.batch(execution).writes.append((latest, encode_value((plan, execution.now_ms() // 1000))))
+            raise refused
+        latest = keys.reply(workflow_id, execution.incarnation, LATEST_PLAN)
+        engine.batch(execution).writes.append((latest, encode_value((plan, execution.now_ms() // 1000))))
     else:
         if engine.at_rest(workflow_id) and (row := engine.storage.status(workflow_id)) is not None:
             list(purging.bury(engine, workflow_id, row, "declared again"))

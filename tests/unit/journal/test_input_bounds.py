@@ -149,3 +149,12 @@ async def test_common_slips_are_told_what_to_write() -> None:
             await node.submit(passes_on, email="a@example.org")
         with pytest.raises(WorkflowError, match=r"async def sign_up\(ctx, email\)"):
             await node.submit(sign_up, "a@example.org")
+
+
+def test_a_mistaken_keyword_is_answered_with_the_right_one() -> None:
+    with pytest.raises(TypeError, match=r"@durable\.workflow\('order'\)"):
+        durable.workflow(name="order")
+    with pytest.raises(TypeError, match="pass timeout= to submit"):
+        durable.workflow(timeout=5)
+    with durable.open("memory:") as runtime, pytest.raises(TypeError, match=r"no argument 'label'\..* labels"):
+        runtime.submit("order", label={"customer": "ada"})

@@ -1,0 +1,65 @@
+"""A client's change to a schedule takes effect or raises, also beside other changes."""
+
+import asyncio
+from datetime import UTC, datetime
+from uuid import uuid4
+
+import pytest
+from support.deployments import PATIENCE_S, deployed, until
+
+import durable
+from durable import Context, NodeConfig
+
+RARELY = "0 0 29 2 *"
+
+
+@durable.workflow("changes-report")
+async def report(ctx: Context, customer: str = "ada") -> str:
+    return customer
+
+
+def test_a_schedule_whose_id_is_taken_is_refused(store):
+    client, name = store.client, uuid4().hex
+    squatter = client.submit(report, "bob", f"schedule:{name}")
+    assert squatter.result(PATIENCE_S) == "bob"
+    with pytest.raises(durable.WorkflowAlreadyExists, match="changes-report"):
+        client.schedule(name, report, cron=RARELY)
+    client.schedule(name, None)
+    assert squatter.result(PATIENCE_S) == "bob"
+
+
+def test_a_change_for_which_a_paused_schedule_has_no_room_is_refused(tmp_path):
+    with deployed("folder", tmp_path, NodeConfig(mailbox_max=1)) as store:
+        store.client.schedule("full", report, cron=RARELY)
+        store.client.handle("schedule:full").pause()
+        store.client.schedule("full", report, "bob", cron=RARELY)
+        with pytest.raises(durable.MailRefused):
+            store.client.schedule("full", report, "cy", cron=RARELY)
+        assert store.client.trigger("full").result(PATIENCE_S) == "bob"
+
+
+def test_rivals_may_end_and_make_one_schedule(store):
+    async def rivals(client) -> None:
+        await client.schedule(name, report, cron=RARELY)
+        await client.handle(f"schedule:{name}").terminate()
+        await asyncio.gather(client.schedule(name, None), client.schedule(name, report, cron=RARELY), client.schedule(name, None))
+
+    name = uuid4().hex
+    store.run(rivals)
+
+
+def test_an_ended_schedule_is_listed_with_its_last_timetable(store):
+    client, name = store.client, uuid4().hex
+    client.schedule(name, report, cron=RARELY)
+    client.handle(f"schedule:{name}").pause()
+    client.schedule(name, report, cron="0 0 1 1 *")
+    client.schedule(name, None)
+    [ended] = until(lambda: [each for each in client.schedules() if each.name == name and each.status.finished])
+    assert ended.when == "0 0 1 1 * (UTC)"
+
+
+def test_a_time_before_1970_is_not_taken_for_another(store):
+    client, name = store.client, uuid4().hex
+    client.schedule(name, report, cron=RARELY)
+    with pytest.raises(ValueError, match="before 1970"):
+        client.trigger(name, datetime(1968, 2, 29, tzinfo=UTC))
