@@ -29,7 +29,7 @@ def add_commands(commands: Any, store: argparse.ArgumentParser) -> None:
     form = stream.add_mutually_exclusive_group()
     form.add_argument("--text", action="store_true", help="print strings one after another, as a model's tokens are read")
     form.add_argument("--json", action="store_true", help="print a JSON object for each value, with its position and attempt")
-    stream.set_defaults(command=_stream)
+    stream.set_defaults(command=_stream, last_run=None)
 
 
 def _stream(options: argparse.Namespace) -> int:
@@ -60,17 +60,18 @@ def _put(page: StreamPage | None, options: argparse.Namespace) -> bool:
             fields = msgspec.structs.asdict(each)
             put_json({"position": position, "value": msgspec.Raw(fields.pop("value_json")), **fields}, indent=0)
         else:
-            _put_for_people(position, each, as_text=options.text)
-        options.after = position
+            _put_for_people(position, each, as_text=options.text, is_new_run=options.last_run not in (None, each.run))
+        options.after, options.last_run = position, each.run
     sys.stdout.flush()
     return not page.is_last
 
 
-def _put_for_people(position: int, emitted: Emitted, *, as_text: bool) -> None:
-    if emitted.is_restart:
+def _put_for_people(position: int, emitted: Emitted, *, as_text: bool, is_new_run: bool) -> None:
+    if emitted.is_restart or is_new_run:
         sys.stdout.write("\n" * as_text)
         sys.stdout.flush()
-        complain(f"{emitted.name} (step {emitted.sequence_number}) begins again, in attempt {emitted.attempt}")
+        repeat = f"{emitted.name} (step {emitted.sequence_number}) begins again, in attempt {emitted.attempt}"
+        complain("a new run begins" if is_new_run else repeat)
     if not as_text:
         sys.stdout.write(f"{position}\t{one_line(emitted.name)}\t{one_line(emitted.value_json.decode())}\n")
         return

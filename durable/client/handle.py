@@ -77,7 +77,7 @@ class WorkflowHandle(Displayed, Generic[R]):
         request = OutcomeOf(self.workflow_id, None if timeout is None else seconds(timeout))
         row = await self._client._desk.ask(request)  # calls `LocalDesk.outcome`, here or on the owner's node
         if row is None:
-            raise TimeoutError(f"{self.workflow_id!r} has not finished within {timeout}; it goes on")
+            raise TimeoutError(f"{self.workflow_id!r} has not finished within {seconds(timeout or 0):g} s; it goes on")
         value: R = result_of(self.workflow_id, row, self._result_type)
         return value
 

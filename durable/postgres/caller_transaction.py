@@ -274,7 +274,7 @@ def _result(workflow_id: str, timeout: float | timedelta | None, schema: str, ke
     cipher = yield from _check(schema, keyring)
     while (row := (yield from _read(workflow_id, cipher)).ending(workflow_id)) is None:
         if time.monotonic() >= deadline:
-            raise TimeoutError(f"{workflow_id!r} has not finished within {timeout}; it goes on")
+            raise TimeoutError(f"{workflow_id!r} has not finished within {checked_seconds(timeout or 0):g} s; it goes on")
         if pause_s == PAUSE_MIN_S and any((yield _WOULD_HANG, [])[0]):
             raise NotAllowedHere(f"waiting for {workflow_id!r} inside this transaction might never end. Commit it first.")
         yield max(0.0, min(pause_s, deadline - time.monotonic()))

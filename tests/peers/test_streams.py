@@ -2,9 +2,11 @@
 
 import asyncio
 import json
+import re
 import threading
 import uuid
 from dataclasses import dataclass
+from datetime import timedelta
 
 import pytest
 from support.deployments import until
@@ -13,6 +15,7 @@ import durable
 from durable import Context, RetryPolicy, current_call
 from durable.cli import main
 from durable.journal import keys
+from durable.ui.stream import stream_section
 
 GATES: dict[str, threading.Event] = {}
 
@@ -146,6 +149,22 @@ def test_a_stream_spans_runs_and_a_fork_has_its_own(store):
     handle = store.client.submit(forever, 1)
     assert [(item.position, item.run, item.is_restart) for item in handle.stream()] == [(n + 1, n // 2, False) for n in range(4)]
     assert [item.position for item in handle.fork(0).stream()] == [1, 2]
+
+
+def test_the_page_and_the_command_say_where_a_new_run_begins(store, capsys):
+    handle = store.client.submit(forever, 1)
+    handle.result(60)
+    page = store.run(lambda client: client.handle(handle.workflow_id)._stream_page(0, 0.0))
+    assert re.findall("run . · step .", stream_section(page)) == ["run 1 · step 0", "run 2 · step 0"]
+    assert main(["stream", handle.workflow_id, "--seeds" if store.kind == "cluster" else "--store", store.address]) == 0
+    assert capsys.readouterr().err.count("a new run begins") == 1
+
+
+def test_a_result_that_is_late_names_the_unit_of_its_timeout(store):
+    handle = start(store, gated)
+    with pytest.raises(TimeoutError, match=r"within 0\.01 s;"):
+        handle.result(timedelta(milliseconds=10))
+    handle.terminate()
 
 
 def test_a_purge_deletes_the_stream(store):
