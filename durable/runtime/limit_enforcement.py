@@ -296,7 +296,7 @@ def _of_call(limit: Limit, operation: Operation[Any]) -> tuple[bytes, float]:
         given = operation.payload.function.bind(operation.input_json)
         return given.args, given.kwargs
 
-    return key_and_priority(limit, operation.name, arguments, "the same arguments as the function")
+    return key_and_priority(limit, operation.name, arguments, "the same arguments as the function, without a method's self")
 
 
 def key_and_priority(

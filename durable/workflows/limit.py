@@ -57,8 +57,8 @@ class Limit:
     per_hour: int | None = None
     """How many may begin within any sixty minutes."""
     key: Callable[..., Hashable] | None = None
-    """Takes the function's arguments, or the workflow's input. The limit applies separately to each value that it returns, such
-    as a customer's id."""
+    """Takes the function's arguments (without a method's ``self``), or the workflow's input. The limit applies separately to each
+    value that it returns, such as a customer's id. That value must have a JSON form."""
     priority: Callable[..., float] | None = None
     """Takes the same as ``key``. The highest number goes first; among equals, the oldest."""
     serial: int = field(default_factory=count().__next__, init=False, repr=False)

@@ -209,6 +209,21 @@ async def test_a_key_that_fails_fails_the_call(mistake: dict[str, Any]) -> None:
         await results(1)
 
 
+@in_virtual_time
+async def test_the_key_of_a_method_is_told_that_it_gets_no_self() -> None:
+    class Bank:
+        @function("limits-method", limit=Limit(at_once=1, key=lambda self, n: n))
+        async def charge(self, n: int) -> None: ...
+
+    @workflow("limits-calls-method")
+    async def pay(ctx: Context) -> None:
+        await ctx.call(Bank().charge, 1)
+
+    async with await open_node() as node:
+        with pytest.raises(WorkflowFailed, match="without a method's self"):
+            await (await node.submit(pay))
+
+
 @pytest.mark.parametrize(
     ("mistake", "words"),
     [
