@@ -73,9 +73,9 @@ def _submit(options: argparse.Namespace) -> int:
         try:
             return handle.workflow_id, await handle.result() if options.wait else None
         except asyncio.CancelledError:  # Ctrl-C
-            how = f"with --id={shlex.quote(handle.workflow_id)}" + ", and without --again or --send" * bool(
-                options.again or message
-            )
+            how = f"with --id={shlex.quote(handle.workflow_id)}"
+            if options.again or message:
+                how += ", and without --again or --send"
             complain(f"{handle.workflow_id} continues. To wait again, repeat the command {how}")
             raise
 

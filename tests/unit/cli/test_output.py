@@ -176,7 +176,7 @@ def test_ctrl_c_ends_a_wait_without_a_traceback(orders: durable.Opening, store: 
     arguments = [sys.executable, "-c", begin, "submit", "output-approval", "--wait", "--store", str(store)]
     with subprocess.Popen(arguments, stderr=subprocess.PIPE, text=True) as waiting:
         assert waiting.stderr is not None
-        workflow_id = waiting.stderr.readline().split()[-1]
+        workflow_id = next(line for line in waiting.stderr if "waiting for" in line).split()[-1]
         waiting.send_signal(signal.SIGINT)
         said = waiting.stderr.read()
     assert waiting.returncode == 130 and "Traceback" not in said and f"{workflow_id} continues" in said

@@ -16,9 +16,9 @@ from support.memory_nodes import HeldLog, asynchronous, in_virtual_time, open_no
 from durable import Context, NodeConfig, NodeStorage, workflow
 from durable.errors import ClusterError, StoreFull, ValueTooLarge
 from durable.journal.entries import Address, Envelope, EnvelopeKind, Failure, Mail, Status
-from durable.runtime.delivery import _child_error
 from durable.runtime.executors.threads import ThreadPool
 from durable.runtime.mailbox import Mailbox, sender_row_key
+from durable.runtime.other_executions import failure_of
 from durable.runtime.run_queue import TURN_S, RunQueue
 from durable.runtime.write_barrier import Batches, size_of
 from durable.storage import InMemoryStore
@@ -270,9 +270,8 @@ async def test_threads_are_bounded_and_report_what_a_body_raises() -> None:
 
 
 def test_a_parent_hears_of_an_error_whose_class_only_the_node_of_its_child_has() -> None:
-    child, parent = Address("child", b"", 0, 0), Address("parent", b"", 0, 3)
     why = Failure("only_there", "Gone", "for ever", rebuildable=True)
-    error = _child_error(Envelope(EnvelopeKind.RESULT, child, "parent", 1, target=parent, error=why), Status.FAILED)
+    error = failure_of("child 'child'", Status.FAILED, why)
     assert error.message == "child 'child' failed: only_there.Gone: for ever"
     assert error.cause is not None and error.cause.message == "only_there.Gone: for ever"
 

@@ -8,7 +8,7 @@ from support.memory_nodes import asynchronous
 import durable
 from durable import Context, current_call
 from durable.cli import main
-from durable.runtime.executors import channel
+from durable.runtime.executors import emit_channel
 from durable.testing import crash_everywhere
 
 CHUNK = "x" * 100_000
@@ -57,12 +57,12 @@ async def by_name(ctx: Context, name: str) -> object:
 def test_a_fast_function_is_held_back(function):
     with durable.open("memory:") as runtime:
         handle = runtime.submit(by_name, function.name)
-        assert handle.result(60) < channel.WINDOW_BYTES + 2 * len(CHUNK)
+        assert handle.result(60) < emit_channel.WINDOW_BYTES + 2 * len(CHUNK)
         assert sum(item.value == CHUNK for item in handle.stream()) == 100
 
 
 def test_a_function_that_cannot_be_held_back_gets_an_error(monkeypatch):
-    monkeypatch.setattr(channel, "BACKLOG_BYTES_MAX", 20 * len(CHUNK))
+    monkeypatch.setattr(emit_channel, "BACKLOG_BYTES_MAX", 20 * len(CHUNK))
     with durable.open("memory:") as runtime:
         handle = runtime.submit(by_name, flood_unawaited.name)
         assert handle.result(60) == "Overloaded"
