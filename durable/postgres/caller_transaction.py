@@ -72,15 +72,15 @@ def submit(
     again: bool = False,
     send: tuple[str, Any] | None = None,
     key: str | None = None,
-    check_name: bool = True,
+    check_name: bool = False,
     schema: str = "durable",
     keyring: Keyring | None = None,
 ) -> str:
     """Start an execution when the transaction commits, and return its id. The keywords are those of ``runtime.submit``.
 
-    Raises `WorkflowAlreadyExists` as that does, and `NotRegistered` for a name that neither this process nor any live worker has;
-    the transaction stays usable. With ``check_name=False``, the execution waits for its code instead. It never raises
-    `Overloaded`: the request waits in its table until a worker has room.
+    Raises `WorkflowAlreadyExists` as that does. An execution whose workflow no worker has waits for its code. With
+    ``check_name=True``, a name that neither this process nor any live worker has raises `NotRegistered` instead, and the
+    transaction stays usable. It never raises `Overloaded`: the request waits in its table until a worker has room.
 
     ``connection`` is a connection of psycopg 3 or 2, ``django.db.connection``, or SQLAlchemy's ``Session``, ``scoped_session`` or
     ``Connection``. The commit waits for the disk even if ``synchronous_commit`` is off.
@@ -153,7 +153,7 @@ async def submit_async(
     again: bool = False,
     send: tuple[str, Any] | None = None,
     key: str | None = None,
-    check_name: bool = True,
+    check_name: bool = False,
     schema: str = "durable",
     keyring: Keyring | None = None,
 ) -> str:

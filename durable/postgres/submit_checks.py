@@ -65,7 +65,7 @@ class Workers(NamedTuple):
             raise NotRegistered(
                 f"no worker has a workflow named {request.workflow!r} (they have: {', '.join(sorted(self.workflows or ())[:20])}). "
                 "Nothing was recorded. To submit it before its code is deployed, import it here, or turn this check off: "
-                "check_submits=off in a client's URL, or check_name=False in a transaction."
+                "check_submits=off in a client's URL, or leave check_name out in a transaction."
             )
 
 

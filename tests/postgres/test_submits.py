@@ -54,8 +54,8 @@ def test_a_name_that_no_worker_has_is_refused_unless_the_caller_insists(db: Sche
     here = {"schema": db.name}
     with durable.open(db.url), durable.connect(db.url) as client, db.server.connect() as connection:
         with pytest.raises(durable.NotRegistered, match="no worker has a workflow named 'submits-later'"):
-            postgres.submit(connection, "submits-later", **here)
-        postgres.submit(connection, "submits-later", workflow_id="a", check_name=False, **here)
+            postgres.submit(connection, "submits-later", check_name=True, **here)
+        postgres.submit(connection, "submits-later", workflow_id="a", **here)
         connection.commit()
         with durable.connect(f"{db.url}&check_submits=off") as trusting:
             trusting.submit("submits-later", workflow_id="b")
