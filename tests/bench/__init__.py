@@ -1,4 +1,4 @@
-"""The yardstick: `durable` beside DBOS and Restate's real server, in one go, on one disk.
+"""The yardstick: `durable` beside DBOS, Restate's real server and Temporal's development server, in one go, on one disk.
 
 Absolute times say little on a shared machine. So every comparison here is *interleaved*: at least five
 rounds, in each round every peer runs every workload once, the order of the peers rotates, a probe of the

@@ -103,6 +103,19 @@ def _define(DBOS: Any) -> dict[Kind, Any]:  # noqa: N803 (its own spelling)
             await step(number)
         return count
 
+    @DBOS.step()  # type: ignore[untyped-decorator]
+    async def order_step(order: Any) -> Any:
+        return order
+
+    @DBOS.workflow()  # type: ignore[untyped-decorator]
+    async def orders(count: int) -> int:
+        from bench.orders import ORDER, checked
+
+        order = ORDER
+        for _ in range(count):
+            order = await order_step(order)
+        return checked(order, count)
+
     @DBOS.workflow()  # type: ignore[untyped-decorator]
     async def sleep(count: int) -> int:
         await DBOS.sleep_async(float(count))
@@ -114,4 +127,4 @@ def _define(DBOS: Any) -> dict[Kind, Any]:  # noqa: N803 (its own spelling)
         await DBOS.recv_async("go", timeout_seconds=FOREVER_S)
         return count
 
-    return {"steps": steps, "sleep": sleep, "wait": wait}
+    return {"steps": steps, "orders": orders, "sleep": sleep, "wait": wait}

@@ -50,6 +50,14 @@ async def fan(peer: Peer, folder: Path, size: Size) -> Metrics:
     return {"steps_per_s": size.workflows * size.steps / took, "total_s": took}
 
 
+async def fan_of_orders(peer: Peer, folder: Path, size: Size) -> Metrics:
+    """W2O: the same, with an order in every step."""
+    await _opened_and_warm(peer, folder)
+    await peer.run("orders", "warm-up-orders", 2)
+    took = await _timed(_all(peer.run("orders", f"fan-{n}", size.steps) for n in range(size.workflows)))
+    return {"steps_per_s": size.workflows * size.steps / took, "total_s": took}
+
+
 async def latency(peer: Peer, folder: Path, size: Size) -> Metrics:
     """W3: one at a time, from submit to result."""
     await _opened_and_warm(peer, folder)
@@ -143,7 +151,7 @@ def latencies(seconds: list[float]) -> Metrics:
 def drivers() -> dict[str, Driver]:
     from bench import drive_cluster, drive_own
 
-    common = (sequence, fan, latency, sleepers, waiting, until_killed, recovered)
+    common = (sequence, fan, fan_of_orders, latency, sleepers, waiting, until_killed, recovered)
     return {driver.__name__: driver for driver in itertools.chain(common, drive_own.DRIVERS, drive_cluster.DRIVERS)}
 
 

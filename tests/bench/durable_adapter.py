@@ -56,6 +56,10 @@ class Adapter:
         """Past its bound the runtime refuses, and accepts nothing: a caller waits and tries again."""
         import durable
 
+        if kind not in self._workflows:
+            from bench.durable_orders import orders
+
+            self._workflows[kind] = orders
         while True:
             try:
                 return await self.runtime.submit(self._workflows[kind], count, workflow_id=workflow_id)

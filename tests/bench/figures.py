@@ -32,8 +32,10 @@ COLOURS = {
     "dbos": "#D98A00",
     "dbos_postgres": "#CC79A7",
     "restate": "#009E73",
+    "temporal": "#8C6D31",
+    "temporal_local": "#9A9A2E",
 }
-MARKERS = dict(zip(COLOURS, "o<vPsD^", strict=True))
+MARKERS = dict(zip(COLOURS, "o<vPsD^Xp", strict=True))
 LABELS = {
     "durable": "durable",
     "durable_cluster_one": "durable, cluster of 1",
@@ -42,6 +44,8 @@ LABELS = {
     "dbos": "DBOS (SQLite)",
     "dbos_postgres": "DBOS (PostgreSQL)",
     "restate": "Restate",
+    "temporal": "Temporal, activities",
+    "temporal_local": "Temporal, local activities",
 }
 STYLE: dict[Any, Any] = {
     "figure.facecolor": "none",

@@ -1,11 +1,12 @@
-"""What a peer must offer to be measured: five calls, three kinds of workflow.
+"""What a peer must offer to be measured: five calls, four kinds of workflow.
 
 The drivers in `bench.drive` are written once, against this protocol, so that every peer does the same work
 in the same order. An adapter is a module that holds a class `Adapter` with it, and two functions that need
 none of its peer's packages: ``absent()``, the reason why it cannot run here or None, and ``about()``, its
 version and what it syncs by default. It may have a context manager ``server(folder)``, which lasts for all phases of a run.
 
-The kinds: ``steps`` calls one function ``count`` times in sequence; ``sleep`` sleeps ``count`` seconds;
+The kinds: ``steps`` calls one function ``count`` times in sequence; ``orders`` does the same with `bench.orders.ORDER`;
+``sleep`` sleeps ``count`` seconds;
 ``wait`` waits for a message that never comes.
 """
 
@@ -17,7 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Literal, Protocol
 
-Kind = Literal["steps", "sleep", "wait"]
+Kind = Literal["steps", "orders", "sleep", "wait"]
 
 
 class Peer(Protocol):

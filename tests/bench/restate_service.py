@@ -21,6 +21,7 @@ from hypercorn.asyncio import serve
 from hypercorn.config import Config
 
 from bench import bodies
+from bench.orders import ORDER, Order, checked
 from bench.processes import allow_many_files
 
 Scope = dict[str, Any]
@@ -28,6 +29,7 @@ Send = Callable[[dict[str, Any]], Awaitable[None]]
 Receive = Callable[[], Awaitable[dict[str, Any]]]
 
 steps = restate.Workflow("steps")
+orders = restate.Workflow("orders")
 sleep = restate.Workflow("sleep")
 wait = restate.Workflow("wait")
 
@@ -43,6 +45,18 @@ async def _step(workflow_id: str, number: int) -> int:
     return bodies.body(workflow_id, number)
 
 
+@orders.main("run")
+async def run_orders(ctx: restate.WorkflowContext, count: int) -> int:
+    order = ORDER
+    for _ in range(count):
+        order = await ctx.run_typed("step", _order_step, restate.RunOptions(type_hint=Order), order=order)
+    return checked(order, count)
+
+
+async def _order_step(order: Order) -> Order:
+    return order
+
+
 @sleep.main("run")
 async def run_sleep(ctx: restate.WorkflowContext, count: int) -> int:
     await ctx.sleep(timedelta(seconds=count))
@@ -56,7 +70,7 @@ async def run_wait(ctx: restate.WorkflowContext, count: int) -> int:
     return count
 
 
-_restate_app = restate.app([steps, sleep, wait])
+_restate_app = restate.app([steps, orders, sleep, wait])
 
 
 async def app(scope: Scope, receive: Receive, send: Send) -> None:

@@ -49,7 +49,7 @@ def turn(items: Sequence[T], number: int) -> list[T]:
 def plan(workloads: Sequence[Workload], peers: Sequence[str], rounds: int) -> list[tuple[int, Workload, str]]:
     """Every run: round by round, all workloads, in each all its peers, whose order turns every time."""
     return [
-        (number, workload, peer)
+        (number, workload.for_peer(peer), peer)
         for number in range(rounds)
         for place, workload in enumerate(workloads)
         if workload.rounds_max is None or number < workload.rounds_max

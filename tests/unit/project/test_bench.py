@@ -327,7 +327,7 @@ def named(*arguments: str) -> tuple[list[str], list[str], list[str], list[str]]:
 
 def test_with_nothing_named_all_is_measured_that_the_page_shows() -> None:
     workloads, curves, of_studies, of_traces = named()
-    assert workloads == [name for name in WORKLOADS if name != "OPEN"], "which is a curve's alone"
+    assert workloads == [name for name in WORKLOADS if name not in ("OPEN", "W2O")], "one is for a curve, and one must be named"
     assert curves == list(CURVES)
     text = (Path(__file__).resolve().parents[3] / page.PAGE).read_text()
     assert {f"(measured-{name.lower()})=" for name in workloads} == {line for line in text.split("\n") if "(measured-" in line[:10]}
