@@ -5,6 +5,7 @@ addEventListener("DOMContentLoaded", () => {
     const page = new DOMParser().parseFromString(html, "text/html");
     for (const each of page.querySelectorAll(".headerlink, script, style, svg, h1")) each.remove();
     const text = (anchor && page.getElementById(anchor.slice(1))) || page.querySelector("article");
-    return text.textContent.replace(/\s+/g, " ");
+    const meaning = text.matches("dt") ? text.nextElementSibling?.textContent ?? "" : ""; // of a term in the glossary
+    return `${text.textContent} ${meaning}`.replace(/\s+/g, " ");
   };
 });
