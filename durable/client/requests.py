@@ -146,7 +146,7 @@ class Submit(Change[None], frozen=True, tag="submit"):
 
 
 class Reserve(Change[str], frozen=True, tag="reserve"):
-    """Keep a place within ``max_pending`` for a submit that follows in a moment. The answer is "", or why there is no room.
+    """Keep a place within ``max_pending`` for a submit that follows in a moment. Answers "", or the reason for refusing.
 
     Only a client of PostgreSQL asks, because it does not wait for the answer to its submit.
     """

@@ -80,7 +80,7 @@ class Hello(Struct, frozen=True, array_like=True, tag=1):
     voter_set_version: _Number
     stands: bool
     report: bytes = b""
-    """What the sender's shell tells the receiver's now and then (`durable.cluster.peer_reports`). The core does not read it."""
+    """An occasional report from one node's shell to another's (`durable.cluster.peer_reports`). The core does not read it."""
 
 
 class PreVote(Struct, frozen=True, array_like=True, tag=2):
