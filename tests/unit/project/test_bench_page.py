@@ -266,3 +266,10 @@ def test_a_stripped_down_engine_writes_both_rows_of_every_step(engine: str) -> N
 def test_the_page_says_how_much_of_a_step_is_spent_on_tasks() -> None:
     us = {"rows": 8.0, "workflow_tasks": 10.0, "body_tasks": 15.0, "durable": 50.0}
     assert "Tasks account for 17% of what" in page.page(result(runs("W7", rows_per_s=1.0), floor=us), {})
+
+
+def test_temporal_has_a_table_of_its_own_that_names_its_smaller_loads() -> None:
+    measured = [*runs("W2", steps_per_s=9_000.0), *runs("W2", "temporal", steps_per_s=25.0)]
+    engines, _, temporal = page.page(result(measured), {}).partition("Temporal runs on its development server")
+    assert "**25** steps/s" in temporal and "W2 20 x 10" in temporal and "production server is faster" in temporal
+    assert "**25** steps/s" not in engines
