@@ -1,7 +1,8 @@
 """Holds back calls that may not begin yet: because of a `Limit`, or because a suspect of `durable.runtime.crash_loops` runs alone.
 
 Such a call is *held back*. It holds no slot and no thread, and its execution may be parked. The execution keeps its active row, so
-the next process asks again. When its turn comes, the call continues as if the timer before a retry had fired.
+the next process asks again. When its turn comes, the call begins at once if it can, and otherwise continues as if the timer before
+a retry had fired.
 
 A node loads this module with its first limited call, or if `NodeConfig.max_crashes` is set.
 """
@@ -28,13 +29,15 @@ if TYPE_CHECKING:
 class Permit:
     """The places that one attempt holds or waits for. Implements `durable.runtime.executors.runner.BodyWatcher`."""
 
-    __slots__ = ("_admission", "_has_begun", "crash_watch", "is_held", "route")
+    __slots__ = ("_admission", "_has_begun", "crash_watch", "is_held", "is_timed", "route")
 
     def __init__(self, admission: Admission) -> None:
         self._admission = admission
         self._has_begun = False
         self.is_held = False
         """Whether only `Admission` may wake the call. Its timer, if it has one, is not armed meanwhile."""
+        self.is_timed = False
+        """Whether one of its limits has a rate, which counts from the moment at which the body begins."""
         self.route: Route | None = None
         self.crash_watch: CrashWatch | None = None
 
@@ -48,7 +51,7 @@ class Permit:
             self._admission.limits.hold_off(self.route, for_s)
 
     def ended(self) -> None:
-        self.began()  # a short body may end before its beginning is reported
+        self.began()  # its beginning may not have been reported
         self.give_back()
         self._admission.crashes.ended(self)
 
@@ -90,13 +93,20 @@ class Admission:
     def admits(self, execution: Execution, operation: Operation[Any]) -> bool:
         """Return whether it is this call's turn. If not, the call is held back until it is."""
         number = operation.sequence_number
-        permit = self._permits.setdefault(execution.workflow_id, {}).setdefault(number, Permit(self))
-        try:
-            if self._is_within_limits(execution, operation, permit) and not self._is_bystander(execution, number, permit):
-                return True
-        except WorkflowError as error:
-            self._fail(execution, number, error)
-            return False
+        permits = self._permits.setdefault(execution.workflow_id, {})
+        permit = permits.get(number)
+        if permit is None:
+            permit = permits[number] = Permit(self)
+        if permit.route is None and operation.payload.limits:
+            try:
+                permit.route = self.limits.ask(operation, execution.now_ms(), self._resume_soon)
+            except WorkflowError as error:
+                self._fail(execution, number, error)
+                return False
+            permit.is_timed = permit.route.is_timed
+        is_within_limits = permit.route is None or permit.route.is_admitted
+        if is_within_limits and not (self.crashes.suspects and self._is_bystander(execution, number, permit)):
+            return True
         permit.is_held = True
         execution.working.pop(number, None)
         if number not in execution.timers:
@@ -135,14 +145,8 @@ class Admission:
             self._permits.pop(workflow_id, None)
         return permit
 
-    def _is_within_limits(self, execution: Execution, operation: Operation[Any], permit: Permit) -> bool:
-        if permit.route is None and operation.payload.limits:
-            resume = partial(self._engine.loop.call_soon, self._resume, execution.workflow_id, operation.sequence_number)
-            permit.route = self.limits.ask(operation, execution.now_ms(), resume)
-        return permit.route is None or permit.route.is_admitted
-
     def _is_bystander(self, execution: Execution, number: int, permit: Permit) -> bool:
-        if not self.crashes.suspects or permit.crash_watch in self.crashes.suspects:
+        if permit.crash_watch in self.crashes.suspects:
             return False
         if permit.crash_watch is None and self.crashes.is_suspect(execution, number):
             return False
@@ -163,7 +167,10 @@ class Admission:
         bystanders, self._bystanders = self._bystanders, {}
         if not self._engine.closed:
             for call in bystanders:
-                self._engine.loop.call_soon(self._resume, *call)
+                self._resume_soon(call)
+
+    def _resume_soon(self, call: tuple[str, int]) -> None:
+        self._engine.loop.call_soon(self._resume, *call)
 
     def _resume(self, workflow_id: str, number: int) -> None:
         """Continue with a call that was held back."""
@@ -180,9 +187,18 @@ class Admission:
         elif execution.machine is None:
             engine.scheduler.wake(execution)  # the replay makes the call again
         elif number in execution.machine.pending and number not in execution.working:
-            timer = keys.timer(execution.partition, 0, workflow_id, execution.run, number)
+            self._continue(execution, execution.machine.pending[number])
+
+    def _continue(self, execution: Execution, operation: Any) -> None:
+        """Run a call at once, unless a timer row says that it has not begun, or its execution must get a turn first."""
+        number, scheduler = operation.sequence_number, self._engine.scheduler
+        if number not in execution.timers and scheduler.take_slot(execution):
+            execution.working[number] = operation
+            self._calls.run(execution, operation)
+        else:
+            timer = keys.timer(execution.partition, 0, execution.workflow_id, execution.run, number)
             execution.due.append(execution.timers.setdefault(number, timer))
-            engine.scheduler.wake(execution)
+            scheduler.wake(execution)
 
 
 def _may_have_crashed(operation: Operation[Any]) -> bool:

@@ -99,11 +99,13 @@ class CrashLoopDetector:
                 self._all_clear()
 
     def began(self, attempt: object) -> None:
-        self._running[attempt] = self._engine.loop.time()
+        if self._max_crashes:
+            self._running[attempt] = self._engine.loop.time()
 
     def ended(self, attempt: object) -> None:
-        del self._running[attempt]
-        self._try_next()
+        if self._max_crashes:
+            del self._running[attempt]
+            self._try_next()
 
     def close(self) -> None:
         self.suspects.clear()

@@ -84,8 +84,9 @@ class _PlaceInMemory(msgspec.Struct, eq=False):
         return False
 
     def began(self) -> None:
-        self.limiter.began(self.key, self, self.limits.now())
-        self.limits.look(self.limiter, self.key)
+        if self.limiter.windows:  # only a rate tells an admitted ticket from a running one
+            self.limiter.began(self.key, self, self.limits.now())
+            self.limits.look(self.limiter, self.key)
 
     def hold_off(self, for_s: float) -> None:
         self.limiter.close(self.key, self.limits.now() + for_s)
@@ -101,8 +102,6 @@ class Route(msgspec.Struct, eq=False):
     limits: tuple[Limit, ...]
     places: list[Place]
     """One for each limit. It is empty once the attempt has left."""
-    resume: Callable[[], object]
-    """Called when it has passed them all."""
     asked_at: float
     """When it joined the first queue, on the event loop's clock."""
     call: tuple[str, int]
@@ -110,10 +109,13 @@ class Route(msgspec.Struct, eq=False):
     order: tuple[int, int]
     """When the workflow made the call, and its order within that millisecond."""
     passed: int = 0
-
-    @property
-    def is_admitted(self) -> bool:
-        return self.passed == len(self.limits)
+    """How many of the limits it has passed."""
+    is_admitted: bool = False
+    """Whether it has passed them all."""
+    is_timed: bool = False
+    """Whether one of them has a rate."""
+    resume: Callable[[tuple[str, int]], object] | None = None
+    """Gets ``call`` when the attempt is admitted. None unless it has had to wait."""
 
 
 class Limits:
@@ -143,23 +145,27 @@ class Limits:
 
     # --- one attempt
 
-    def ask(self, operation: Operation[Any], now_ms: int, resume: Callable[[], object]) -> Route:
-        """Queue a call. Raises `WorkflowError` if a ``key`` or a ``priority`` fails."""
+    def ask(self, operation: Operation[Any], now_ms: int, resume: Callable[[tuple[str, int]], object]) -> Route:
+        """Queue a call. Unless it is admitted at once, ``resume`` is called when it is. Raises `WorkflowError` if a ``key`` or a
+        ``priority`` fails."""
         number, recorded = operation.sequence_number, operation.machine.cursor.recorded
         call = operation.machine.workflow_id, number
         if number < len(recorded):  # it keeps its place across a restart; if it was not waiting then, it was running
             order = recorded[number].timestamp, self._saved_order.pop(call, -1)
         else:
             order = now_ms, _AFTER_THE_SAVED + next(self._asked)
-        route = Route(operation.payload.limits, [], resume, self.now(), call, order)
+        route = Route(operation.payload.limits, [], self.now(), call, order)
         for limit in route.limits:
             key, priority = _of_call(limit, operation)
             if self._is_alone and limit.per_hour is None:
-                route.places.append(_PlaceInMemory(self, self._limiter(limit), key, (-priority, *order), route))
+                route.places.append(_PlaceInMemory(self, limiter := self._limiter(limit), key, (-priority, *order), route))
+                route.is_timed |= bool(limiter.windows)
             else:
                 route.places.append(claim := self._engine.post.limits.claim(call[0], limit, key, (-priority, *order), is_call=True))
                 claim.ticket.may_begin = limit is route.limits[-1]
+                route.is_timed |= bool(claim.ticket.windows)
         self._advance(route, 0)
+        route.resume = resume
         return route
 
     def began(self, route: Route) -> None:
@@ -188,8 +194,9 @@ class Limits:
 
     def _admit(self, route: Route) -> None:
         if self._waiting.pop(route, None) is not None:
-            route.passed = len(route.limits)
-            route.resume()
+            route.passed, route.is_admitted = len(route.limits), True
+            if route.resume is not None:
+                route.resume(route.call)
 
     # --- one lane in memory
 
@@ -198,7 +205,8 @@ class Limits:
             return
         for place in limiter.admit(key, max(self.now(), due_at)):  # a timer may fire one clock tick early
             place.on_grant()
-        look_at = limiter.next_look(key)
+        if (look_at := limiter.next_look(key)) == inf:
+            return
         rings_at, alarm = self._alarms.get((limiter, key), (inf, None))
         if look_at < rings_at:
             if alarm is not None:

@@ -73,8 +73,9 @@ class Limiter(Generic[T]):
 
     def leave(self, key: bytes, ticket: T) -> None:
         lane = self.lanes[key]
-        for tickets in (lane.waiting, lane.admitted, lane.running):
-            tickets.discard(ticket)
+        lane.waiting.discard(ticket)
+        lane.admitted.discard(ticket)
+        lane.running.discard(ticket)
 
     def close(self, key: bytes, until: float) -> None:
         lane = self.lanes[key]
@@ -86,7 +87,7 @@ class Limiter(Generic[T]):
         while lane.begun and lane.begun[0] + self.longest_s <= now:
             lane.begun.popleft()
         while lane.waiting and self._opens_at(lane) <= now:
-            *_, ticket = heapq.heappop(lane.queue)
+            _, _, ticket = heapq.heappop(lane.queue)
             if ticket in lane.waiting:
                 lane.waiting.remove(ticket)
                 lane.admitted.add(ticket)

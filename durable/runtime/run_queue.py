@@ -122,6 +122,17 @@ class RunQueue:
                 self._has_queued = True
                 log.info("%d executions run, which is max_concurrent_workflows: further ones queue", self.running)
 
+    def take_slot(self, execution: Execution) -> bool:
+        """Let an execution run a function without being driven first. Returns False if it has been woken, or no slot is free."""
+        if execution.ready or execution.queued or not (execution.has_slot or self.has_slots):
+            return False
+        if not execution.has_slot:
+            self._slots -= 1
+            execution.has_slot = True
+            self.forget(execution)
+        execution.move(Trigger.STEP)
+        return True
+
     def unqueue(self, execution: Execution) -> None:
         """Take an execution out of the queue for slots, if it is there."""
         if self._queue.pop(id(execution), None) is not None:

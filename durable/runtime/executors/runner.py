@@ -82,6 +82,9 @@ class Caller(Protocol):
 class BodyWatcher(Protocol):
     """Is told when a body really runs. It may wait for a thread first, and it may outlive a timeout or a cancel."""
 
+    is_timed: bool
+    """Whether it needs `began`, which costs a callback of the event loop."""
+
     def began(self) -> None: ...
     def ended(self) -> None: ...
     def hold_off(self, for_s: float) -> None:
@@ -256,7 +259,7 @@ class FunctionRunner:
         task.call = call
         task.running = running
         running.task = None if task.done() else task
-        if running.watcher is not None:
+        if running.watcher is not None and running.watcher.is_timed:
             self._loop.call_soon(running.watcher.began)  # after the task's first step
 
     def _run_thread(self, running: RunningCall, body: Callable[[], Any], context: contextvars.Context) -> None:
@@ -277,7 +280,7 @@ class FunctionRunner:
         def run() -> Any:
             if not begins.acquire(blocking=False):
                 return None  # it was withdrawn while it waited for a thread
-            if running.watcher is not None:
+            if running.watcher is not None and running.watcher.is_timed:
                 self._loop.call_soon_threadsafe(running.watcher.began)
             call._heard_s = self._loop.time()
             children = children_ended()

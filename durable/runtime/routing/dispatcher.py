@@ -69,6 +69,7 @@ class _Claimed:
     running: RunningCall
     order: CallOrder
     watchdog: asyncio.Task[None]
+    is_timed = False
 
     def __init__(self, permit: BodyWatcher | None, ended: Callable[[], None]) -> None:
         self.permit = permit

@@ -51,6 +51,7 @@ class _Job:
 
     start: Start | None = None
     workflow_name = ""
+    is_timed = True
 
     def __init__(self, order: CallOrder) -> None:
         at = order.address

@@ -68,6 +68,28 @@ async def test_calls_begin_in_order_as_soon_as_every_number_allows(config: dict[
 
 @ONCE
 @in_virtual_time
+async def test_a_call_whose_turn_has_come_waits_for_the_disk_only_if_it_must_run_once(once: bool) -> None:
+    service, log = Service(10, limit=Limit(at_once=1), once=once), held()
+    async with await open_node(log=log, park_after=1e6) as node:
+        handles = await submit(node, 2)
+        await asyncio.sleep(5)
+        log.hold()
+        await asyncio.sleep(10)  # the first body ends
+        began = list(service.order)
+        log.release()
+        await asyncio.gather(*handles)
+    assert began == ([0] if once else [0, 1])
+
+
+@in_virtual_time
+async def test_a_call_whose_turn_has_come_still_needs_a_free_slot() -> None:
+    service = Service(10, limit=Limit(per_second=1))
+    assert await results(6, max_concurrent_workflows=2, park_after=1e6) == [1] * 6
+    assert service.peak == 2
+
+
+@ONCE
+@in_virtual_time
 async def test_a_waiting_call_holds_no_slot_and_is_parked(once: bool) -> None:
     Service(100, limit=Limit(at_once=1), once=once)
     async with await open_node(max_concurrent_workflows=2) as node:
