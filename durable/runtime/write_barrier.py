@@ -78,7 +78,10 @@ class PartitionBatch:
 
 def size_of(writes: Batch) -> int:
     """Return the total size of the keys and values, in bytes."""
-    return sum([len(key) for key, _ in writes]) + sum([len(value) for _, value in writes if value])
+    size = 0
+    for key, value in writes:
+        size += len(key) + len(value or b"")
+    return size
 
 
 NEVER = PartitionBatch(-1)
@@ -248,8 +251,8 @@ class Batches:
         if self._together:  # such a log would join the pieces again
             return self._log.append(batch.partition, batch.writes)
         pieces = batch.pieces()
-        if len(pieces) > 1 and max(map(size_of, pieces)) > self._log.batch_bytes_max:
-            pieces = [batch.writes]  # so that it is refused whole, and leaves no gap
+        if len(pieces) == 1 or max(map(size_of, pieces)) > self._log.batch_bytes_max:
+            return self._log.append(batch.partition, batch.writes)  # if a piece is too large, all are refused, which leaves no gap
         *before, last = pieces
         for piece in before:
             self._log.append(batch.partition, piece).add_done_callback(partial(self._piece_done, batch))

@@ -69,8 +69,8 @@ class Owner:
     """A replica's state while it owns ``epoch``. Each election that it wins creates a new instance."""
 
     __slots__ = (
-        "adopted", "commit", "epoch", "floor", "have", "in_office", "learners", "own_last", "peers", "put_off_at", "quorum_at",
-        "replica", "reported", "sent", "since", "successor",
+        "adopted", "commit", "epoch", "floor", "furthest", "have", "in_office", "learners", "own_last", "peers", "put_off_at",
+        "quorum_at", "replica", "reported", "sent", "since", "successor",
     )  # fmt: skip
 
     def __init__(self, replica: Replica, epoch: Epoch) -> None:
@@ -83,6 +83,8 @@ class Owner:
         """The commit index at the last `flush`, kept to notice when it advances."""
         self.own_last = NOT_ADOPTED
         """The last index on this node's stable storage: the owner's equivalent of `Peer.match`."""
+        self.furthest = NOT_ADOPTED
+        """The highest of ``own_last`` and every `Peer.match`. Nothing beyond it can be committed, so counting can often wait."""
         self.peers = {node: Peer(now) for node in replica.order if node != replica.shared.me}
         """The progress of the other members and of the learners."""
         self.learners: Members = {}
@@ -137,6 +139,7 @@ class Owner:
         if ack.last > peer.match:
             starts = peer.match == NOT_ADOPTED
             peer.match = ack.last
+            self.furthest = max(self.furthest, ack.last)
             self.replica.shared.dirty[self.replica.partition] = self.replica
             if starts:
                 self._send_missed(sender, ack.last)
@@ -254,6 +257,7 @@ class Owner:
         """R4. Count the owner's replica up to ``last``, now that its fsync has finished."""
         if last > self.own_last:
             self.own_last = last
+            self.furthest = max(self.furthest, last)
             self.replica.shared.dirty[self.replica.partition] = self.replica
 
     def flush(self) -> None:
@@ -261,10 +265,12 @@ class Owner:
         replica, shared, last = self.replica, self.replica.shared, self.replica.log.last
         if self.sent < last:
             shared.quiet.stir(replica)
-            while self.sent < last:
+            while self.peers and self.sent < last:
                 self._send_next()
+            self.sent = last
             shared.when_synced(replica, self.epoch, last)
-        self._count()
+        if self.furthest > replica.commit or not self.adopted:
+            self._count()
         if replica.commit != self.commit:
             self.commit = replica.commit
             shared.quiet.stir(replica)
