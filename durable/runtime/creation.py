@@ -62,10 +62,11 @@ def create(engine: NodeState, start: Start, workflow_id: str, *, is_unused: bool
 
     ``is_unused`` saves a read, if the caller has just seen that the id has no tombstone.
     """
-    execution = _in_memory(engine, start, workflow_id, start.timestamp)
     if engine.scheduler.has_slots and start.workflow in REGISTRY.workflows and start.workflow not in REGISTRY.limited:
-        execution.unfold()  # its code runs at once; one that has to queue stays `execution.Folded`, which takes less memory
+        execution = _in_memory(Execution, engine, start, workflow_id, start.timestamp)
         execution.move(Trigger.STEP)
+    else:  # it has to queue, so it should take little memory
+        execution = _in_memory(Folded, engine, start, workflow_id, start.timestamp)
     batch = engine.batches.of(execution.partition)
     if not is_unused:
         purging.unearth(engine, workflow_id, batch)
@@ -79,10 +80,10 @@ def create(engine: NodeState, start: Start, workflow_id: str, *, is_unused: bool
     return execution
 
 
-def _in_memory(engine: NodeState, start: Start, workflow_id: str, now_ms: int) -> Execution:
+def _in_memory(kind: type[Execution], engine: NodeState, start: Start, workflow_id: str, now_ms: int) -> Execution:
     owner = engine.config.node_id
     status = StatusRow(start.workflow, Status.PENDING, start.incarnation, start.run, now_ms, now_ms, owner)
-    execution = engine.live[workflow_id] = Folded(workflow_id, status, engine, start)
+    execution = engine.live[workflow_id] = kind(workflow_id, status, engine, start)
     return execution
 
 
@@ -115,7 +116,7 @@ def fork(engine: NodeState, new_id: str, at: int, rows: list[Row], request_key: 
             f"the rows before entry {at} take {size:,} bytes, and a fork records them at once, but this node's limit is "
             f"{bytes_max:,}. Nothing was forked; fork at an earlier entry."
         )
-    execution = _in_memory(engine, forked, new_id, now_ms)
+    execution = _in_memory(Folded, engine, forked, new_id, now_ms)
     batch = execution.parking = engine.batch(execution)  # it is read from its rows, so they must be there
     purging.unearth(engine, new_id, batch)
     _index(execution, batch)

@@ -59,6 +59,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("durable")
 FROM_OUTSIDE = 2**32 - 1
 """The sequence number of a CANCEL that `durable.runtime.offline` has left in an execution's own outbox."""
+_COMPLETED = Status.COMPLETED.value
 
 
 class PostOffice:
@@ -305,9 +306,10 @@ class PostOffice:
         existing = creation.start_of(engine, child_id)
         if existing is not None and existing.parent == envelope.sender:
             return DONE
-        if existing is None and engine.storage.has(purging.parent_key(child_id, envelope.sender)):
+        was_purged = existing is None and purging.has_tombstone(engine, child_id)
+        if was_purged and engine.storage.has(purging.parent_key(child_id, envelope.sender)):
             return DONE  # it was started, and has since finished and been purged
-        if existing is None and not purging.is_purged(engine, child_id):
+        if existing is None and not (was_purged and purging.is_purged(engine, child_id)):
             start = creation.new_start(
                 engine,
                 envelope.name,
@@ -318,7 +320,7 @@ class PostOffice:
                 envelope.module,
                 trace=envelope.trace,
             )
-            execution = creation.create(engine, start, child_id)
+            execution = creation.create(engine, start, child_id, is_unused=not was_purged)
             if envelope.is_cancelled:
                 engine.answer(execution, Answer(CANCEL, recorded=lambda: None))
             engine.batches.after(execution.partition, told, None)
@@ -335,11 +337,12 @@ class PostOffice:
         parent = self._engine.find(target.workflow_id)
         if parent is None or (parent.incarnation, parent.run) != (target.incarnation, target.run):
             return DONE
-        status = Status(envelope.name)
-        start = None if status is Status.COMPLETED else creation.start_of(self._engine, target.workflow_id)
-        if start is not None and target.sequence_number in start.reopened and envelope.number < start.retries:
-            return DONE  # a failure from before the retry: the child answers again when it gets the RETRY envelope
-        error = None if status is Status.COMPLETED else failure_of(f"child {envelope.sender.workflow_id!r}", status, envelope.error)
+        error = None
+        if envelope.name != _COMPLETED:
+            start = creation.start_of(self._engine, target.workflow_id)
+            if start is not None and target.sequence_number in start.reopened and envelope.number < start.retries:
+                return DONE  # a failure from before the retry: the child answers again when it gets the RETRY envelope
+            error = failure_of(f"child {envelope.sender.workflow_id!r}", Status(envelope.name), envelope.error)
         output_json = envelope.body_json if error is None else None
         answer = Answer(target.sequence_number, output_json, error, partial(told, None), parent.time_of(envelope.at_ms))
         self._engine.answer(parent, answer)

@@ -71,9 +71,9 @@ class RunQueue:
         self._holds = 0
         self._ready: deque[Execution] = deque()
         """The executions that have a slot or a cancel, and are waiting for their turn."""
-        self._waiting: dict[str, Execution] = {}
+        self._waiting: OrderedDict[str, Execution] = OrderedDict()
         """The idle executions in memory, longest idle first."""
-        self._kept: dict[str, Execution] = {}
+        self._kept: OrderedDict[str, Execution] = OrderedDict()
         """The same, for those that time alone does not park."""
         self._turn_scheduled = False
         self._sweep: asyncio.TimerHandle | None = None
@@ -196,8 +196,8 @@ class RunQueue:
         self.forget(execution)
         (self._kept if self._keep(execution) else self._waiting)[execution.workflow_id] = execution
         if len(self._waiting) + len(self._kept) > self._config.max_waiting_in_memory:
-            idle = self._waiting or self._kept
-            self._park(idle.pop(next(iter(idle))))
+            _, longest_idle = (self._waiting or self._kept).popitem(last=False)
+            self._park(longest_idle)
         if self._sweep is None and self._waiting:
             self._sweep = self._loop.call_later(self._config.park_after, self._park_old)
 
@@ -210,8 +210,8 @@ class RunQueue:
         self._queue = OrderedDict((key, each) for key, each in self._queue.items() if each.partition != partition)
         self._held = [each for each in self._held if each.partition != partition]
         self._ready = deque(each for each in self._ready if each.partition != partition)
-        self._waiting = {each.workflow_id: each for each in self._waiting.values() if each.partition != partition}
-        self._kept = {each.workflow_id: each for each in self._kept.values() if each.partition != partition}
+        self._waiting = OrderedDict((key, each) for key, each in self._waiting.items() if each.partition != partition)
+        self._kept = OrderedDict((key, each) for key, each in self._kept.items() if each.partition != partition)
 
     def hold(self) -> None:
         """Give no execution a slot until `begin` has been called as often as this."""

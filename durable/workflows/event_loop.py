@@ -25,9 +25,8 @@ import sys
 import weakref
 from asyncio import events
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from concurrent.futures import Executor
-from contextlib import contextmanager
 from types import CodeType, FrameType, MethodType
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
@@ -260,8 +259,7 @@ class WorkflowLoop(asyncio.AbstractEventLoop):
                     task._log_destroy_pending = False  # type: ignore[attr-defined]
                     self._refusals = 0
                     waited_for = task._fut_waiter  # type: ignore[attr-defined]
-                    with _as_current(self, task):  # without one, asyncio.timeout raises at once, for ever
-                        is_closed = task.variables.run(_close, task.get_coro())  # a ``finally`` block may reset a variable
+                    is_closed = task.variables.run(_close_task, self, task)  # a ``finally`` block may reset a variable
                     if not is_closed and not isinstance(waited_for, Operation):
                         never_free(task.get_coro())  # asyncio's own waits raise outside of this loop, so it would never end
             for found in self._generators:
@@ -444,19 +442,18 @@ def _called_by_as_completed() -> bool:
     return False
 
 
-@contextmanager
-def _as_current(loop: WorkflowLoop, task: asyncio.Task[Any]) -> Iterator[None]:
-    """Let `asyncio.current_task` be this task."""
+def _close_task(loop: WorkflowLoop, task: asyncio.Task[Any]) -> bool:
+    """`_close` a task's coroutine, as the current task. Without one, ``asyncio.timeout`` would raise at once, for ever."""
     if sys.version_info < (3, 12):
         asyncio.tasks._enter_task(loop, task)
         try:
-            yield
+            return _close(task.get_coro())
         finally:
             asyncio.tasks._leave_task(loop, task)
     else:
         outer = asyncio.tasks._swap_current_task(loop, task)
         try:
-            yield
+            return _close(task.get_coro())
         finally:
             asyncio.tasks._swap_current_task(loop, outer)
 
