@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
 from collections.abc import Sequence
 from importlib.util import find_spec
 from pathlib import Path
@@ -23,13 +24,19 @@ def absent() -> str | None:
     return None if hasattr(durable, "open") else "this commit of `durable` has no `durable.open` yet"
 
 
-def about() -> dict[str, str]:
+def version() -> str:
+    """The commit that is measured, or the library's version if it is not in a checkout."""
     import durable
 
-    return {
-        "version": getattr(durable, "__version__", "from source"),
-        "sync": "RocksDB, an fsync a group commit (its default)",
-    }
+    command = ["git", "-C", str(Path(durable.__file__).parent), "describe", "--always", "--dirty", "--exclude=*"]
+    try:
+        return f"commit {subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()}"
+    except (OSError, subprocess.CalledProcessError):
+        return durable.__version__
+
+
+def about() -> dict[str, str]:
+    return {"version": version(), "sync": "RocksDB, an fsync a group commit (its default)"}
 
 
 class Adapter:

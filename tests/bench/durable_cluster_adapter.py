@@ -9,6 +9,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from bench.durable_adapter import version
 from bench.peer import Kind
 
 NODES = 3
@@ -26,10 +27,8 @@ def absent() -> str | None:
 
 
 def about() -> dict[str, str]:
-    import durable
-
     return {
-        "version": getattr(durable, "__version__", "from source"),
+        "version": version(),
         "sync": "RocksDB on three nodes of one machine, an fsync a group commit, committed by a majority",
     }
 

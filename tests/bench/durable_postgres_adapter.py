@@ -14,7 +14,7 @@ server = postgres.server
 
 
 def about() -> dict[str, str]:
-    return postgres.about(durable.__version__)
+    return postgres.about(durable_adapter.version())
 
 
 class Adapter(durable_adapter.Adapter):

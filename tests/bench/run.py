@@ -50,6 +50,7 @@ def run_once(workload: Workload, peer: str, number: int, root: Path) -> dict[str
         "probe": probe(folder),
         "metrics": {},
     }
+    began = time.monotonic()
     try:
         with getattr(adapter(peer), "server", nullcontext)(folder):
             record["metrics"] = {key: round(value, 6) for key, value in _phases(workload, peer, folder).items()}
@@ -57,7 +58,7 @@ def run_once(workload: Workload, peer: str, number: int, root: Path) -> dict[str
         record["error"] = str(error)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    return record
+    return {**record, "took_s": round(time.monotonic() - began, 1)}
 
 
 def _phases(workload: Workload, peer: str, folder: Path) -> dict[str, float]:

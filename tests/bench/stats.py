@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from bench.workloads import WORKLOADS, Curve, Workload
+from bench.workloads import LONG_RUN_S, WORKLOADS, Curve, Size, Workload
 
 T = TypeVar("T")
 Run = Mapping[str, Any]
@@ -52,7 +52,6 @@ def plan(workloads: Sequence[Workload], peers: Sequence[str], rounds: int) -> li
         (number, workload.for_peer(peer), peer)
         for number in range(rounds)
         for place, workload in enumerate(workloads)
-        if workload.rounds_max is None or number < workload.rounds_max
         for peer in turn([p for p in peers if p in workload.peers], number + place)
     ]
 
@@ -64,10 +63,23 @@ def points(curve: Curve, peers: Sequence[str], repeat: int, largest: int) -> lis
     return [
         (number, sized.sized(size), peer)
         for place, size in enumerate(curve.sizes)
-        for number in range(repeat if curve.extent(size) < curve.once_from else 1)
+        for number in range(repeat)
         for peer in turn(list(peers), number + place)
         if curve.extent(size) <= min(curve.until.get(peer, 0), largest)
     ]
+
+
+def long_run(runs: Iterable[Run], workload: Workload, peer: str) -> Run | None:
+    """Return the first run in which this peer did this work, if it took too long to be repeated."""
+    for run in runs:
+        done = WORKLOADS[run["workload"]].sized(Size(run["workflows"], run["steps"]))
+        if run["peer"] == peer and _work(done) == _work(workload):
+            return run if run["took_s"] > LONG_RUN_S else None
+    return None
+
+
+def _work(workload: Workload) -> tuple[object, ...]:
+    return workload.driver, workload.second_driver, workload.size.workflows, workload.size.steps
 
 
 def summarise(runs: Iterable[Run]) -> dict[str, dict[str, dict[str, dict[str, float]]]]:

@@ -84,18 +84,13 @@ def test_a_workload_of_durable_alone_is_not_planned_for_others() -> None:
     assert {name for _, _, name in stats.plan([WORKLOADS["W7"]], PEERS, rounds=2)} == {"durable"}
 
 
-def test_what_takes_minutes_is_measured_in_fewer_rounds() -> None:
-    assert [number for number, _, _ in stats.plan([WORKLOADS["W5L"]], THREE, rounds=5)] == [0]
-    assert [number for number, _, _ in stats.plan([WORKLOADS["W7"]], THREE, rounds=3)] == [0, 1, 2]
-
-
-def test_the_points_of_a_curve_are_interleaved_smallest_first_and_the_largest_measured_once() -> None:
+def test_the_points_of_a_curve_are_interleaved_smallest_first() -> None:
     memory = stats.points(CURVES["memory"], THREE, repeat=2, largest=10**9)
     assert [(workload.size.workflows, number, name) for number, workload, name in memory] == [
         (1_000, 0, "durable"), (1_000, 0, "dbos"), (1_000, 0, "restate"),
         (1_000, 1, "durable"), (1_000, 1, "restate"), (1_000, 1, "dbos"),
         (10_000, 0, "durable"), (10_000, 0, "restate"), (10_000, 1, "restate"), (10_000, 1, "durable"),
-        (100_000, 0, "durable"), (100_000, 1, "durable"), (1_000_000, 0, "durable"),
+        (100_000, 0, "durable"), (100_000, 1, "durable"), (1_000_000, 0, "durable"), (1_000_000, 1, "durable"),
     ]  # fmt: skip
     assert {(workload.name, workload.driver) for _, workload, _ in memory} == {("W5", "waiting")}
     assert {workload.limit_s for _, workload, _ in memory} == {CURVES["memory"].limit_s}
@@ -327,7 +322,7 @@ def named(*arguments: str) -> tuple[list[str], list[str], list[str], list[str]]:
 
 def test_with_nothing_named_all_is_measured_that_the_page_shows() -> None:
     workloads, curves, of_studies, of_traces = named()
-    assert workloads == [name for name in WORKLOADS if name not in ("OPEN", "W2O")], "one is for a curve, and one must be named"
+    assert workloads == [name for name in WORKLOADS if name != "OPEN"], "that one is only for a curve"
     assert curves == list(CURVES)
     text = (Path(__file__).resolve().parents[3] / page.PAGE).read_text()
     assert {f"(measured-{name.lower()})=" for name in workloads} == {line for line in text.split("\n") if "(measured-" in line[:10]}
@@ -342,7 +337,21 @@ def test_what_is_named_is_measured_and_nothing_else() -> None:
 
 def canned(workload: Workload, name: str, number: int, folder: Path) -> dict[str, Any]:
     sizes = {"workflows": workload.size.workflows, "steps": workload.size.steps}
-    return {**record(workload.name, name, number, **{workload.headline: 9.0, "open_s": 9.0}), **sizes}
+    took_s = 61.0 if workload.size.workflows == 1_000_000 else 59.0
+    metrics = {workload.headline: 9.0, "open_s": 9.0, "bytes_each": 9.0}
+    return {**record(workload.name, name, number, **metrics), **sizes, "took_s": took_s}
+
+
+def test_a_long_run_is_not_repeated_in_a_later_round_or_for_a_curve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    ran: list[tuple[str, int]] = []
+    monkeypatch.setattr(command, "run_once", lambda one, *rest: ran.append((one.name, one.size.workflows)) or canned(one, *rest))
+    monkeypatch.setattr(command, "_draw", lambda *_: None)
+    where = ["--peers", "durable", "--out", str(out := tmp_path / "bench.json"), "--folder", str(tmp_path / "data")]
+    assert main(["--workloads", "W5L,W7", "--curves", "memory,open", "--rounds", "2", "--repeat", "2", *where]) == 0
+    assert [name for name, workflows in ran if workflows == 1_000_000] == ["W5L", "OPEN"]
+    assert ran.count(("W7", 1)) == ran.count(("W5", 100_000)) == 2
+    largest = [point for point in json.loads(out.read_text())["points"] if point["workflows"] == 1_000_000]
+    assert [(point["workload"], point["curve"]) for point in largest] == [("W5", "memory"), ("OPEN", "open")]
 
 
 def test_the_figures_are_drawn_beside_the_result_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -222,7 +222,7 @@ def test_the_ring_is_told_with_its_goals_and_where_the_yardstick_is_from() -> No
 
 
 def test_the_profile_is_put_into_words_by_its_numbers() -> None:
-    shares = {"durable/replication": 0.4, "durable/copies": 0.04, "asyncio": 0.2}
+    shares = {"durable/replication": 0.44, "durable/cluster": 0.04, "asyncio": 0.2}
     document = result(runs("W7", rows_per_s=1.0), profile=[["durable/runtime", 0.3]], profile_cluster=list(shares.items()))
     text = page.page(document, {})
     assert "No part takes more than 30% on one node" in text
