@@ -51,6 +51,7 @@ class Adapter:
 
     def __init__(self) -> None:
         self._server: subprocess.Popen[bytes] | None = None
+        self._worker: Any = None
 
     async def open(self, folder: Path) -> None:
         from temporalio.worker import Worker
@@ -63,8 +64,8 @@ class Adapter:
         command += ["--dynamic-config-value", "frontend.enableServerVersionCheck=false"]
         self._server = spawn(command, folder / "server.log", {"TEMPORAL_VERSION_CHECK_DISABLED": "1"})
         self._client = await _connected(port)
-        worker = Worker(self._client, task_queue=QUEUE, workflows=[Steps, Orders], activities=[step, order_step])
-        self._working = asyncio.create_task(worker.run())
+        self._worker = Worker(self._client, task_queue=QUEUE, workflows=[Steps, Orders], activities=[step, order_step])
+        self._working = asyncio.create_task(self._worker.run())
 
     async def run(self, kind: Kind, workflow_id: str, count: int) -> int:
         return int(await self._client.execute_workflow(kind, args=[count, self.is_local], id=workflow_id, task_queue=QUEUE))
@@ -73,6 +74,8 @@ class Adapter:
         return bodies.taken_times()
 
     async def close(self) -> None:
+        if self._worker is not None:
+            await self._worker.shutdown()  # first: without its server, a worker tries to shut down for ever
         if self._server is not None:
             self._server.kill()
             self._server.wait(timeout=10)
