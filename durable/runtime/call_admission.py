@@ -37,7 +37,7 @@ class Permit:
         self.is_held = False
         """Whether only `Admission` may wake the call. Its timer, if it has one, is not armed meanwhile."""
         self.is_timed = False
-        """Whether one of its limits has a rate, which counts from the moment at which the body begins."""
+        """Whether one of its limits has a rate, which counts from the body's first line. It is set when the call may begin."""
         self.route: Route | None = None
         self.crash_watch: CrashWatch | None = None
 
@@ -51,7 +51,7 @@ class Permit:
             self._admission.limits.hold_off(self.route, for_s)
 
     def ended(self) -> None:
-        self.began()  # its beginning may not have been reported
+        self.began()  # a short body may end before its beginning is reported
         self.give_back()
         self._admission.crashes.ended(self)
 
@@ -103,7 +103,6 @@ class Admission:
             except WorkflowError as error:
                 self._fail(execution, number, error)
                 return False
-            permit.is_timed = permit.route.is_timed
         is_within_limits = permit.route is None or permit.route.is_admitted
         if is_within_limits and not (self.crashes.suspects and self._is_bystander(execution, number, permit)):
             return True
@@ -130,6 +129,9 @@ class Admission:
             return None
         self._take(execution.workflow_id, number)
         self.crashes.began(permit)
+        permit.is_timed = permit.route is not None and permit.route.is_timed
+        if not permit.is_timed:
+            permit.began()
         return permit
 
     def forget(self, workflow_id: str, number: int | None = None) -> None:
@@ -177,7 +179,8 @@ class Admission:
         engine = self._engine
         if engine.closed or engine.failure is not None or number not in self._permits.get(workflow_id, ()):
             return
-        self._permits[workflow_id][number].is_held = False
+        permit = self._permits[workflow_id][number]
+        permit.is_held = False
         if not engine.storage.at_hand(workflow_id):
             engine.storage.bring(workflow_id).add_done_callback(lambda _: self._resume(workflow_id, number))
         elif (execution := engine.find(workflow_id)) is None:
@@ -187,14 +190,20 @@ class Admission:
         elif execution.machine is None:
             engine.scheduler.wake(execution)  # the replay makes the call again
         elif number in execution.machine.pending and number not in execution.working:
-            self._continue(execution, execution.machine.pending[number])
+            self._continue(execution, execution.machine.pending[number], permit)
 
-    def _continue(self, execution: Execution, operation: Any) -> None:
-        """Run a call at once, unless a timer row says that it has not begun, or its execution must get a turn first."""
+    def _continue(self, execution: Execution, operation: Any, permit: Permit) -> None:
+        """Run a call at once, unless it needs a write first, or its execution must get a turn.
+
+        One write deletes the timer row which says that the call has not begun. A call under a rate needs any write, because after a
+        crash the windows are counted from the time of the last one.
+        """
         number, scheduler = operation.sequence_number, self._engine.scheduler
-        if number not in execution.timers and scheduler.take_slot(execution):
+        needs_write = number in execution.timers or (permit.route is not None and permit.route.is_timed)
+        if not needs_write and scheduler.take_slot(execution):
             execution.working[number] = operation
-            self._calls.run(execution, operation)
+            self._calls.run_from_loop(execution, operation)
+            scheduler.settle(execution)  # another of its functions may have lent the slot
         else:
             timer = keys.timer(execution.partition, 0, execution.workflow_id, execution.run, number)
             execution.due.append(execution.timers.setdefault(number, timer))

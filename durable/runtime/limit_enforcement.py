@@ -58,6 +58,9 @@ class Saved(msgspec.Struct, array_like=True):
 class Place(Protocol):
     """The place of one attempt in one limit."""
 
+    def is_timed(self) -> bool:
+        """Whether the limit has a rate."""
+
     def ask(self, on_grant: Callable[[], object]) -> None: ...
     def prepare(self) -> bool:
         """The attempt has passed the later limits too. Return whether that has caused a write, for which it must wait."""
@@ -75,6 +78,9 @@ class _PlaceInMemory(msgspec.Struct, eq=False):
     route: Route
     on_grant: Callable[[], object] = object
 
+    def is_timed(self) -> bool:
+        return bool(self.limiter.windows)
+
     def ask(self, on_grant: Callable[[], object]) -> None:
         self.on_grant = on_grant
         self.limiter.ask(self.key, self, self.rank)
@@ -84,8 +90,8 @@ class _PlaceInMemory(msgspec.Struct, eq=False):
         return False
 
     def began(self) -> None:
-        if self.limiter.windows:  # only a rate tells an admitted ticket from a running one
-            self.limiter.began(self.key, self, self.limits.now())
+        self.limiter.began(self.key, self, self.limits.now())
+        if self.limiter.windows:
             self.limits.look(self.limiter, self.key)
 
     def hold_off(self, for_s: float) -> None:
@@ -112,10 +118,13 @@ class Route(msgspec.Struct, eq=False):
     """How many of the limits it has passed."""
     is_admitted: bool = False
     """Whether it has passed them all."""
-    is_timed: bool = False
-    """Whether one of them has a rate."""
     resume: Callable[[tuple[str, int]], object] | None = None
-    """Gets ``call`` when the attempt is admitted. None unless it has had to wait."""
+    """Gets ``call`` when the attempt is admitted. None until `Limits.ask` returns."""
+
+    @property
+    def is_timed(self) -> bool:
+        """Whether one of its limits has a rate."""
+        return any(place.is_timed() for place in self.places)
 
 
 class Limits:
@@ -158,12 +167,10 @@ class Limits:
         for limit in route.limits:
             key, priority = _of_call(limit, operation)
             if self._is_alone and limit.per_hour is None:
-                route.places.append(_PlaceInMemory(self, limiter := self._limiter(limit), key, (-priority, *order), route))
-                route.is_timed |= bool(limiter.windows)
+                route.places.append(_PlaceInMemory(self, self._limiter(limit), key, (-priority, *order), route))
             else:
                 route.places.append(claim := self._engine.post.limits.claim(call[0], limit, key, (-priority, *order), is_call=True))
                 claim.ticket.may_begin = limit is route.limits[-1]
-                route.is_timed |= bool(claim.ticket.windows)
         self._advance(route, 0)
         route.resume = resume
         return route

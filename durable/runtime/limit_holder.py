@@ -35,6 +35,9 @@ class Claim:
         self.is_inherited = False
         """Whether it was for an attempt of an earlier holder."""
 
+    def is_timed(self) -> bool:
+        return bool(self.ticket.windows)
+
     def ask(self, on_grant: Callable[[], object]) -> None:
         self.on_grant = on_grant
         self._limits.tell(self, Phase.WAITING)

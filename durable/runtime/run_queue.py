@@ -123,7 +123,7 @@ class RunQueue:
                 log.info("%d executions run, which is max_concurrent_workflows: further ones queue", self.running)
 
     def take_slot(self, execution: Execution) -> bool:
-        """Let an execution run a function without being driven first. Returns False if it has been woken, or no slot is free."""
+        """Let an execution run a function without being driven first. Returns False if it has been woken, or can get no slot."""
         if execution.ready or execution.queued or not (execution.has_slot or self.has_slots):
             return False
         if not execution.has_slot:

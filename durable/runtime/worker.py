@@ -27,7 +27,7 @@ from durable.world import SystemClock, SystemEntropy
 LOOK_S = 0.02
 """How often a host that wants to hand over checks whether its functions have ended."""
 UNRECORDED_MS = 5_000
-"""A process begins no function later than this after the last time in its store: a write shortly precedes every attempt."""
+"""No call under a rate begins later than this after the last time in the store: a write shortly precedes each of its attempts."""
 WORK_PER_HOLD = 10
 """After it has held functions back in vain, a busy host works this many times as long before it tries again."""
 

@@ -84,7 +84,7 @@ class Owner:
         self.own_last = NOT_ADOPTED
         """The last index on this node's stable storage: the owner's equivalent of `Peer.match`."""
         self.furthest = NOT_ADOPTED
-        """The highest of ``own_last`` and every `Peer.match`. Nothing beyond it can be committed, so counting can often wait."""
+        """The highest ``own_last`` or `Peer.match` so far. Nothing beyond it can be committed, so counting can often wait."""
         self.peers = {node: Peer(now) for node in replica.order if node != replica.shared.me}
         """The progress of the other members and of the learners."""
         self.learners: Members = {}

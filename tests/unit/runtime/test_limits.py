@@ -12,6 +12,7 @@ import pytest
 from support.memory_nodes import asynchronous, held, in_virtual_time, open_node, until
 
 from durable import Context, Limit, NodeRuntime, RetryPolicy, TryAgain, WorkflowFailed, current_call, function, workflow
+from durable.errors import StoreError
 from durable.prometheus import exposition
 from durable.storage import InMemoryStore
 
@@ -81,11 +82,86 @@ async def test_a_call_whose_turn_has_come_waits_for_the_disk_only_if_it_must_run
     assert began == ([0] if once else [0, 1])
 
 
+@function("limits-sleeps")
+async def sleeps(seconds: float) -> None:
+    await asyncio.sleep(seconds)
+
+
+@workflow("limits-sleeps-in-a-function")
+async def sleeps_in_a_function(ctx: Context, seconds: float) -> None:
+    await ctx.call(sleeps, seconds)
+
+
 @in_virtual_time
 async def test_a_call_whose_turn_has_come_still_needs_a_free_slot() -> None:
-    service = Service(10, limit=Limit(per_second=1))
-    assert await results(6, max_concurrent_workflows=2, park_after=1e6) == [1] * 6
-    assert service.peak == 2
+    @workflow("limits-two")
+    async def two(ctx: Context) -> None:
+        await ctx.call("limits-body", n=0)
+        await ctx.call(sleeps, 100)
+
+    service = Service(10, limit=Limit(at_once=1))
+    async with await open_node(max_concurrent_workflows=2, park_after=1e6) as node:
+        await asyncio.gather(await node.submit(two), *await submit(node, 1), await node.submit(sleeps_in_a_function, 50))
+    assert service.times == [0, 50]
+
+
+@in_virtual_time
+async def test_a_call_whose_turn_has_come_does_not_take_back_a_slot_that_was_lent() -> None:
+    service = Service(15, limit=Limit(at_once=1))
+
+    @function("limits-lends")
+    async def lends() -> None:
+        await (await node.submit(sleeps_in_a_function, 0, delay=100)).result()
+
+    @workflow("limits-lender")
+    async def lender(ctx: Context) -> None:
+        await asyncio.gather(ctx.call(lends), ctx.call("limits-body", n=1))
+
+    async with await open_node(park_after=1e6) as node:
+        await submit(node, 1)
+        await node.submit(lender)
+        await asyncio.sleep(20)
+        assert (service.times, node._engine.scheduler.running) == ([0, 15], 0)
+
+
+@in_virtual_time
+async def test_a_rate_holds_across_a_crash_that_follows_a_long_wait_in_memory() -> None:
+    service, log = Service(30, limit=Limit(per_minute=1)), held()
+    async with await open_node(log=log, park_after=1e6) as node:
+        await submit(node, 2)
+        await asyncio.sleep(61)
+        left = log.survivors()
+    await results(2, left)
+    assert service.times == [0, 60, 121]
+
+
+@in_virtual_time
+async def test_a_rate_that_is_added_to_a_limit_counts_from_the_beginning_of_each_later_call() -> None:
+    Service(100, limit=Limit(at_once=3))
+    async with await open_node() as node:
+        await submit(node, 1)
+        await asyncio.sleep(5)
+        service = Service(100, limit=Limit(at_once=3, per_second=1))
+        await asyncio.gather(*await submit(node, 3))
+    assert service.times == [5, 6]
+
+
+@pytest.mark.parametrize("waits_for", ["its turn", "a retry"])
+@in_virtual_time
+async def test_a_store_that_cannot_be_read_before_a_call_stops_the_node(waits_for: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    def unreadable(*_: object) -> None:
+        raise StoreError("the disk is gone")
+
+    retry = RetryPolicy(initial_delay=0.1)
+    Service(10, {1: OSError()} if waits_for == "a retry" else {}, limit=Limit(at_once=1), retry=retry)
+    async with await open_node(park_after=1e6) as node:
+        handles = await submit(node, 1 if waits_for == "a retry" else 2)
+        await asyncio.sleep(0.01)
+        for execution in node._engine.live.values():
+            execution.beats = True
+        monkeypatch.setattr(type(node._engine.storage), "heartbeat", unreadable)
+        with pytest.raises(StoreError, match="the disk is gone"):
+            await handles[-1].result(timeout=100)
 
 
 @ONCE
