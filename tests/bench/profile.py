@@ -27,6 +27,7 @@ from bench.durable_workflows import steps
 from durable.cluster import LocalCluster
 
 WORKFLOWS, STEPS, TURNS = 200, 10, 5
+LIBRARY = Path(durable.__file__).parent
 PATIENCE_S = 60.0
 POLL_S = 0.05
 
@@ -72,8 +73,8 @@ async def _until_all_there(files: Sequence[Path]) -> None:
 
 def part(file: str, name: str) -> str:
     """The part of the program that a profiled function belongs to."""
-    if "/durable/" in file and "bench" not in file:
-        inside = file.rpartition("/durable/")[2].removesuffix(".py").split("/")
+    if Path(file).is_relative_to(LIBRARY):
+        inside = Path(file).relative_to(LIBRARY).with_suffix("").parts
         return f"durable/{inside[1] if len(inside) > 2 else inside[0]}"  # the innermost package
     if "/asyncio/" in file or "_asyncio" in name or "_contextvars" in name:
         return "asyncio"
