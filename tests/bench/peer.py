@@ -1,4 +1,4 @@
-"""What a peer must offer to be measured: five calls, four kinds of workflow.
+"""The calls and the kinds of workflow that a peer must offer to be measured.
 
 The drivers in `bench.drive` are written once, against this protocol, so that every peer does the same work
 in the same order. An adapter is a module that holds a class `Adapter` with it, and two functions that need

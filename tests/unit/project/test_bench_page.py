@@ -272,5 +272,5 @@ def test_the_page_says_how_much_of_a_step_is_spent_on_tasks() -> None:
 def test_temporal_has_a_table_of_its_own_that_names_its_smaller_loads() -> None:
     measured = [*runs("W2", steps_per_s=9_000.0), *runs("W2", "temporal", steps_per_s=25.0)]
     engines, _, temporal = page.page(result(measured), {}).partition("Temporal runs on its development server")
-    assert "**25** steps/s" in temporal and "W2 20 x 10" in temporal and "production server is faster" in temporal
+    assert "**25** steps/s" in temporal and "20 x 10 in W2" in temporal and "production server is faster" in temporal
     assert "**25** steps/s" not in engines
