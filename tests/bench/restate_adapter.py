@@ -7,7 +7,8 @@ ones on 127.0.0.1, and telemetry, which is off. The package is installed once, i
 folder, without running its install scripts.
 
 Limits: a SIGKILL takes server, service and driver together; a service that dies alone is another
-experiment.
+experiment. The server asks GitHub for its latest release at each start, even with telemetry off. It runs
+just as well without an answer.
 """
 
 from __future__ import annotations
@@ -132,7 +133,9 @@ class Adapter:
         return answer
 
     async def finished(self, workflow_ids: Sequence[str]) -> None:
-        await asyncio.gather(*(self._attach(workflow_id) for workflow_id in workflow_ids))
+        """Wait for one at a time. Hundreds of requests at once can stall a restarted server for minutes."""
+        for workflow_id in workflow_ids:
+            await self._attach(workflow_id)
 
     async def _attach(self, workflow_id: str) -> None:
         """Wait for a result. Just restarted, the server may answer "unavailable" for a moment: ask again."""
