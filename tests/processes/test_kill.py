@@ -6,7 +6,9 @@ import pytest
 from chaos.kill import run
 from support.store_engines import DISK_ENGINES
 
-THOROUGH = [pytest.param(engine, 6, marks=pytest.mark.slow) for engine in (*DISK_ENGINES, "postgresql")]
+THOROUGH = [
+    pytest.param(*engine.values, 6, marks=[*engine.marks, pytest.mark.slow]) for engine in (*DISK_ENGINES, pytest.param("postgresql"))
+]
 
 
 @pytest.mark.parametrize(("engine", "rounds"), [("rocksdb", 2), *THOROUGH])
