@@ -46,12 +46,14 @@ def add_ui(commands: Any, store: argparse.ArgumentParser) -> None:
 def add_serving(commands: Any) -> None:
     text = "Takes over from the program that runs them now. Other processes use the store with durable.open or durable.connect."
     serving = commands.add_parser("serve", help="run the workflows of a store until SIGTERM", description=text)
-    serving.add_argument("store", metavar="STORE", nargs="?", default="durable-data", help="its folder (default: durable-data)")
+    where = serving.add_mutually_exclusive_group()
+    where.add_argument("where", metavar="STORE", nargs="?", help="its folder (default: durable-data)")
+    where.add_argument("--store", metavar="STORE", default="durable-data", help="the same, as the other commands take it")
     serving.add_argument("--app", metavar="MODULE,...", required=True, help="modules with its workflows, e.g. package.module")
     serving.add_argument("--max-crashes", type=int, metavar="N", help=postgres.MAX_CRASHES)
     serving.add_argument("--config", metavar="MODULE:NAME", help=postgres.CONFIG)
     postgres.add_serves(serving)
-    serving.set_defaults(command=run_server)
+    serving.set_defaults(command=_serve)
     asking = commands.add_parser("who", help="say which process runs the workflows of a store")
     asking.add_argument("--store", metavar="PATH", help="folder of the store (default: durable-data)")
     asking.set_defaults(command=_who)
@@ -77,6 +79,12 @@ def add_cluster(commands: Any, as_json: argparse.ArgumentParser) -> None:
     node.add_argument("--insecure", action="store_true", help="listen beyond this machine without a key")
     node.set_defaults(command=_node)
     cluster_admin.add_commands(commands, cluster, as_json)
+
+
+def _serve(options: argparse.Namespace) -> int:
+    if options.where is not None:
+        options.store = options.where
+    return run_server(options)
 
 
 def run_server(options: argparse.Namespace) -> int:

@@ -25,12 +25,13 @@ config = durable.NodeConfig(observer=Leave())
 """
 
 
-@pytest.mark.parametrize("command", ["serve data", "node --id one --bind 127.0.0.1:0 --bootstrap --data data"])
+@pytest.mark.parametrize("command", ["serve data", "serve --store data", "node --id one --bind 127.0.0.1:0 --bootstrap --data data"])
 @pytest.mark.slow
 def test_the_observer_of_the_config_is_called(command: str, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(SHOP)
     line = [sys.executable, "-m", "durable", *command.split(), "--app", "shop", "--config", "shop:config"]
     assert subprocess.run(line, cwd=tmp_path, timeout=120, check=False).returncode == 42
+    assert (tmp_path / "data").is_dir()
 
 
 @pytest.mark.parametrize("target", ["", "json", "json:loads", "json:missing", "no_such_module:config"])
