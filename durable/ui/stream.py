@@ -27,7 +27,7 @@ def stream_section(page: StreamPage | None) -> Markup | None:
     for (run, number, attempt), values in by_attempt.items():
         is_replaced = attempt != latest[run, number]
         about = f" · run {run + 1:,}" * (page.values[-1].run > 0) + f" · step {number}"
-        about += f" · attempt {attempt:,}" * (attempt > 1 or is_replaced) + " · interrupted" * is_replaced
+        about += f" · attempt {attempt:,}" * (attempt > 1 or is_replaced) + " · replaced" * is_replaced
         parts.append(join(el("h3", brief(values[0].name, 60), el("span", about)), el("pre", _text(values), tabindex=0)))
     span = el("span", f" · values {page.first:,} to {page.first + len(page.values) - 1:,}")
     return el("section.stream", el("h2", "Stream", span), *parts, id="stream")

@@ -112,8 +112,10 @@ def test_a_reader_gets_values_while_the_function_runs(store):
 
 
 def test_a_repeated_attempt_is_marked(store):
-    items = start(store, flaky).stream(type=Token)
-    assert marks(items) == [(1, Token("a"), 1, False), (2, Token("a"), 2, True), (3, Token("b"), 2, False)]
+    handle = start(store, flaky)
+    assert marks(handle.stream(type=Token)) == [(1, Token("a"), 1, False), (2, Token("a"), 2, True), (3, Token("b"), 2, False)]
+    page = store.run(lambda client: client.handle(handle.workflow_id)._stream_page(0, 0.0))
+    assert re.findall("attempt [^<]*", stream_section(page)) == ["attempt 1 · replaced", "attempt 2"]
 
 
 def test_an_attempt_that_a_restart_interrupted_is_marked(store):
