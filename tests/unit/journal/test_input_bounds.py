@@ -40,6 +40,7 @@ def depth(value: Any) -> int:
 def test_depth_and_least_size_agree_with_the_json(value: Any) -> None:
     data = json.dumps(value, separators=(",", ":")).encode()
     assert bounds.depth_of(data) == depth(value)
+    assert all(bounds.is_deeper(data, limit) == (limit < depth(value)) for limit in range(depth(value) + 2))
     assert bounds.least_bytes(value, 10**6, {}) <= len(data)
 
 
