@@ -109,12 +109,13 @@ def test_the_page_says_of_what_day_which_part_is() -> None:
     new["peers"] = {"durable": {"version": "2"}}
     new["machine"]["python"] = "3.13"
     text = page.page(merge.merge(OLD, new), {})
-    assert (
-        "W1, *Memory of a waiting workflow* at 1,000 and 1,000,000 on 2026-01-02, Linux of day 2, Python 3.13, durable 2." in text
-    )
+    what = "W1, *Memory of a waiting workflow* at 1,000 and 1,000,000"
+    assert f"{what}: measured separately on 2026-01-02 (Linux of day 2; Python 3.13; durable: 2)." in text
     new["machine"]["python"] = "3.11"
     new["peers"] = {"durable": {"version": "1"}}
-    assert " on 2026-01-02, Linux of day 2. " in page.page(merge.merge(OLD, new), {})
+    assert " on 2026-01-02 (Linux of day 2). " in page.page(merge.merge(OLD, new), {})
+    new["machine"]["system"] = OLD["machine"]["system"]
+    assert " on 2026-01-02. " in page.page(merge.merge(OLD, new), {})
 
 
 def test_the_command_writes_the_first_file_and_names_what_is_gone(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

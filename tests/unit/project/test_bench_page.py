@@ -70,13 +70,12 @@ def test_a_goal_is_not_judged_where_it_or_its_yardstick_was_not_measured() -> No
 
 def test_every_workload_of_the_designs_table_has_its_goal_and_the_result_file_has_its_metric() -> None:
     assert {name for name, workload in WORKLOADS.items() if not workload.goals} == {"BUSY", "OPEN"}
-    summary = summarise(published := json.loads(PUBLISHED.read_text())["runs"])
-    too_slow = {(run["workload"], run["peer"]) for run in published if run.get("error", "").startswith("not done within")}
+    summary = summarise(json.loads(PUBLISHED.read_text())["runs"])
     for name, workload in WORKLOADS.items():
         for goal in workload.goals:
             assert goal.peer in workload.peers
             assert goal.times not in PEERS or goal.times in workload.peers
-            if name in summary and any(goal.peer in peers for peers in summary.values()) and (name, goal.times) not in too_slow:
+            if name in summary and any(goal.peer in peers for peers in summary.values()):
                 assert goals.judge(goal, name, summary), f"{name}: {goal.metric} is not measured"
 
 
