@@ -6,9 +6,8 @@ import pytest
 from chaos.kill import run
 from support.store_engines import DISK_ENGINES
 
-THOROUGH = [
-    pytest.param(*engine.values, 6, marks=[*engine.marks, pytest.mark.slow]) for engine in (*DISK_ENGINES, pytest.param("postgresql"))
-]
+STORES = [*DISK_ENGINES, pytest.param("postgresql")]
+THOROUGH = [pytest.param(*store.values, 6, marks=[*store.marks, pytest.mark.slow]) for store in STORES]
 
 
 @pytest.mark.parametrize(("engine", "rounds"), [("rocksdb", 2), *THOROUGH])
