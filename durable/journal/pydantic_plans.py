@@ -86,8 +86,7 @@ class ModelPlan:
             case "tuple" if schema.get("variadic_item_index") == 0 and len(schema["items_schema"]) == 1:
                 return _items(tuple, self._writer(schema["items_schema"][0]))
             case "set" | "frozenset":
-                members = _items(set if kind == "set" else frozenset, self._writer(schema.get("items_schema")))
-                return lambda value: self._sort(msgspec.to_builtins(members(value)))
+                return _set(set if kind == "set" else frozenset, self._writer(schema.get("items_schema")), self._sort)
             case "dict":
                 return _mapping(self._writer(schema.get("keys_schema")), self._writer(schema.get("values_schema")))
             case "union":
@@ -97,6 +96,7 @@ class ModelPlan:
             case "enum" if _are_simple(schema["members"]) and not issubclass(schema["cls"], enum.Flag):
                 return _Exactly(schema["cls"])
             case "literal" if _are_simple(schema["expected"]):
+                self.is_exact &= not any(isinstance(each, enum.Enum) for each in schema["expected"])  # pydantic may not read these
                 return _one_of(schema["expected"])
         raise Unusual
 
@@ -154,6 +154,18 @@ def _items(kind: Any, write_item: Writer) -> Writer:
     return write
 
 
+def _set(kind: Any, write_member: Writer, sort: Sort) -> Writer:
+    write_members = _items(kind, write_member)
+
+    def write(value: Any) -> Any:
+        members = msgspec.to_builtins(write_members(value))
+        if any(isinstance(member, list | dict) for member in members):  # a set of sets or of models has other JSON in a journal
+            raise Unusual
+        return sort(members)
+
+    return write
+
+
 def _mapping(write_key: Writer, write_item: Writer) -> Writer:
     def write(value: Any) -> Any:
         if type(value) is not dict:
@@ -187,8 +199,9 @@ def _one_of(choices: list[Any]) -> Writer:
 
 
 def _are_simple(choices: list[Any]) -> bool:
-    """Whether the members of an enum or a `Literal` are all written as text or whole numbers."""
-    return all(type(each.value if isinstance(each, enum.Enum) else each) in (str, int) for each in choices)
+    """Whether the members of an enum or a `Literal` are all written as text, or as whole numbers that pydantic can look up."""
+    values = [each.value if isinstance(each, enum.Enum) else each for each in choices]
+    return all(type(value) is str or (type(value) is int and value.bit_length() < 64) for value in values)
 
 
 def _float(value: Any) -> Any:

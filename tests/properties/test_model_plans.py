@@ -42,6 +42,25 @@ class Rights(enum.Flag):
     WRITE = 2
 
 
+class Size(enum.StrEnum):
+    SMALL = "small"
+
+
+class Odd(enum.Enum):
+    NUMBER = 1
+    TEXT = "1"
+    HUGE = 2**70
+
+
+class Tag(pydantic.BaseModel, frozen=True):
+    kind: Literal["tag"] = "tag"
+    name: str = ""
+
+
+class Paint(pydantic.BaseModel, frozen=True):
+    kind: Literal[Colour.RED] = Colour.RED
+
+
 OFFSETS = [dt.timezone(dt.timedelta(seconds=seconds)) for seconds in (0, 3600, -12_600, 61)]
 ZONES = st.sampled_from([None, dt.UTC, ZoneInfo("Europe/Zurich"), ZoneInfo("UTC"), *OFFSETS])
 TEXT = st.text(max_size=4) | st.sampled_from(["null", "[{", "\\u005b", "1", " a ", "\ud800", "2026-01-01T00:00:00[UTC]"])
@@ -59,6 +78,13 @@ LEAVES = [
     (Colour, st.sampled_from(Colour)),
     (Level, st.sampled_from(Level)),
     (Literal["a", 1], st.sampled_from(["a", 1, True, "b"])),
+    (Odd, st.sampled_from(Odd)),
+    *((Literal[choices], st.sampled_from(choices)) for choices in [(Colour.RED,), (Level.LOW, 2), ("small", Size.SMALL)]),
+    (Tag, st.builds(Tag.model_construct, name=TEXT)),
+    (Paint, st.just(Paint())),
+    (Annotated[Tag | Paint, pydantic.Field(discriminator="kind")], st.sampled_from([Tag(), Paint()])),
+    (frozenset[int], st.frozensets(NUMBERS, max_size=3)),
+    (tuple[frozenset[int], ...], st.tuples(st.frozensets(NUMBERS, max_size=3))),
     (Annotated[int, pydantic.Field(gt=0)], NUMBERS),
     (Annotated[str, pydantic.AfterValidator(str.strip)], TEXT),
     (pydantic.AwareDatetime, st.datetimes(dt.datetime(2000, 1, 1), dt.datetime(2030, 1, 1), timezones=ZONES)),
@@ -138,15 +164,45 @@ def outcome(value, declared=None):
         return str(error)
 
 
+def assert_same_without_a_plan(value, kind):
+    planned = outcome(value, value_type(kind))
+    with mock.patch.object(pydantic_values, "_plan", return_value=None):
+        assert planned == outcome(value, value_type(kind))
+
+
 @pytest.mark.slow
 @settings(max_examples=150)
 @given(st.data())
 def test_a_plan_writes_and_refuses_what_pydantic_would(data):
     kind, values = data.draw(classes())
     for value in data.draw(st.lists(values, min_size=4, max_size=4)):
-        planned = outcome(value, value_type(kind))
-        with mock.patch.object(pydantic_values, "_plan", return_value=None):
-            assert planned == outcome(value, value_type(kind))
+        assert_same_without_a_plan(value, kind)
+
+
+@pytest.mark.parametrize("leaf", range(len(LEAVES + RARE_LEAVES)))
+@settings(max_examples=10)
+@given(data=st.data())
+def test_each_type_alone_is_written_as_without_a_plan(leaf, data):
+    """In a drawn model, one unusual field is enough to hide what the plan does with the others."""
+    hint, values = (LEAVES + RARE_LEAVES)[leaf]
+    shapes = [(hint, values), (set[hint], st.sets(values, max_size=3))] if leaf < len(LEAVES) else [(hint, values)]
+    for declared, given_values in shapes:
+        kind = pydantic.create_model("Alone", field=(declared, ...))
+        assert_same_without_a_plan(kind.model_construct(field=data.draw(given_values)), kind)
+
+
+@pytest.mark.parametrize(
+    ("hint", "field", "recorded"),
+    [
+        (Literal[Colour.RED], Colour.RED, b'{"Post":{"field":"red"}}'),
+        (set[Tag], {Tag(name="a")}, b'{"Post":{"field":[{"kind":"tag","name":"a"}]}}'),
+        (set[frozenset[int]], {frozenset({1, 8}), frozenset({2})}, b'{"field":[[2],[8,1]]}'),
+    ],
+)
+def test_the_bytes_are_those_that_existing_journals_hold(hint, field, recorded):
+    kind = pydantic.create_model("Post", field=(hint, ...))
+    assert encode_value(kind(field=field)) == recorded
+    assert value_type(kind).decode(recorded).field == field
 
 
 @settings(max_examples=40)
