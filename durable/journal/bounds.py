@@ -1,7 +1,8 @@
-"""Bounds on what is recorded: how deep a value may be, how long a name, and whether a value is too large to be worth encoding."""
+"""Bounds on what is recorded: how deep and how large a value may be, how long a name, and that every number is finite."""
 
 from __future__ import annotations
 
+import math
 from array import array
 from collections import deque
 from itertools import accumulate
@@ -15,6 +16,8 @@ DEPTH_MAX = 200
 NAME_BYTES_MAX = 1_024
 """The longest channel, key or request id, in UTF-8."""
 
+_NO_NUMBERS = PLAIN - {float}
+_COLLECTIONS = (list, tuple, set, frozenset, deque)
 _SHORT_BYTES = 16_384
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
 _UP_AND_DOWN = bytes.maketrans(b"[]{}", b"\x01\xff\x01\xff")
@@ -77,3 +80,25 @@ def least_bytes(value: Any, enough: int, known: dict[int, int]) -> int:
             size += least_bytes(part, enough, known) - 1
         known[id(value)] = size
     return size
+
+
+def holds_nan(value: Any, in_models: bool = False) -> bool:
+    """Whether JSON's null may stand for a NaN or an infinity in this value. This runs for every value that contains a None, so it
+    does not work out the place. Unless told to, it does not look into pydantic's models, whose writer checks them."""
+    if isinstance(value, dict):
+        parts: Any = value.values()
+    elif isinstance(value, _COLLECTIONS):
+        parts = value
+    elif isinstance(value, float):
+        return not math.isfinite(value)
+    elif (inner := fields(type(value))) is not None:
+        parts = [getattr(value, field.name, None) for field in inner]
+    elif in_models and (declared := getattr(type(value), "__pydantic_fields__", None)) is not None:
+        parts = [getattr(value, name, None) for name, field in declared.items() if not field.exclude]
+        parts.append(getattr(value, "__pydantic_extra__", None))
+    else:
+        return False
+    for part in parts:
+        if type(part) not in _NO_NUMBERS and holds_nan(part, in_models):
+            return True
+    return False

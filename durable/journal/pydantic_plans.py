@@ -11,6 +11,7 @@ A plan writes the same JSON as pydantic, or nothing: `durable.journal.pydantic_v
 from __future__ import annotations
 
 import enum
+import inspect
 import math
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, timedelta, timezone
@@ -93,9 +94,9 @@ class ModelPlan:
                 return _first_of([self._writer(each[0] if isinstance(each, tuple) else each) for each in schema["choices"]])
             case "tagged-union" if all(isinstance(each, dict) for each in schema["choices"].values()):
                 return _first_of([self._writer(each) for each in schema["choices"].values()])
-            case "enum" if _are_simple(schema["members"]) and not issubclass(schema["cls"], enum.Flag):
-                return _Exactly(schema["cls"])
-            case "literal" if _are_simple(schema["expected"]):
+            case "enum" if all(map(_is_simple, schema["members"])) and not issubclass(schema["cls"], enum.Flag):
+                return _one_of(schema["members"]) if _makes_members(schema["cls"]) else _Exactly(schema["cls"])
+            case "literal" if all(map(_is_simple, schema["expected"])):
                 self.is_exact &= not any(isinstance(each, enum.Enum) for each in schema["expected"])  # pydantic may not read these
                 return _one_of(schema["expected"])
         raise Unusual
@@ -198,10 +199,16 @@ def _one_of(choices: list[Any]) -> Writer:
     return write
 
 
-def _are_simple(choices: list[Any]) -> bool:
-    """Whether the members of an enum or a `Literal` are all written as text, or as whole numbers that pydantic can look up."""
-    values = [each.value if isinstance(each, enum.Enum) else each for each in choices]
-    return all(type(value) is str or (type(value) is int and value.bit_length() < 64) for value in values)
+def _is_simple(choice: Any) -> bool:
+    """Whether a member of an enum or a `Literal` is written as its value, which is text or a whole number of 64 bits."""
+    value = choice.value if isinstance(choice, enum.Enum) else choice
+    is_known = type(value) is str or (type(value) is int and value.bit_length() < 64)
+    return is_known and msgspec.json.encode(choice) == msgspec.json.encode(value)
+
+
+def _makes_members(kind: type[enum.Enum]) -> bool:
+    """Whether an enum may have values that are not among its declared members."""
+    return inspect.getattr_static(kind, "_missing_") is not vars(enum.Enum)["_missing_"]
 
 
 def _float(value: Any) -> Any:

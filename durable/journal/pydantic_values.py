@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from durable.journal import datetimes
+from durable.journal.bounds import holds_nan
 from durable.journal.pydantic_plans import ModelPlan, Sort
 from durable.journal.type_introspection import bare, kept
 
@@ -186,4 +187,6 @@ def _is_its_json(value: Any, back: Any) -> bool:
         return len(value) == len(back) and all(map(_is_its_json, value.values(), back.values()))
     if isinstance(value, list | tuple) and isinstance(back, list):
         return len(value) == len(back) and all(map(_is_its_json, value, back))
-    return bool(value == back) or not (isinstance(value, str | int | float | None) or hasattr(value, "get_secret_value"))
+    if isinstance(value, str | int | float | None) or hasattr(value, "get_secret_value"):
+        return bool(value == back)
+    return bool(value == back) or not holds_nan(value, in_models=True)

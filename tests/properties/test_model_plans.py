@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import dataclasses
 import datetime as dt
 import enum
 import itertools
@@ -52,6 +53,36 @@ class Odd(enum.Enum):
     HUGE = 2**70
 
 
+class Ranked(int, enum.Enum):
+    """As a number, a member is its rank, which is not its value."""
+
+    def __new__(cls, value):
+        member = int.__new__(cls, len(cls.__members__))
+        member._value_ = value
+        return member
+
+    LOW = 1
+    HIGH = 2
+
+
+class Labelled(enum.Enum):
+    RED = "r", "Red"
+
+    @property
+    def value(self):
+        return self._value_[0]
+
+
+class Open(enum.Enum):
+    KNOWN = "known"
+
+    @classmethod
+    def _missing_(cls, value):
+        member = object.__new__(cls)
+        member._name_, member._value_ = "UNKNOWN", value
+        return member
+
+
 class Tag(pydantic.BaseModel, frozen=True):
     kind: Literal["tag"] = "tag"
     name: str = ""
@@ -78,7 +109,8 @@ LEAVES = [
     (Colour, st.sampled_from(Colour)),
     (Level, st.sampled_from(Level)),
     (Literal["a", 1], st.sampled_from(["a", 1, True, "b"])),
-    (Odd, st.sampled_from(Odd)),
+    *((kind, st.sampled_from(kind)) for kind in (Odd, Ranked, Labelled)),
+    (Open, st.sampled_from([Open.KNOWN, Open("other")])),
     *((Literal[choices], st.sampled_from(choices)) for choices in [(Colour.RED,), (Level.LOW, 2), ("small", Size.SMALL)]),
     (Tag, st.builds(Tag.model_construct, name=TEXT)),
     (Paint, st.just(Paint())),
@@ -283,6 +315,28 @@ def test_text_that_looks_like_a_time_with_a_zone_stays_text():
 def test_a_nan_in_a_deque_is_refused():
     with pytest.raises(EncodingError, match=r"value\[1\] is not a finite number"):
         value_type(collections.deque[float]).encode(collections.deque([1.0, math.nan]))
+
+
+class Mean(pydantic.BaseModel):
+    mean: float
+
+
+@dataclasses.dataclass
+class Sum:
+    total: float
+
+
+class Event(pydantic.BaseModel, extra="allow"):
+    payload: dict[str, Any] = {}
+
+
+@pytest.mark.parametrize("wrap", [float, lambda n: Mean(mean=n), Sum, lambda n: {n}, lambda n: Event(more=[Sum(n)])])
+def test_a_nan_is_refused_where_a_model_declares_no_type(wrap):
+    for holding in (lambda part: Event(payload={"part": part}), lambda part: Event(more=part)):
+        assert b"1.5" in encode_value(holding(wrap(1.5)))
+        for number in (math.nan, math.inf):
+            with pytest.raises(EncodingError, match=r"payload|more"):
+                encode_value(holding(wrap(number)))
 
 
 ITEMS = st.recursive(
