@@ -21,7 +21,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
-from durable.errors import ClusterError, DurableError, NoQuorum, Overloaded
+from durable.errors import ClusterError, DurableError, NoQuorum, Overloaded, StoreClosed
 from durable.journal import keys
 from durable.journal.entries import Envelope, Failure
 from durable.runtime.executors.exit_detection import LIVES_ON_S
@@ -142,7 +142,7 @@ class Carrier:
                 if not long:
                     long = True
                     continue
-            except (ClusterError, Overloaded) as error:
+            except (ClusterError, Overloaded, StoreClosed) as error:
                 log.debug("an envelope for %r is carried again: %s", envelope.receiver, error)
                 if isinstance(error, NoQuorum):
                     pause_s = max(pause_s, min(error.retry_after_s, PAUSE_MAX_S))

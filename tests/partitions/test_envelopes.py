@@ -9,7 +9,7 @@ import pytest
 from support.shared_store_nodes import SharedStoreCluster
 
 from durable import Context, Status, workflow
-from durable.errors import MailRefused, NotOwner, Overloaded, Unanswered, WorkflowAlreadyExists
+from durable.errors import MailRefused, NotOwner, Overloaded, StoreClosed, Unanswered, WorkflowAlreadyExists
 from durable.journal import failures, keys
 from durable.journal.entries import Address, Envelope, EnvelopeKind
 from durable.runtime import remote_delivery
@@ -205,7 +205,8 @@ def test_an_envelope_that_waits_for_long_waits_once() -> None:
     run(main())
 
 
-def test_where_there_is_too_much_to_do_an_envelope_is_carried_again_and_nobody_is_alarmed(caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.parametrize("error", [Overloaded, StoreClosed])
+def test_a_busy_or_closing_receiver_causes_a_retry_and_no_alarm(error: type[Exception], caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         cluster = SharedStoreCluster()
         cluster.give("a")
@@ -216,7 +217,7 @@ def test_where_there_is_too_much_to_do_an_envelope_is_carried_again_and_nobody_i
             nonlocal refused
             refused += 1
             if refused < 4:
-                raise Overloaded("too many requests are under way")
+                raise error("not now")
             return await carry(envelope)
 
         cluster.carry = full  # type: ignore[method-assign]
