@@ -7,8 +7,8 @@ ones on 127.0.0.1, and telemetry, which is off. The package is installed once, i
 folder, without running its install scripts.
 
 Limits: a SIGKILL takes server, service and driver together; a service that dies alone is another
-experiment. The server asks GitHub for its latest release at each start, even with telemetry off. It runs
-just as well without an answer.
+experiment. The server asks GitHub for its latest release at each start, even with telemetry off. It needs
+no answer.
 """
 
 from __future__ import annotations
