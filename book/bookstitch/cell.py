@@ -18,7 +18,6 @@ assertions.
 
 `judged` runs a program and its check: the reader's program in the browser, and the other two during the build. This module
 imports only the standard library.
-Read next: `stage`.
 """
 
 from __future__ import annotations

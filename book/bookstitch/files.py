@@ -1,7 +1,4 @@
-"""Lists the author's files, and detects changes to them.
-
-Read next: `demos`.
-"""
+"""Lists the author's files, and detects changes to them."""
 
 from __future__ import annotations
 

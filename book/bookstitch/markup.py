@@ -6,7 +6,6 @@
     '<p class="said"><b>once</b> &amp; for all</p>'
 
 It is for the pictures of live figures: a browser reads the result as HTML, and the build as XML, to check it.
-Read next: `cell`.
 """
 
 from __future__ import annotations

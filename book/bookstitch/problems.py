@@ -2,7 +2,6 @@
 
 A build that stops at the first fault has to be rerun for every fault. So each stage collects its problems and raises them
 together. Each problem is one line that gives its location (`file:line`, or notebook and cell).
-Read next: `marker`.
 """
 
 from __future__ import annotations

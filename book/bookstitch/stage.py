@@ -15,7 +15,6 @@ again after 3.2 s. Links, "Undo", tests and the picture in the page all rely on 
 
 `Stage` plays a figure, and the page talks to `answer`. Both run in the browser, so this module imports only the standard
 library, plus `cell` for exercises.
-Read next: `live`.
 """
 
 from __future__ import annotations

@@ -88,8 +88,7 @@ def module_text(module_name: str) -> str:
 
 
 def _prose(found: Any) -> str:
-    """Return a docstring without the line that leads the tour of the source on."""
-    return re.sub(r"\s*Read next: .*", "", inspect.getdoc(found) or "")
+    return inspect.getdoc(found) or ""
 
 
 @cache

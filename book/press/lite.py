@@ -22,12 +22,12 @@ from pathlib import Path
 from typing import Any
 
 import nbformat
+from bookstitch.browser.downloads import fetch, read_json
+from bookstitch.config.settings import Settings
 from bookstitch.files import files
-from bookstitch.outputs import WIDGET_VIEW
 from bookstitch.problems import BookError
-from bookstitch.settings import Settings
-from bookstitch.state import build_of
-from bookstitch.web import fetch, read_json
+from bookstitch.stitching.build_state import build_of
+from bookstitch.stitching.outputs import WIDGET_VIEW
 from byo import workspace
 from docutils import nodes
 from sphinx import addnodes

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from bookstitch.edition import day
+from bookstitch.directives.edition import day
 from bs4 import BeautifulSoup, Tag
 
 from press.contents import Page

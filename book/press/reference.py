@@ -27,11 +27,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, ClassVar
 
-from bookstitch.extension import stopping
+from bookstitch.directives.terminal import TerminalError, parse, session
 from bookstitch.files import files
 from bookstitch.problems import BookError
-from bookstitch.state import build_of, page_of
-from bookstitch.terminal import TerminalError, parse, session
+from bookstitch.sphinx_engine.extension import stopping
+from bookstitch.stitching.build_state import build_of, page_of
 from docutils import nodes
 from docutils.parsers.rst import directives
 from sphinx.application import Sphinx

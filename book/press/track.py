@@ -17,11 +17,11 @@ import difflib
 from pathlib import Path
 from typing import Any, ClassVar
 
-from bookstitch.drawn import FromCode
-from bookstitch.exercise import MIDDLE, around, program
-from bookstitch.live import Running
+from bookstitch.directives.drawn import FromCode
+from bookstitch.directives.exercise import MIDDLE, around, program
+from bookstitch.directives.live import Running
 from bookstitch.markup import Markup, tag
-from bookstitch.state import page_of
+from bookstitch.stitching.build_state import page_of
 from byo import STAGES, Verdict, drawing, judge, workspace
 from docutils import nodes
 from docutils.parsers.rst import directives

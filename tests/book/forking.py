@@ -24,8 +24,8 @@ from typing import Any
 TIMEOUT_S = 240
 PRELOADED = """
     jupyter_book.cli.main jupyter_book.config jupyter_book.sphinx sphinx_external_toc.events sphinx_book_theme
-    sphinx_design.extension sphinxcontrib.bibtex myst_nb.sphinx_ext bookstitch.extension bookstitch.project
-    papermill jupytext IPython.lib.lexers
+    sphinx_design.extension sphinxcontrib.bibtex myst_nb.sphinx_ext bookstitch.sphinx_engine.extension
+    bookstitch.sphinx_engine.commands papermill jupytext IPython.lib.lexers
 """
 
 

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 from bookmaker import Book, marker
-from bookstitch import project
-from bookstitch.demos import discover
-from bookstitch.execute import execute, results
+from bookstitch.config.settings import Settings
+from bookstitch.notebooks.discovery import discover
+from bookstitch.notebooks.runner import with_outputs
+from bookstitch.notebooks.scheduler import execute, results
 from bookstitch.problems import BookError
-from bookstitch.running import with_outputs
-from bookstitch.settings import Settings
+from bookstitch.sphinx_engine import commands
 
 
 class Project(Book):
@@ -26,15 +26,15 @@ class Project(Book):
 
     def built(self, page: str = "index") -> str:
         """Build without a warning, and return a page."""
-        assert project.build(self.root, strict=True) == 0
+        assert commands.build(self.root, strict=True) == 0
         return self.html(page)
 
     def faults(self) -> tuple[str, ...]:
         """The faults of the book, on which `check` and `build` must agree."""
         with pytest.raises(BookError) as checked:
-            project.check(self.root)
+            commands.check(self.root)
         with pytest.raises(BookError) as built:
-            project.build(self.root, strict=False)
+            commands.build(self.root, strict=False)
         assert checked.value.problems == built.value.problems
         return built.value.problems
 

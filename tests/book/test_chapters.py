@@ -71,7 +71,7 @@ def elsewhere() -> Iterator[Executor]:
 @pytest.mark.slow
 def test_what_is_drawn_and_tabulated_is_there(chapter: Path, elsewhere: Executor) -> None:
     for name, options, _ in directives(chapter, "drawn"):
-        drawn = pytest.importorskip("bookstitch.drawn", reason="the extra `book` is not installed")
+        drawn = pytest.importorskip("bookstitch.directives.drawn", reason="the extra `book` is not installed")
         folder = chapter.parent / options["folder"] if "folder" in options else None
         assert elsewhere.submit(drawn.shown, name, folder).result()[0]
     for name, _, _ in directives(chapter, "doctable"):
@@ -133,13 +133,13 @@ def test_its_sessions_need_no_program_of_the_system(chapter: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(("chapter", "options", "lines"), sessions())
 def test_a_session_goes_as_its_page_says(chapter: Path, options: dict[str, str], lines: list[str]) -> None:
-    terminal = pytest.importorskip("bookstitch.terminal", reason="the extra `book` is not installed")
+    terminal = pytest.importorskip("bookstitch.directives.terminal", reason="the extra `book` is not installed")
     assert terminal.session(terminal.parse(lines), chapter.parent / options["folder"] if "folder" in options else None)
 
 
 @pytest.mark.slow
 def test_the_order_that_survives_is_charged_once_and_the_column_twice() -> None:
-    terminal = pytest.importorskip("bookstitch.terminal", reason="the extra `book` is not installed")
+    terminal = pytest.importorskip("bookstitch.directives.terminal", reason="the extra `book` is not installed")
     introduction = ROOT / "book/chapters/01-introduction.md"
     column, workflow = (
         terminal.session(terminal.parse(lines), introduction.parent / options["folder"])
@@ -151,7 +151,7 @@ def test_the_order_that_survives_is_charged_once_and_the_column_twice() -> None:
 
 @pytest.mark.slow
 def test_the_first_workflow_survives_as_its_page_says(tmp_path: Path) -> None:
-    terminal = pytest.importorskip("bookstitch.terminal", reason="the extra `book` is not installed")
+    terminal = pytest.importorskip("bookstitch.directives.terminal", reason="the extra `book` is not installed")
     page = ROOT / "book/chapters/01-your-first-workflow.md"
     names = re.findall(r"^Save this.* as `(.+)`:$", page.read_text("utf8"), re.MULTILINE)
     for name, (listing, options, _) in zip(names, directives(page, "literalinclude"), strict=True):

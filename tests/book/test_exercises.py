@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from bookmaker import REPOSITORY, contents
 from bookstitch.cell import MODULE, PRINTED_CHARS_MAX, Verdict, judged
-from bookstitch.drawn import importable
-from bookstitch.exercise import programs, tried
+from bookstitch.directives.drawn import importable
+from bookstitch.directives.exercise import programs, tried
 from bookstitch.stage import answer
 
 pytestmark = pytest.mark.slow

@@ -18,9 +18,9 @@ from typing import Any
 
 import pytest
 from bookmaker import MANUAL, REPOSITORY, Book, Built, code, displayed, markdown, marker, printed, ran, write_thirteen_demos
-from bookstitch.books import create
+from bookstitch.config.config_files import create
 from bookstitch.mystmd.tree import Node, walk
-from bookstitch.outputs import WIDGET_VIEW
+from bookstitch.stitching.outputs import WIDGET_VIEW
 
 BIN = Path(sys.executable).parent
 HAS_VERSION_2 = any(not each.version.startswith(("0.", "1.")) for each in distributions(name="jupyter-book"))

@@ -17,9 +17,9 @@ pytest.importorskip("jupyter_book", reason="the extra `book` is not installed")
 
 import pygments
 from bookmaker import Book
-from bookstitch import drawn, terminal
-from bookstitch.terminal import Command, TerminalError, parse, session
-from bookstitch.wrap import on_page, wrapped
+from bookstitch.directives import drawn, terminal
+from bookstitch.directives.terminal import Command, TerminalError, parse, session
+from bookstitch.sphinx_engine.line_wrapping import on_page, wrapped
 from pygments.formatters import HtmlFormatter
 from pygments.lexers import PythonLexer
 

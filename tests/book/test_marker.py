@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from bookstitch.marker import MalformedMarker, check_text, excerpt, parse_comment
+from bookstitch.stitching.markers import MalformedMarker, check_text, excerpt, parse_comment
 from hypothesis import given
 from hypothesis import strategies as st
 

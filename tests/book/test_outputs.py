@@ -14,8 +14,9 @@ from typing import Any
 import nbformat
 import pytest
 from bookmaker import code, displayed, markdown, marker, printed, ran
-from bookstitch import ansi, forms, outputs, project, rawhtml
 from bookstitch.problems import BookError
+from bookstitch.sphinx_engine import commands, mime_types
+from bookstitch.stitching import ansi, outputs, raw_html
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 from sphinx.cmd.build import build_main
@@ -225,7 +226,7 @@ def test_a_book_can_ask_for_myst_in_its_outputs(mine: Project) -> None:
     ],
 )
 def test_html_gets_the_end_tags_that_it_lacks(sent: str, added: str) -> None:
-    assert rawhtml.contained(sent) == sent + added
+    assert raw_html.contained(sent) == sent + added
 
 
 def test_an_html_output_cannot_close_or_swallow_the_page(mine: Project) -> None:
@@ -245,7 +246,7 @@ def test_several_main_headings_after_a_paragraph_are_parts_and_no_title(mine: Pr
 
 
 def test_every_output_that_cannot_be_shown_is_named_with_a_remedy(mine: Project, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(forms, "find_spec", lambda _name: None)
+    monkeypatch.setattr(mime_types, "find_spec", lambda _name: None)
     vega = displayed({"application/vnd.vegalite.v5+json": {}, "text/plain": "<VegaLite 5 object>"})
     mine.saved(
         "01-a",
@@ -287,7 +288,7 @@ def test_scripts_and_plotly_figures_draw_in_a_browser(mine: Project) -> None:
         ran("3", displayed({outputs.PLOTLY: FIGURE})),
         ran("4", displayed({"application/pdf": base64.b64encode(b"%PDF-").decode()})),
     )
-    assert project.build(mine.root, strict=True) == 0
+    assert commands.build(mine.root, strict=True) == 0
     with sync_api.sync_playwright() as playwright, playwright.chromium.launch(executable_path=CHROMIUM) as browser:
         page = browser.new_page(offline=True)
         page.goto((mine.root / "_build/html/index.html").as_uri())
@@ -321,7 +322,7 @@ def test_damaged_outputs_are_named_unless_the_notebook_will_run(mine: Project) -
     mine.saved("01-a", *cells)
     assert [said.split(": ")[1] for said in problems(mine) if "has a damaged output" in said] == [f"cell {n}" for n in range(1, 9)]
     mine.notebook("01-a", *cells)
-    project.check(mine.root)
+    commands.check(mine.root)
 
 
 def test_an_old_format_is_refused_with_the_command_that_converts_it(mine: Project) -> None:

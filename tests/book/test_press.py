@@ -8,8 +8,8 @@ from xml.etree import ElementTree
 
 import pytest
 from bookmaker import REPOSITORY, Book, code, markdown
-from bookstitch import project
 from bookstitch.problems import BookError
+from bookstitch.sphinx_engine import commands
 from bs4 import BeautifulSoup
 from press import paper, text
 from press.contents import Page
@@ -35,7 +35,7 @@ def dice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Book:
 
 
 def built(book: Book) -> Path:
-    assert project.build(book.root, strict=True) == 0
+    assert commands.build(book.root, strict=True) == 0
     return book.root / "_build/html"
 
 

@@ -2,7 +2,6 @@
 
 A question with a `file` and its `tree` is answered with the changed tree. One without asks about the whole book. An answer with a
 `report` stops a build, and is shown in a preview.
-Read next: `commands`.
 """
 
 from __future__ import annotations
@@ -15,15 +14,15 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from bookstitch.books import MYST
-from bookstitch.execute import execute
+from bookstitch.config.config_files import MYST
 from bookstitch.mystmd import REPORT, notebook
 from bookstitch.mystmd.page import Stitcher
 from bookstitch.mystmd.project import open_book
 from bookstitch.mystmd.tree import Node
+from bookstitch.notebooks.runner import prepared, with_outputs
+from bookstitch.notebooks.scheduler import execute
 from bookstitch.problems import BookError
-from bookstitch.running import prepared, with_outputs
-from bookstitch.state import Build, Page, book_problems
+from bookstitch.stitching.build_state import Build, Page, book_problems
 
 
 class Session:

@@ -1,7 +1,4 @@
-"""Puts a code cell and its outputs into MyST's nodes. The site's theme draws the outputs, from the same data as JupyterLab.
-
-Read next: `notebook`.
-"""
+"""Puts a code cell and its outputs into MyST's nodes. The site's theme draws the outputs, from the same data as JupyterLab."""
 
 from __future__ import annotations
 
@@ -14,11 +11,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
-from bookstitch.leaks import WIDGET_STATE, widget_models
 from bookstitch.markup import tag
 from bookstitch.mystmd.tree import Node, outputs_of, walk
-from bookstitch.outputs import PDF, PICTURES, TEXT, WIDGET_VIEW, has_tag
-from bookstitch.rawhtml import readdressed
+from bookstitch.notebooks.leaks import WIDGET_STATE, widget_models
+from bookstitch.stitching.outputs import PDF, PICTURES, TEXT, WIDGET_VIEW, has_tag
+from bookstitch.stitching.raw_html import readdressed
 
 HTML = "text/html"
 WIDGETS_JS = "https://cdn.jsdelivr.net/npm/@jupyter-widgets/html-manager@1/dist/embed.js"  # where Sphinx's pages get it, too

@@ -10,10 +10,10 @@ import tempfile
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
-from bookstitch.books import LOADER, MYST
-from bookstitch.execute import execute_some
+from bookstitch.config.config_files import LOADER, MYST
 from bookstitch.mystmd import REPORT
 from bookstitch.mystmd.project import chapters, open_book
+from bookstitch.notebooks.scheduler import execute_some
 from bookstitch.problems import BookError
 
 

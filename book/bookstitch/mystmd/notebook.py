@@ -1,7 +1,4 @@
-"""A notebook's own page, which is hidden: it gets the outputs of the result, and the labels that other pages embed.
-
-Read next: `page`.
-"""
+"""A notebook's own page, which is hidden: it gets the outputs of the result, and the labels that other pages embed."""
 
 from __future__ import annotations
 
@@ -11,15 +8,15 @@ from typing import Any
 
 from markdown_it import MarkdownIt
 
-from bookstitch import outputs
-from bookstitch.demos import Demo
-from bookstitch.marker import MARKER
+from bookstitch.config.settings import Settings
 from bookstitch.mystmd import cells
 from bookstitch.mystmd.tree import Node, is_code_cell, raw_html, text, walk, wrapped
+from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.runner import NUMBER, cell_name
 from bookstitch.problems import BookError
-from bookstitch.running import NUMBER, cell_name
-from bookstitch.selection import NESTED, take_title
-from bookstitch.settings import Settings
+from bookstitch.stitching import outputs
+from bookstitch.stitching.cell_selection import NESTED, take_title
+from bookstitch.stitching.markers import MARKER
 
 LABELS = ("identifier", "label", "html_id")
 

@@ -1,7 +1,6 @@
 """Finds the markers and `demo` directives of a page, and replaces them with what they ask for.
 
 MyST has parsed the page by then: a marker in a code fence is only text, while one in an admonition or an included file counts.
-Read next: `__main__`.
 """
 
 from __future__ import annotations
@@ -12,15 +11,15 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from bookstitch import outputs
-from bookstitch.demos import Demo
-from bookstitch.marker import MARKER, MalformedMarker, check_text, numbers_in, parse_comment
 from bookstitch.mystmd import cells, notebook
 from bookstitch.mystmd.tree import Node, embed, raw_html, text, walk, wrapped
+from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.runner import NUMBER, Result, prepared, with_outputs
 from bookstitch.problems import BookError
-from bookstitch.running import NUMBER, Result, prepared, with_outputs
-from bookstitch.selection import BAD_CAPTION, BadRequest, check_options, find, keep_one_cell, look_up, misplaced
-from bookstitch.state import Build, Page
+from bookstitch.stitching import outputs
+from bookstitch.stitching.build_state import Build, Page
+from bookstitch.stitching.cell_selection import BAD_CAPTION, BadRequest, check_options, find, keep_one_cell, look_up, misplaced
+from bookstitch.stitching.markers import MARKER, MalformedMarker, check_text, numbers_in, parse_comment
 
 HOLDS_TEXT = {"paragraph": "paragraph", "heading": "heading", "tableCell": "table"}  # by the node's type, as messages call them
 STRAIGHT = str.maketrans("\u201c\u201d\u2018\u2019", "\"\"''")  # MyST has curled the quotes

@@ -1,7 +1,4 @@
-"""Opens a book for Jupyter Book 2: its options, its pages and its notebooks.
-
-Read next: `tree`.
-"""
+"""Opens a book for Jupyter Book 2: its options, its pages and its notebooks."""
 
 from __future__ import annotations
 
@@ -11,12 +8,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from bookstitch.books import MYST, read_yaml
-from bookstitch.demos import Demo, discover, is_numbered_notebook
-from bookstitch.execute import results
+from bookstitch.config.config_files import MYST, read_yaml
+from bookstitch.config.settings import Settings
+from bookstitch.notebooks.discovery import Demo, discover, is_numbered_notebook
+from bookstitch.notebooks.scheduler import results
 from bookstitch.problems import BookError
-from bookstitch.settings import Settings
-from bookstitch.state import Build
+from bookstitch.stitching.build_state import Build
 
 OPTIONS = "bookstitch.yml"  # myst.yml has no place for a plugin's options
 SPHINX_ONLY = ("gallery", "web", "live", "wrap")

@@ -1,7 +1,4 @@
-"""MyST's tree of a page: nested dictionaries, each with a `type`. It differs a little between releases of Jupyter Book 2.
-
-Read next: `cells`.
-"""
+"""MyST's tree of a page: nested dictionaries, each with a `type`. It differs a little between releases of Jupyter Book 2."""
 
 from __future__ import annotations
 

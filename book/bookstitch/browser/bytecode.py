@@ -1,0 +1,92 @@
+"""Python for a web page, as bytecode: this module is run at build time by Pyodide itself, under Node.
+
+A page starts a figure three times faster if it need not compile, and loads less if it gets only what its figures can use.
+So `pack` follows the import statements from the figures into the library and the standard library, and strips docstrings.
+
+Limits: a module that is imported by name is found only if its full name appears somewhere as a string. `LEFT_OUT` names what a
+worker in a browser cannot use: processes, terminals, servers.
+"""
+
+from __future__ import annotations
+
+import ast
+import importlib.util
+import sys
+import zipfile
+from collections.abc import Iterable, Iterator
+from importlib import _bootstrap_external
+from pathlib import Path
+
+CODECS = ("encodings.utf_8", "encodings.ascii", "encodings.latin_1", "encodings.cp437")  # imported by names made at run time
+LEFT_OUT = {"_pyrepl", "doctest", "email", "ftplib", "http", "mimetypes", "multiprocessing", "pdb", "pydoc"}
+LEFT_OUT |= {"socketserver", "tarfile", "unittest", "webbrowser", "wsgiref", "xmlrpc"}
+
+
+def pack(stdlib: Path, code: Path, roots: Iterable[str], target: Path) -> None:
+    """Write `python_stdlib.zip` and `code.zip` into ``target``, with everything that the modules in ``roots`` can reach.
+
+    ``code`` is a folder of packages, like `site-packages`. Its other files, such as compiled modules, are included too.
+    """
+    with zipfile.ZipFile(stdlib) as given:
+        wanted = [name for name in given.namelist() if name.partition("/")[0].removesuffix(".py") not in LEFT_OUT]
+        library = {name: given.read(name) for name in wanted}
+    own = {path.relative_to(code).as_posix(): path.read_bytes() for path in sorted(code.rglob("*")) if path.is_file()}
+    reached = reach(library, own, [*roots, *CODECS, *sys.modules])
+    write(target / "python_stdlib.zip", {path: data for path, data in library.items() if path in reached})
+    write(target / "code.zip", {path: data for path, data in own.items() if path in reached or not path.endswith(".py")})
+
+
+def reach(library: dict[str, bytes], own: dict[str, bytes], roots: Iterable[str]) -> set[str]:
+    """The paths of all modules that the roots import, directly or not. Only ``own`` code is expected to import by name."""
+    files = {**library, **own}
+    modules = {module_name(path): path for path in files if path.endswith(".py")}
+    reached: set[str] = set()
+    waiting = list(roots)
+    while waiting:
+        name = waiting.pop()
+        path = modules.get(name)
+        if path is None or path in reached:
+            continue
+        reached.add(path)
+        package = name if path.endswith("/__init__.py") else name.rpartition(".")[0]
+        waiting += [name.rpartition(".")[0], *imports(ast.parse(files[path]), package, by_name=path in own)]
+    return reached
+
+
+def module_name(path: str) -> str:
+    """
+    >>> module_name("asyncio/__init__.py"), module_name("asyncio/events.py")
+    ('asyncio', 'asyncio.events')
+    """
+    return path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+
+
+def imports(tree: ast.AST, package: str, *, by_name: bool) -> Iterator[str]:
+    """Yield the possible module names that code in ``package`` imports. Skips `TYPE_CHECKING` and `__main__` blocks."""
+    waiting = [tree]
+    while waiting:
+        node = waiting.pop()
+        if isinstance(node, ast.If) and {"TYPE_CHECKING", "__name__"} & {getattr(one, "id", "") for one in ast.walk(node.test)}:
+            waiting += node.orelse
+            continue
+        waiting += ast.iter_child_nodes(node)
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            origin = importlib.util.resolve_name("." * node.level + (node.module or ""), package)
+            yield from (origin, *(f"{origin}.{alias.name}" for alias in node.names))
+        elif by_name and isinstance(node, ast.Constant) and isinstance(node.value, str):
+            yield node.value if "." in node.value else f"{package}.{node.value}"
+
+
+def write(target: Path, files: dict[str, bytes]) -> None:
+    """Write a reproducible zip, with bytecode in place of source.
+
+    Its files are not compressed, because compressing the whole zip afterwards makes it 9% smaller.
+    """
+    with zipfile.ZipFile(target, "w") as made:
+        for name, data in sorted(files.items()):
+            if name.endswith(".py"):
+                code = compile(data, name, "exec", dont_inherit=True, optimize=2)  # 2: without docstrings
+                name, data = f"{name}c", _bootstrap_external._code_to_hash_pyc(code, bytes(8), False)  # type: ignore[attr-defined]
+            made.writestr(zipfile.ZipInfo(name, (1980, 1, 1, 0, 0, 0)), data)

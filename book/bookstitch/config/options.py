@@ -1,0 +1,101 @@
+"""The options, and the values that each accepts.
+
+A misspelt option would do nothing, and a value of the wrong type would fail far from its line. So both are reported before
+anything else is done.
+"""
+
+from __future__ import annotations
+
+import difflib
+import json
+import math
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
+
+DEFAULTS: dict[str, Any] = {
+    "notebooks": "demos",
+    "timeout": 60.0,
+    "workers": 0,
+    "parameters": {},
+    "sources": [],
+    "allow_unused": False,
+    "gallery": "",
+    "web": "",
+    "live": "",
+    "saved": [],
+    "leaks": [],
+    "lookalikes": "close",
+    "wrap": [],
+    "label": "Demo",
+    "style": True,
+}
+LEAKS = ("addresses", "paths", "pids")
+
+
+def unknown(options: Iterable[str]) -> Iterator[str]:
+    """A complaint for every unknown option, because a misspelt one would silently do nothing."""
+    for name in options:
+        if name not in DEFAULTS:
+            near = difflib.get_close_matches(name, DEFAULTS, 1)
+            yield f"{name}: there is no such option" + "".join(f"; did you mean bookstitch_{found}?" for found in near)
+
+
+def mistyped(options: Mapping[str, Any]) -> Iterator[str]:
+    """A complaint for every option with an invalid value."""
+    for name, (words, fits) in KINDS.items():
+        if name in options and not fits(options[name]):
+            yield f"{name}: {options[name]!r} is not {words}"
+
+
+def is_texts(value: Any) -> bool:
+    """One path, or several."""
+    return is_text(value) or (isinstance(value, list | tuple) and all(map(is_text, value)))
+
+
+def is_text(value: Any) -> bool:
+    return isinstance(value, str) and bool(value.strip())
+
+
+def is_number(value: Any) -> bool:
+    return isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value)
+
+
+def is_parameters(value: Any) -> bool:
+    """Whether it maps identifiers to values. A nested mapping may have other keys, if they can be sorted and written as JSON."""
+    try:
+        json.dumps(value, sort_keys=True, default=str)
+    except (TypeError, ValueError):
+        return False
+    return isinstance(value, dict) and all(isinstance(key, str) and key.isidentifier() for key in value)
+
+
+def is_leak(value: Any) -> bool:
+    """One of `LEAKS`, or a regular expression between slashes."""
+    try:
+        return value in LEAKS or bool(re.fullmatch("/.+/", value) and re.compile(value[1:-1]))
+    except (re.error, TypeError):
+        return False
+
+
+def list_of(fits: Callable[[Any], bool]) -> Callable[[Any], bool]:
+    return lambda value: isinstance(value, list | tuple) and all(map(fits, value))
+
+
+KINDS: dict[str, tuple[str, Callable[[Any], bool]]] = {
+    "notebooks": ("the name of a folder", is_text),
+    "timeout": ("a number of seconds above 0", lambda value: is_number(value) and value > 0),
+    "workers": ("a non-negative integer", lambda value: isinstance(value, int) and is_number(value) and value >= 0),
+    "parameters": ("a mapping of variable names to values", is_parameters),
+    "sources": ("a list of folders and files", is_texts),
+    "allow_unused": ("true or false", lambda value: isinstance(value, bool)),
+    "gallery": ("the name of a folder", lambda value: isinstance(value, str)),
+    "web": ("the name of a folder", lambda value: isinstance(value, str)),
+    "live": ("the name of a folder", lambda value: isinstance(value, str)),
+    "saved": ("a list of demo numbers", list_of(lambda value: type(value) is int)),
+    "leaks": (f"a list of {', '.join(LEAKS)} and /regular expressions/", list_of(is_leak)),
+    "lookalikes": ("close, broad or none", lambda value: value in ("close", "broad", "none")),
+    "wrap": ("a list of languages", list_of(is_text)),
+    "label": ("a word", lambda value: isinstance(value, str)),
+    "style": ("true or false", lambda value: isinstance(value, bool)),
+}

@@ -1,0 +1,104 @@
+"""The options of a book, as one frozen value that every other module takes.
+
+Paths are resolved against the book's source folder.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from bookstitch.config.options import DEFAULTS, mistyped, unknown
+from bookstitch.problems import BookError
+
+WORKERS_MAX = 4  # a kernel takes 100 MB and most of a core while it starts
+
+
+@dataclass(frozen=True)
+class Settings:
+    """Where the notebooks are, how they run, and where results are kept."""
+
+    root: Path
+    cache: Path
+    notebooks: Path
+    timeout_s: float = 60.0
+    workers: int = 1
+    parameters: Mapping[str, Any] = field(default_factory=dict)
+    sources: tuple[Path, ...] = ()
+    allow_unused: bool = False
+    web: Path | None = None
+    live: Path | None = None
+    saved: tuple[int, ...] = ()
+    leaks: tuple[str, ...] = ()
+    lookalikes: str = "close"
+    label: str = "Demo"
+    style: bool = True
+    pages: frozenset[Path] = frozenset()  # the files in the folder of notebooks that are pages of the book
+    gallery: Path | None = None
+
+    @classmethod
+    def make(cls, root: Path, build: Path, options: Mapping[str, Any], file: str = "_config.yml") -> Settings:
+        """Build settings from `bookstitch_*` options without their prefix. Results go below ``build``; messages name ``file``."""
+        if wrong := [*unknown(options), *mistyped(options)]:
+            raise BookError(f"{file}: bookstitch_{problem}" for problem in wrong)
+        given = {**DEFAULTS, **options}
+        sources = [given["sources"]] if isinstance(given["sources"], str) else given["sources"]
+        missing = [s for s in sources if not (root / s).exists()]
+        if missing:
+            raise BookError(f"{file}: bookstitch_sources: there is no {s}" for s in missing)
+        if given["gallery"] and not (root / given["gallery"]).is_dir():
+            raise BookError([f"{file}: bookstitch_gallery: there is no folder {given['gallery']}"])
+        return cls(
+            root=root,
+            cache=build / ".bookstitch",
+            notebooks=Path(os.path.normpath(root / given["notebooks"])),
+            timeout_s=float(given["timeout"]),
+            workers=int(given["workers"]) or min(WORKERS_MAX, os.cpu_count() or 1),
+            parameters=dict(given["parameters"]),
+            sources=tuple((root / s).resolve() for s in sources),
+            allow_unused=bool(given["allow_unused"]),
+            web=(root / given["web"]).resolve() if given["web"] else None,
+            live=(root / given["live"]).resolve() if given["live"] else None,
+            saved=tuple(given["saved"]),
+            leaks=tuple(given["leaks"]),
+            lookalikes=given["lookalikes"],
+            label=given["label"],
+            style=given["style"],
+            gallery=Path(os.path.normpath(root / given["gallery"])) if given["gallery"] else None,
+        )
+
+    @property
+    def python_path(self) -> tuple[Path, ...]:
+        """The folders that notebooks, commands and directives all import the sources from."""
+        found = [importable_from(source) for source in self.sources]
+        return tuple(dict.fromkeys(folder for folder in found if folder is not None))
+
+    def name(self, path: Path) -> str:
+        """A path as messages show it: relative to the book, with forward slashes, and the same on every machine."""
+        try:
+            return Path(os.path.relpath(path, self.root)).as_posix()
+        except ValueError:  # it is on another drive
+            return path.as_posix()
+
+
+def importable_from(source: Path) -> Path | None:
+    """Return the parent of a package or module, the folder itself if it holds packages (`src`), or None for anything else."""
+    if source.is_file() and source.suffix != ".py":
+        return None
+    folder = source.parent if source.is_file() else source
+    if not (folder / "__init__.py").exists():
+        if (folder / "src").is_dir():
+            folder /= "src"
+        return folder if any(folder.glob("*.py")) or any(folder.glob("*/*.py")) else None
+    while (folder / "__init__.py").exists():
+        folder = folder.parent
+    return folder
+
+
+def pythonpath(folders: Iterable[Path]) -> dict[str, str]:
+    """The PYTHONPATH variable for another process: these folders, then its current value. Empty if both are empty."""
+    entries = [*map(str, folders), *filter(None, [os.environ.get("PYTHONPATH")])]
+    return {"PYTHONPATH": os.pathsep.join(entries)} if entries else {}

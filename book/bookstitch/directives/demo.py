@@ -1,0 +1,64 @@
+"""The `demo` directive: one cell of a notebook, anywhere in the book and any number of times.
+
+    ```{demo} 3
+    :cell: histogram
+    :name: fig-dice
+    Two dice, thrown 1,000 times.
+    ```
+
+With a caption it is an ordinary figure, which Sphinx numbers. Without `:cell:` it is the whole notebook, like a marker.
+The directive leaves a `Request` in the page, and `stitch` replaces it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Any, ClassVar
+
+from docutils import nodes
+from docutils.parsers.rst import directives
+from sphinx.util.docutils import SphinxDirective
+
+from bookstitch.stitching.cell_selection import BAD_CAPTION, check_options
+
+
+class Request(nodes.General, nodes.Element):
+    """The place of a `demo` directive, with its `number`, its `options`, and a `problem` if it has one."""
+
+
+class Excerpt(SphinxDirective):
+    """The `demo` directive."""
+
+    optional_arguments = 1
+    final_argument_whitespace = True
+    has_content = True
+    # Anything is accepted here and judged in `run`: Sphinx would only warn, and build the page without the figure.
+    option_spec: ClassVar[dict[str, Any] | None] = defaultdict(lambda: directives.unchanged, cell=directives.unchanged)
+
+    def run(self) -> list[nodes.Node]:
+        request = Request(number="".join(self.arguments), options=self.options | ({"caption": True} if self.content else {}))
+        self.set_source_info(request)
+        try:
+            check_options(self.options)
+            for name, convert in (("width", directives.length_or_percentage_or_unitless), ("class", directives.class_option)):
+                if name in self.options:
+                    self.options[name] = convert(self.options[name])
+        except ValueError as error:
+            request["problem"] = str(error)
+        if "cell" not in self.options or "problem" in request:
+            return [request]
+        kind = nodes.figure if self.content else nodes.container
+        box: nodes.Element = kind("", request, classes=["bookstitch-excerpt", *self.options.get("class", [])])
+        self.set_source_info(box)
+        self.add_name(box)
+        legend = nodes.legend()
+        self.state.nested_parse(self.content, self.content_offset, legend)
+        if legend.children and isinstance(first := legend[0], nodes.paragraph):
+            legend.remove(first)
+            box += nodes.caption(first.rawsource, "", *first.children)
+            self.set_source_info(box[-1])
+        elif legend.children:
+            request["problem"] = BAD_CAPTION
+        if legend.children:
+            box += legend
+        return [box]

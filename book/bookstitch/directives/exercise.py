@@ -1,0 +1,97 @@
+"""Exercises: the reader changes a program in the page, and a check says what is still wrong with it.
+
+    ```{exercise} exercises.double
+    :name: double
+    :title: Exercise 1.1: Twice as much
+    Change `double`, so that it doubles.
+    ```
+
+takes the folder `exercises/double` of `bookstitch_live`, which holds the program that the reader is given, a solution, and the
+check (see `cell`). The page shows all but the check, with the solution folded. The build runs both programs, and puts the
+check's verdicts into the page. If scripts are enabled, the reader can also edit and check the program in the page, using
+the same Python that plays live figures.
+
+An exercise stops the build if its solution does not pass the check. So does one whose given program passes, or raises an error that
+the check does not explain.
+
+Limit: the build puts no time limit on a check.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, ClassVar
+
+from docutils import nodes
+from docutils.parsers.rst import directives
+
+from bookstitch.cell import Verdict, judged
+from bookstitch.directives.drawn import importable
+from bookstitch.directives.live import Running
+from bookstitch.markup import Markup, tag
+from bookstitch.notebooks.leaks import find_leak
+from bookstitch.stitching.build_state import page_of
+
+
+class Exercise(Running):
+    """The `exercise` directive."""
+
+    required = ("name", "title")
+    option_spec: ClassVar[dict[str, Any] | None] = dict.fromkeys(required, directives.unchanged_required)
+
+    def made(self) -> list[nodes.Node]:
+        settings, folder = self.begin()
+        name = self.named(page_of(self.env).exercises)
+        given, solution = programs(self.arguments[0], folder)
+        found, passed = tried(self.arguments[0], folder, given, solution)
+        if leak := find_leak("".join(found[1:] + passed[1:]), settings.root, settings.leaks):
+            raise ValueError(f"it shows {leak}")
+        box = nodes.container(classes=["exercise"], ids=[name])
+        box += nodes.raw("", tag("p", self.options["title"], class_="live-title"), format="html")
+        box += nodes.raw("", f"{self.options['title']}\n", format="text")
+        box += self.words()
+        data = {"data_exercise": self.arguments[0], "data_size": self.size()}
+        box += around(tag("div", MIDDLE, class_="exercise-given", **data), program(given))
+        box += nodes.raw("", tag("div", said("The check says: ", found), class_="exercise-said"), format="html")
+        folded = tag("details", tag("summary", "A solution"), MIDDLE, said("Why it passes: ", passed), class_="exercise-solution")
+        box += around(folded, program(solution))
+        return [box]
+
+
+def programs(exercise: str, folder: Path) -> list[str]:
+    """Read what the reader is given, and a solution."""
+    where = folder.joinpath(*exercise.split("."))
+    return [(where / f"{name}.py").read_text("utf8") for name in ("start", "solution")]
+
+
+def tried(exercise: str, folder: Path, given: str, solution: str) -> tuple[Verdict, Verdict]:
+    """Run the check on both. Raises `ValueError` if it does not tell them apart."""
+    with importable(folder):
+        found, passed = judged(exercise, given), judged(exercise, solution)
+    if passed.outcome != "right":
+        raise ValueError(f"solution.py does not pass the check: {passed.said}")
+    if found.outcome == "right":
+        raise ValueError("start.py passes the check, so there is nothing to do")
+    if found.outcome == "raised":
+        raise ValueError(f"the check does not say what is wrong with start.py, which raises an error: {found.said}")
+    return found, passed
+
+
+MIDDLE = Markup("<!-- -->")
+"""A placeholder for a node inside markup."""
+
+
+def around(html: Markup, node: nodes.Node) -> list[nodes.Node]:
+    before, _, after = html.partition(MIDDLE)
+    return [nodes.raw("", before, format="html"), node, nodes.raw("", after, format="html")]
+
+
+def program(source: str) -> nodes.Node:
+    return nodes.literal_block(source, source, language="python")
+
+
+def said(label: str, verdict: Verdict) -> Markup:
+    """Return what the check says, with `backticks` as code, and what the program printed; `exercise.js` does the same."""
+    words = [tag("code", part) if at % 2 else part for at, part in enumerate(verdict.said.split("`"))]
+    printed = tag("pre", verdict.printed, tabindex=0, aria_label="What the code printed") if verdict.printed else ""
+    return Markup(tag("p", tag("b", label), *words) + printed)

@@ -1,0 +1,166 @@
+"""Live figures: executed while the book is built, and again in the browser of a reader who presses the button.
+
+    ```{live} shops.TwoShops
+    :name: two-shops
+    :do: 1450k
+    :at: 7900
+    :title: Kill it, whenever you like
+    :run: Kill it yourself
+    :alt: Two time lines of one order, with a kill between them.
+    Two shops run the same order on one machine.
+    ```
+
+takes the class `TwoShops` of `shops.py` in the folder `bookstitch_live` (see `stage`), does `k` after 1.45 s, lets time pass until
+7.9 s, and puts the picture into the page. So the page tells its story without scripts, and in print. The button loads Python into
+the page (see `bundle`); nothing is loaded until it is pressed.
+
+    Compare {play}`killed while they wait <two-shops?do=2600k&at=4000>`.
+
+is a link that shows another moment of a figure on the same page.
+
+A figure that raises, whose picture is not well-formed, or that has no `alt` stops the build. So does a link to an
+impossible moment, or to a figure that is not on the page.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, ClassVar
+from urllib.parse import parse_qsl
+from xml.etree import ElementTree
+
+from docutils import nodes
+from docutils.parsers.rst import directives
+from sphinx.application import Sphinx
+from sphinx.util.docutils import ReferenceRole
+
+from bookstitch.config.settings import Settings
+from bookstitch.directives.drawn import FromCode, beside
+from bookstitch.files import files
+from bookstitch.markup import Markup, tag
+from bookstitch.notebooks.leaks import find_leak
+from bookstitch.stage import Stage, parsed
+from bookstitch.stitching.build_state import build_of, page_of
+
+
+class Running(FromCode):
+    """The base of `live` and `exercise`, whose code in `bookstitch_live` is run first by the build and then by the reader."""
+
+    has_content = True
+    required: ClassVar[tuple[str, ...]]
+
+    def begin(self) -> tuple[Settings, Path]:
+        """Check the options, then note the folder and return it."""
+        settings = build_of(self.env).settings
+        if settings.live is None:
+            raise ValueError("_config.yml has no bookstitch_live, the folder of live figures")
+        for path in files(settings.live):
+            self.env.note_dependency(str(path))
+        if missing := [name for name in self.required if not self.options.get(name, "").strip()]:
+            raise ValueError(f"needs :{missing[0]}:")
+        return settings, settings.live
+
+    def checked(self) -> list[nodes.Node]:
+        self.begin()
+        self.named(page_of(self.env).figures)
+        return super().checked()
+
+    def named(self, others: list[str]) -> str:
+        """Return its name in the page, and add that name to ``others``."""
+        name = nodes.make_id(self.options["name"])
+        page = page_of(self.env)
+        taken = self.state.document.ids
+        if name in (*page.figures, *page.exercises):
+            raise ValueError(f"this page has a figure {name} already")
+        if name in taken:
+            raise ValueError(f"a heading of this page goes by the name {name} already")
+        taken[name] = self.state.document  # for the headings that follow
+        others.append(name)
+        return name
+
+    def size(self) -> str:
+        """Say how much the first press of a button loads."""
+        parcel = build_of(self.env).parcel
+        assert parcel is not None
+        size = sum(path.stat().st_size for path in parcel.iterdir())
+        return f"{size / 1e6:.1f} MB"
+
+    def words(self) -> nodes.Node:
+        """Return the directive's content, parsed."""
+        words = nodes.container(classes=["live-words"])
+        self.state.nested_parse(self.content, self.content_offset, words)
+        return words
+
+
+class Live(Running):
+    """The `live` directive."""
+
+    required = ("name", "title", "run", "alt")
+    option_spec: ClassVar[dict[str, Any] | None] = {
+        **dict.fromkeys((*required, "do"), directives.unchanged_required),
+        **dict.fromkeys(("seed", "at"), directives.nonnegative_int),
+    }
+
+    def made(self) -> list[nodes.Node]:
+        settings, folder = self.begin()
+        name = self.named(page_of(self.env).figures)
+        seed = self.options.get("seed", 1)
+        shown = played(self.arguments[0], folder, seed, self.options.get("do", ""), self.options.get("at", 0))
+        if leak := find_leak(shown["html"] + shown["said"], settings.root, settings.leaks):
+            raise ValueError(f"it shows {leak}")
+        return [self.figure(name, shown, {"figure": self.arguments[0], "seed": seed, "size": self.size()})]
+
+    def figure(self, name: str, shown: dict[str, Any], data: dict[str, object]) -> nodes.Node:
+        """Return the part of the page that is there before the button is pressed."""
+        given = {f"data_{key}": value for key, value in {**data, "run": self.options["run"]}.items()}
+        picture = tag("div", Markup(shown["html"]), class_="live-picture", role="img", aria_label=self.options["alt"], **given)
+        said = tag("div", tag("p", shown["said"], class_="live-said"), class_="live-foot")
+        figure = nodes.container(classes=["live"], ids=[name])
+        figure += nodes.raw("", tag("p", self.options["title"], class_="live-title"), format="html")
+        figure += self.words()
+        figure += nodes.raw("", picture + said, format="html")
+        figure += nodes.raw("", f"{self.options['title']}\n{self.options['alt']}\n{shown['said']}\n", format="text")
+        return figure
+
+
+def played(figure: str, folder: Path, seed: int, trail: str, until_ms: int) -> dict[str, Any]:
+    """Play a figure of that folder up to a moment. Raises `ValueError` if its picture is not well-formed."""
+    with beside(figure.rpartition(".")[0], folder):
+        stage = Stage(figure, seed, trail, until_ms)
+        try:
+            shown = stage.shown()
+        finally:
+            stage.figure.close()
+    try:
+        ElementTree.fromstring(f"<div>{shown['html']}</div>")
+    except ElementTree.ParseError as error:
+        raise ValueError(f"its picture is not well-formed: {error}") from error
+    return shown
+
+
+class Play(ReferenceRole):
+    """The `play` role: a link to a moment of a figure on the same page."""
+
+    def run(self) -> tuple[list[nodes.Node], list[nodes.system_message]]:
+        name, _, moment = self.target.partition("?")
+        source, line = self.get_source_info()
+        where = f"{Path(source).relative_to(self.env.srcdir).as_posix()}:{line}"
+        page = page_of(self.env)
+        page.plays.append((where, name))
+        try:
+            given = dict(parse_qsl(moment, strict_parsing=True))
+            if given.keys() - {"seed", "do", "at"}:
+                raise ValueError(f"{moment!r} is not like 'do=4500k&at=6000'")
+            parsed(given.get("do", ""), int(given.get("at", 0)))
+        except ValueError as error:
+            page.problems.append(f"{where}: play: {error}")
+        link = tag("a", self.title, href=f"#{name}", data_play=moment)
+        return [nodes.raw("", link, format="html"), nodes.raw("", self.title, format="text")], []
+
+
+def on_page(app: Sphinx, name: str, _template: str, _context: dict[str, Any], _doctree: Any) -> None:
+    """Add two small files to each page that has a live figure or an exercise."""
+    page = app.env.bookstitch.get(name)  # type: ignore[attr-defined]
+    if page and (page.figures or page.exercises):
+        app.add_css_file("live/live.css")
+        app.add_js_file("live/live.js", loading_method="defer")

@@ -1,0 +1,124 @@
+"""Which kernel runs a notebook, and how it is started and ended.
+
+An ordinary Python notebook runs on the Python that builds the book. Jupyter would look `python3` up by name, and one under the
+user's home could win: another Python with other packages, while the result's key describes this one. The user's IPython profile
+is left out for the same reason. A notebook that names any other installed kernel gets that kernel.
+
+The folders of the hashed library sources come first on the kernel's path, so that the code that is hashed is the code that runs.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+from pathlib import Path
+from typing import Any, ClassVar
+
+from jupyter_client.kernelspec import KernelSpec, KernelSpecManager
+from jupyter_client.manager import AsyncKernelManager
+
+from bookstitch.config.settings import Settings, pythonpath
+from bookstitch.notebooks import file_tracer
+from bookstitch.notebooks.discovery import Demo
+
+ORDINARY = ("", "python", "python3")  # kernel names that say nothing about an environment
+if sys.platform == "win32":
+    KILLED = signal.SIGTERM
+else:
+    KILLED = -signal.SIGKILL
+    """The exit status of a process that `end_group` has killed."""
+
+
+def asked_for(demo: Demo) -> tuple[str, str]:
+    """Return the kernel's name and the language in a notebook's metadata; either may be empty."""
+    spec, info, text = (demo.content["metadata"].get(key, {}) for key in ("kernelspec", "language_info", "jupytext"))
+    return str(spec.get("name") or "").lower(), str(spec.get("language") or info.get("name") or text.get("main_language") or "")
+
+
+def choose(demo: Demo) -> dict[str, Any] | None:
+    """Return the installed kernel for a notebook, or None for the build's own Python. Raises `LookupError` if none fits."""
+    name, language = asked_for(demo)
+    is_python = "python" in language.lower() if language else not name or "py" in name
+    if is_python and name in ORDINARY:
+        return None
+    installed = KernelSpecManager().get_all_specs()
+    specs = {key: {**each["spec"], "resource_dir": each["resource_dir"]} for key, each in sorted(installed.items())}
+    if name in specs and name not in ORDINARY:
+        return specs[name]
+    if is_python:  # editors save the name of the author's environment, which no other machine has
+        return None
+    for spec in specs.values():
+        if language and spec["language"].lower() == language.lower():
+            return spec
+    needs = f"is written in {language}, and no kernel for {language} is" if language else f"needs the kernel {name!r}, which is not"
+    raise LookupError(f"{needs} installed; install one, or save an .ipynb with outputs and list it in bookstitch_saved")
+
+
+class BookKernel(AsyncKernelManager):
+    """A kernel manager that starts the kernel it is given, and leaves no process behind."""
+
+    chosen: ClassVar[dict[str, Any] | None]
+    environment: ClassVar[dict[str, str]]
+    console: ClassVar[Path]  # receives the kernel's output outside cells
+    running: ClassVar[set[int]] = set()  # process groups: the kernel and every process that it started
+    group: int | None = None
+
+    @property
+    def kernel_spec(self) -> KernelSpec:
+        """Return the spec directly, without searching Jupyter's data folders."""
+        if self.chosen:
+            return KernelSpec(**self.chosen)
+        argv = [sys.executable, file_tracer.__file__, "-f", "{connection_file}"]
+        argv += ["--HistoryManager.enabled=False", "--InteractiveShellApp.exec_PYTHONSTARTUP=False"]
+        argv += ["--InteractiveShell.display_page=True"]  # `len?` becomes an output, which is how JupyterLab shows it
+        argv += ["--IPKernelApp.log_level=40"]  # errors; it warns about loopback at every start
+        return KernelSpec(argv=argv, display_name="Python 3", language="python")
+
+    async def start_kernel(self, **kw: Any) -> None:  # type: ignore[override]
+        """Note the process group, for `end_group`."""
+        with self.console.open("wb") as console:
+            await super().start_kernel(**kw, env=os.environ | self.environment, stdout=console, stderr=console)
+        self.group = getattr(self.provisioner, "pid" if sys.platform == "win32" else "pgid", None) or None
+        if self.group:
+            self.running.add(self.group)
+
+    async def cleanup_resources(self, restart: bool = False) -> None:  # type: ignore[override]
+        """After the kernel has gone: end what a demo left running, so that it cannot disturb the next one."""
+        await super().cleanup_resources(restart)
+        if self.group and not restart:
+            if sys.platform != "win32":  # there the id may be another process's by now
+                end_group(self.group)
+            self.running.discard(self.group)
+
+
+def manager(settings: Settings, chosen: dict[str, Any] | None, work: Path) -> type[BookKernel]:
+    """Return the manager's class for one run (papermill makes the instance). It writes `console` and `witness` in ``work``."""
+    environment = {
+        "IPYTHONDIR": str(work / "ipython"),
+        file_tracer.VARIABLE: str(work / "witness"),
+        **pythonpath(settings.python_path),
+    }
+    return type("Kernel", (BookKernel,), {"chosen": chosen, "environment": environment, "console": work / "console"})
+
+
+def end_group(group: int) -> None:
+    """Kill a process group; it may have gone already. On Windows, kill the process with this id and its descendants."""
+    if sys.platform == "win32":
+        import psutil
+
+        with contextlib.suppress(psutil.Error):
+            leader = psutil.Process(group)
+            for process in (leader, *leader.children(recursive=True)):
+                with contextlib.suppress(psutil.Error):
+                    process.kill()
+    elif group != os.getpgrp():
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(group, signal.SIGKILL)
+
+
+def end_all() -> None:
+    """Kill every kernel that is still running; each waiting thread then sees a dead kernel and returns."""
+    for group in list(BookKernel.running):
+        end_group(group)

@@ -1,0 +1,250 @@
+"""Run one notebook with papermill, and interpret the outcome.
+
+A notebook runs in the folder of notebooks, so that it finds the modules and data beside it. Its time counts from its first cell. A
+kernel that is still busy after the last cell gets the same time again to answer.
+
+A result is good if every cell ran, only cells tagged `raises-exception` raised, and no output is forbidden (`leaks`).
+Any other notebook is kept, with its traceback, as `failed/NAME.ipynb` in the folder of results. `sys.exit()` is an
+error, because the cells after it did not run.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import tempfile
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import nbformat
+
+from bookstitch.config.settings import Settings
+from bookstitch.files import modified, replace
+from bookstitch.notebooks import inputs, kernel
+from bookstitch.notebooks.cache_keys import digest
+from bookstitch.notebooks.discovery import Demo, is_output, joined
+from bookstitch.notebooks.leaks import notebook_leaks
+
+START_TIMEOUT_S = 60  # a kernel on two busy cores, first import of everything
+STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
+OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output arrives
+NUMBER = "bookstitch_number"  # in a cell's metadata: its position in the source, from 1; the cell of parameters has none
+IF_INTENDED = "if that is intended, tag the cell raises-exception"
+GONE = "DeadKernelError"
+CANCELLED = threading.Event()  # set while a build kills its kernels, which must not be started again
+
+
+@dataclass(frozen=True)
+class Result:
+    """Where the executed notebook of a demo is, or will be."""
+
+    demo: Demo
+    path: Path  # the demo's own file, if its outputs are saved there
+    kernel: dict[str, Any] | None = None  # see `kernel.choose`
+
+    @property
+    def record(self) -> Path:
+        """The file that lists the `inputs` of the run."""
+        return self.path.with_suffix(".inputs")
+
+    @property
+    def stamp(self) -> str:
+        """A string that changes whenever a page that shows this result must be read again."""
+        cells = [{**cell, "id": None} for cell in self.demo.content["cells"]]  # Jupytext draws ids at random
+        return digest(self.demo.path.name, cells, self.demo.content["metadata"], self.path.name, modified(self.path))
+
+
+class TimeIsUp(Exception):
+    """The notebook's time ran out before a cell could begin."""
+
+
+class Deadline:
+    """The time limit for a whole notebook. It counts from the first cell, because a busy machine may be slow to start a kernel."""
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
+        self.end: float | None = None
+
+    def left(self, _cell: Any = None) -> int:
+        """The whole seconds that the next cell may take; papermill asks before each."""
+        now = time.monotonic()
+        if self.end is None:
+            self.end = now + self.seconds
+        if now >= self.end:
+            raise TimeIsUp
+        return math.ceil(self.end - now)
+
+
+def prepared(settings: Settings, demo: Demo) -> Any:
+    """Return a copy of the notebook that is ready to run: numbered cells, the book's parameters, and no old outputs."""
+    cells = [{"metadata": {}, "id": f"cell-{at}", **cell} for at, cell in enumerate(demo.content["cells"], 1)]
+    for cell in cells:
+        if cell["cell_type"] == "code":
+            cell["outputs"] = cell.get("outputs", []) if demo.saved else []
+    notebook = nbformat.v4.to_notebook({**demo.content, "cells": cells, "nbformat_minor": 5})
+    for number, cell in enumerate(notebook.cells, 1):
+        cell.metadata.update({"tags": cell.metadata.get("tags", []), NUMBER: number})
+    name, language = kernel.asked_for(demo)
+    notebook.metadata.setdefault("language_info", {}).setdefault("name", language or "python")
+    if notebook.metadata.language_info["name"] == "python":  # Colab names no lexer, and Python's own rejects `!pip`
+        notebook.metadata.language_info.setdefault("pygments_lexer", "ipython3")
+    if demo.saved:
+        return notebook
+    notebook.metadata.pop("widgets", None)
+    notebook.metadata.papermill = {}
+    if settings.parameters:
+        from papermill.parameterize import parameterize_notebook
+
+        return parameterize_notebook(notebook, dict(settings.parameters), kernel_name=name or "-", language=language or "python")
+    return notebook
+
+
+def with_outputs(settings: Settings, result: Result) -> Any:
+    """Return the notebook that a page shows: the prose as it is now, and the outputs of the result."""
+    notebook = prepared(settings, result.demo)
+    if not result.demo.saved:
+        ran = nbformat.v4.to_notebook(json.loads(result.path.read_text("utf8")))
+        code = ([cell for cell in each.cells if cell.cell_type == "code"] for each in (notebook, ran))
+        for cell, done in zip(*code, strict=True):
+            cell.update(outputs=done.outputs, execution_count=done.execution_count)
+        notebook.metadata.update({key: ran.metadata[key] for key in ("language_info", "widgets") if key in ran.metadata})
+    return notebook
+
+
+def run(settings: Settings, result: Result) -> list[str]:
+    """Execute one notebook, and keep its result if it is good. Otherwise return what is wrong with it, and where."""
+    demo = result.demo
+    failed = settings.cache / "failed" / f"{demo.path.stem}.ipynb"
+    failed.unlink(missing_ok=True)
+    result.path.unlink(missing_ok=True)
+    (settings.cache / "running").mkdir(parents=True, exist_ok=True)
+    notebook = prepared(settings, demo)
+    with tempfile.TemporaryDirectory(dir=settings.cache / "running", ignore_cleanup_errors=True) as folder:
+        kept = f" (partial run saved in {settings.name(failed)})"
+        problems = [problem + kept for problem in run_cells(settings, result, notebook, Path(folder))]
+        problems = problems or exceptions(notebook, kept) or damage(notebook.cells, "correct what the cell displays")
+        problems = problems or leaks(settings, notebook, kept)
+        if problems:
+            failed.parent.mkdir(exist_ok=True)
+        replace(result.record, json.dumps(inputs.observed(settings, demo, Path(folder) / "witness")))
+    replace(failed if problems else result.path, json.dumps(notebook, indent=1, default=str))
+    return [f"{settings.name(demo.path)}: {problem}" for problem in problems]
+
+
+def run_cells(settings: Settings, result: Result, notebook: Any, work: Path) -> list[str]:
+    """Fill the notebook with its outputs. Returns a problem if the kernel failed; a cell's exception is left in its outputs."""
+    from papermill.engines import NBClientEngine
+
+    timeout_s = result.demo.timeout or settings.timeout_s
+    begun: list[Any] = []
+    for _ in range(STARTS_MAX):
+        try:
+            NBClientEngine.execute_notebook(
+                notebook,
+                "python3",  # the manager ignores the name
+                kernel_manager_class=kernel.manager(settings, result.kernel, work),
+                progress_bar=False,
+                start_timeout=START_TIMEOUT_S,
+                resources={"metadata": {"path": str(result.demo.path.parent)}},
+                on_cell_execute=lambda cell, **_: begun.append(cell),
+                timeout_func=Deadline(timeout_s).left,
+                execution_timeout=math.ceil(timeout_s),  # for the kernel's last answer, after all cells
+                shell_timeout_interval=1,  # how often that timeout is checked
+                iopub_timeout=OUTPUT_TIMEOUT_S,
+            )
+            return []
+        except Exception as error:
+            why = reason(error, timeout_s)
+        if begun:
+            return [f"{cell_name(begun[-1])}: {why}"]
+        if CANCELLED.is_set():
+            break
+    said = last_line((work / "console").read_text("utf8", "replace"))
+    return [f"the kernel did not start in {STARTS_MAX} attempts: {said or why}"]
+
+
+def exceptions(notebook: Any, note: str = "") -> list[str]:
+    """Return a problem for each cell that failed without the tag `raises-exception`. ``note`` follows the cause."""
+    problems = []
+    for cell in (cell for cell in notebook.cells if "raises-exception" not in cell.metadata.tags):
+        error = next((output for output in cell.get("outputs", []) if output.get("output_type") == "error"), None)
+        if error and error.get("ename") == "SystemExit":
+            problems.append(f"{cell_name(cell)}: SystemExit: the cell ended the notebook; those after it did not run{note}")
+        elif error:
+            said = f"{error.get('ename')}: {' '.join(joined(error.get('evalue', '')).split())}".removesuffix(": ")
+            problems.append(f"{cell_name(cell)}: {said}{note}; {IF_INTENDED}")
+        elif cell.metadata.get("papermill", {}).get("exception"):
+            said = "".join(output.text for output in cell.outputs if output.get("name") == "stderr")  # as for a wrong magic
+            problems.append(f"{cell_name(cell)}: {last_line(said) or 'failed without a traceback'}{note}")
+    return problems
+
+
+def leaks(settings: Settings, notebook: Any, note: str = "") -> list[str]:
+    """Return a problem for each output that the book forbids. ``note`` follows the last of them."""
+    found = [
+        f"{'a widget' if index is None else cell_name(notebook.cells[index])}: output shows {leak}"
+        for index, leak in notebook_leaks(notebook, settings.root, settings.leaks)
+    ]
+    return found[:-1] + [last + note for last in found[-1:]]
+
+
+def damage(cells: list[Any], remedy: str) -> list[str]:
+    """Return a problem for each cell with an output that no page can read."""
+    damaged = [(at, cell) for at, cell in enumerate(cells, 1) if not all(map(is_output, cell.get("outputs", [])))]
+    numbers = [cell.get("metadata", {}).get(NUMBER, at) for at, cell in damaged]
+    return [f"cell {number}: has a damaged output, whose data is missing or of the wrong type; {remedy}" for number in numbers]
+
+
+def problems_of_saved(settings: Settings, demo: Demo) -> list[str]:
+    """Return all the reasons why the outputs in a notebook's file cannot stand in for a run."""
+    if damaged := damage(demo.content["cells"], "run it, and save the notebook again"):
+        return damaged
+    notebook = prepared(settings, demo)
+    code = [c for c in notebook.cells if c.cell_type == "code" and c.source.strip() and "skip-execution" not in c.metadata.tags]
+    skipped = [cell for cell in code if not cell.outputs and not cell.get("execution_count")]
+    if code and len(skipped) == len(code):
+        return ["has no saved outputs; run all its cells, and save it as .ipynb"]
+    problems = exceptions(notebook) + leaks(settings, notebook)
+    if skipped and any(cell.get("execution_count") for cell in code):  # Colab may save no counts at all
+        problems += [f"{cell_name(cell)}: was not run before the notebook was saved; run it, and save again" for cell in skipped]
+    return problems
+
+
+def last_line(text: str) -> str:
+    return text.strip().rpartition("\n")[2]
+
+
+def secrets_in_file(settings: Settings, demo: Demo) -> list[str]:
+    """Look for the book's regular expressions in all the outputs of a notebook's file, including those that no page shows."""
+
+    def readable(cell: dict[str, Any]) -> dict[str, Any]:
+        outputs = [each if is_output(each) else {"data": {"application/json": each}} for each in cell.get("outputs", [])]
+        return {**cell, "metadata": {}, "outputs": outputs}
+
+    untagged = {**demo.content, "cells": list(map(readable, demo.content["cells"]))}
+    return [
+        f"{'a widget' if index is None else f'cell {index + 1}'}: a saved output shows {leak}, and readers can download this file"
+        for index, leak in notebook_leaks(untagged, kinds=[kind for kind in settings.leaks if kind.startswith("/")])
+    ]
+
+
+def cell_name(cell: Any) -> str:
+    """Return `cell 4`, counted as in the source."""
+    return f"cell {cell.metadata[NUMBER]}" if NUMBER in cell.metadata else "injected parameters"
+
+
+def reason(error: Exception, timeout_s: float) -> str:
+    """One line for the message: what happened, not how papermill says it."""
+    kind = type(error).__name__
+    if kind == "CellTimeoutError" and "IOPub" in str(error):
+        return f"the cell ended, but the end of its output did not come within {OUTPUT_TIMEOUT_S} s"
+    if kind in ("CellTimeoutError", "TimeIsUp"):
+        return f"timeout: the notebook did not finish within {timeout_s:g} s (bookstitch_timeout)"
+    if kind == "AssertionError":  # nbclient's own, where a reply is overdue and no cell is to blame
+        return f"timeout: the kernel was still busy {timeout_s:g} s after the last cell (bookstitch_timeout)"
+    if kind == GONE:
+        return "the kernel died (killed, out of memory, or os._exit)"
+    return f"{kind}: {(str(error).strip().splitlines() or ['no message'])[0]}"

@@ -1,0 +1,111 @@
+"""Open a book with Sphinx, for the command line.
+
+Every command loads the book's real configuration and extensions, so `check`, `execute` and `build` cannot disagree about what a
+page or a notebook is. A book is a Jupyter Book (`_config.yml`) or a Sphinx project (`conf.py`).
+"""
+
+from __future__ import annotations
+
+import io
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from sphinx.application import Sphinx
+from sphinx.errors import SphinxError
+from sphinx.util.docutils import docutils_namespace, patch_docutils
+
+from bookstitch.config.config_files import configuration_file, read_yaml
+from bookstitch.notebooks.scheduler import execute_some
+from bookstitch.problems import BookError, BuildStopped
+from bookstitch.stitching.build_state import DRY, build_of
+
+
+def check(root: Path) -> None:
+    """Read every page as a build does, but execute nothing. Raises `BookError` with the faults."""
+    with opened_dry(root) as app:
+        app.builder.read()
+
+
+def execute_only(root: Path, numbers: list[int], *, force: bool) -> tuple[int, int]:
+    """Execute the demos with these numbers, or all. Returns how many ran, and how many were asked for."""
+    with opened_dry(root, needs_pages=False) as app:
+        book = build_of(app.env)
+    return execute_some(book.settings, book.results, numbers, force=force)
+
+
+def build(root: Path, *, strict: bool) -> int:
+    """Build the site, and return Sphinx's status. A strict build reads every page again, because only reading repeats a warning."""
+    with opened(root, root / "_build", status=sys.stdout, warningiserror=strict, keep_going=strict, freshenv=strict) as app:
+        app.build()
+        return app.statuscode
+
+
+@contextmanager
+def opened_dry(root: Path, *, needs_pages: bool = True) -> Iterator[Sphinx]:
+    """Open the book without executing anything or touching its site."""
+    quiet: dict[str, Any] = {"status": None, "warning": io.StringIO(), "tags": [DRY]}
+    with tempfile.TemporaryDirectory() as folder, opened(root, Path(folder), needs_pages=needs_pages, **quiet) as app:
+        yield app
+
+
+@contextmanager
+def opened(root: Path, output: Path, *, needs_pages: bool = True, **options: Any) -> Iterator[Sphinx]:
+    """Yield a Sphinx that writes to `html` in ``output``; ``options`` go to it. Every fault comes out as `BookError`."""
+    plain = configuration_file(root) == "conf.py"
+    confdir, overrides = (str(root), {}) if plain else (None, jupyter_book_options(root, needs_pages))
+    options.setdefault("warning", sys.stderr)
+    try:
+        with patch_docutils(confdir), docutils_namespace():
+            app = Sphinx(root, confdir, output / "html", output / ".doctrees", "html", overrides, **options)
+            if "bookstitch" not in app.extensions:
+                where = "conf.py: add it to `extensions`" if plain else "_config.yml: add it to `sphinx.extra_extensions`"
+                raise BookError([f"the book does not load bookstitch; in {where}"])
+            yield app
+    except BuildStopped as stopped:
+        raise stopped.error from None
+    except SphinxError as error:
+        raise BookError([str(error).strip()]) from error
+
+
+def jupyter_book_options(root: Path, needs_pages: bool) -> dict[str, Any]:
+    """Return the options that Jupyter Book would give to Sphinx."""
+    from jupyter_book.config import PATH_YAML_DEFAULT, get_final_config
+    from sphinx_external_toc.parsing import MalformedError, parse_toc_data
+
+    section = config = read_yaml(root / "_config.yml")
+    if not config:
+        raise BookError(["_config.yml: is empty; it needs at least `sphinx: {extra_extensions: [bookstitch]}`"])
+    for key in ("sphinx", "config"):
+        section = section.get(key) or {}
+        if not isinstance(section, dict):
+            raise BookError([f"_config.yml: {key}: is not a mapping"])
+    toc = root / "_toc.yml"
+    if has_toc := needs_pages or toc.exists():
+        try:
+            parse_toc_data(read_yaml(toc))
+        except MalformedError as error:
+            raise BookError([f"_toc.yml: {error}"]) from error
+    given = {"external_toc_path": toc.as_posix(), "latex_individualpages": False}
+    try:
+        options, _ = get_final_config(user_yaml=root / "_config.yml", cli_config=given, sourcedir=root, use_external_toc=has_toc)
+    except (AttributeError, TypeError, ValueError) as error:  # a section is empty, or has the wrong type
+        causes = list(misshapen(config, read_yaml(PATH_YAML_DEFAULT))) or [f"Jupyter Book cannot use it: {error}"]
+        raise BookError(f"_config.yml: {cause}" for cause in causes) from error
+    if not needs_pages:  # notebooks can be executed before there is a book around them
+        options["extensions"].append("bookstitch")
+    return dict(options)
+
+
+def misshapen(config: dict[str, Any], defaults: dict[str, Any]) -> Iterator[str]:
+    """Yield a complaint for each option that should be a mapping or a list, as its default is, and is something else."""
+    for key, value in config.items():
+        default = defaults.get(key)
+        if isinstance(default, dict) and isinstance(value, dict):
+            yield from (f"{key}.{inner}" for inner in misshapen(value, default))
+        elif isinstance(default, dict | list) and not isinstance(value, type(default)):
+            kind = "a mapping" if isinstance(default, dict) else "a list"
+            yield f"{key}: is empty; fill it in, or remove it" if value is None else f"{key}: is not {kind}"

@@ -1,0 +1,190 @@
+"""A path in a notebook means what it means in Jupyter, whichever page shows the notebook.
+
+Sphinx resolves paths from the page. `Links` resolves them from the notebook: in links, images, attachments, directives that read a
+file, and raw HTML. The files are copied into the site, and a missing one is a warning, as on any page.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import mimetypes
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, unquote
+
+from docutils import nodes
+from sphinx import addnodes
+from sphinx.application import Sphinx
+from sphinx.util import docname_join, logging
+from sphinx.util.nodes import make_refnode
+
+from bookstitch.files import modified
+from bookstitch.notebooks.discovery import Demo, joined
+from bookstitch.notebooks.runner import cell_name
+from bookstitch.stitching.build_state import build_of
+from bookstitch.stitching.cell_selection import BadRequest
+from bookstitch.stitching.raw_html import NOT_RELATIVE, readdressed
+
+log = logging.getLogger(__name__)
+
+# A placeholder for the address of a copied file, a page or a demo, which only the builder knows.
+PENDING = re.compile(r"bookstitch-(file|page|demo):([\w%/.~-]+)")
+IN_THE_SITE = re.compile(r"_static/|_images/")
+ANCHOR = re.compile(r"""<(?:a|div|span|h\d)\b[^<>]*?\s(?:id|name)=["']?([^\s"'>]+)""")
+
+
+class Links:
+    """The paths of one notebook on the page that is being read."""
+
+    def __init__(self, document: nodes.document, demo: Demo) -> None:
+        self.document = document
+        self.demo = demo
+        self.env = document.settings.env
+        self.build = build_of(self.env)
+        self.demos = {result.demo.path: number for number, result in self.build.results.items()}
+
+    def locate(self, name: str) -> Path:
+        """Return the file that a name in the notebook stands for.
+
+        Another page, or a file in the folder of notebooks, may also be named as the page would name it.
+        """
+        if name.startswith("/"):
+            return self.build.settings.root / name.lstrip("/")
+        own, page = self.demo.path.parent, Path(self.env.doc2path(self.env.docname)).parent
+        paths = [Path(os.path.normpath(own / spelling)) for spelling in (unquote(name), name)]
+        from_page = Path(os.path.normpath(page / unquote(name)))
+        if self.is_page(from_page) or (from_page.is_relative_to(own) and not page.is_relative_to(own)):
+            paths.append(from_page)
+        return next(filter(modified, paths), paths[0])
+
+    def rooted(self, name: str) -> str:
+        """Return a name in the form that Sphinx resolves from the book's folder."""
+        return name if NOT_RELATIVE.match(name) else f"/{self.build.settings.name(self.locate(name))}"
+
+    def is_page(self, path: Path) -> bool:
+        docname = self.env.path2doc(str(path))
+        return docname in self.env.found_docs and Path(self.env.doc2path(docname)) == path
+
+    @contextmanager
+    def as_source(self) -> Iterator[None]:
+        """Within the block, directives read their files from the notebook's folder, and messages name the notebook."""
+        document, resolve = self.document, self.env.relfn2path
+        before = document["source"], document.current_source, document.reporter.source, document.current_line
+        document["source"] = document.current_source = document.reporter.source = str(self.demo.path)
+        self.env.relfn2path = lambda name, docname=None: resolve(self.rooted(str(name)), docname)
+        try:
+            yield
+        finally:
+            del self.env.relfn2path
+            document["source"], document.current_source, document.reporter.source, document.current_line = before
+
+    def unpack_attachments(self, cell: Any, folder: Path) -> None:
+        """Turn the images that were pasted into a cell into files in that folder."""
+        for name, bundle in sorted(cell.get("attachments", {}).items(), reverse=True):  # `a.png2` before `a.png`
+            for mime, data in bundle.items():
+                text = joined(data)
+                try:
+                    content = text.encode() if "<" in text else base64.b64decode(text)
+                except ValueError as error:
+                    where = f"{self.build.settings.name(self.demo.path)}: {cell_name(cell)}"
+                    raise BadRequest(f"{where}: the attachment {name!r} is damaged") from error
+                path = folder / f"{hashlib.sha256(content).hexdigest()}{mimetypes.guess_extension(mime) or ''}"
+                if not path.exists():
+                    folder.mkdir(parents=True, exist_ok=True)
+                    path.write_bytes(content)
+                for spelling in (name, quote(name)):
+                    cell.source = cell.source.replace(f"attachment:{spelling}", quote(os.path.relpath(path, self.demo.path.parent)))
+
+    def adopt(self, box: nodes.Element, title: nodes.Element | None) -> None:
+        """Rewrite the paths that Sphinx resolves later, when it no longer knows that they came from a notebook."""
+        anchors = {slug(wording(each)): each["ids"][0] for each in reversed(list(box.findall(nodes.rubric))) if each["ids"]}
+        anchors |= {slug(name): name for raw in box.findall(nodes.raw) for name in ANCHOR.findall(raw.astext())}
+        if title is not None:
+            anchors[slug(title.astext())] = box["ids"][0]
+        for node in list(box.findall(nodes.Element)):
+            if isinstance(node, nodes.image):
+                node["uri"] = self.rooted(node["uri"])
+            elif isinstance(node, addnodes.download_reference):
+                node["reftarget"] = self.rooted(node["reftarget"])
+                if node.get("reftype") == "myst":  # a plain link, as opposed to the role `download`
+                    node["demo"] = self.demos.get(self.locate(node["reftarget"]))
+            elif isinstance(node, addnodes.pending_xref) and node["reftype"] == "doc":
+                if (target := self.rooted(node["reftarget"]))[1:] in self.env.found_docs:
+                    node["reftarget"] = target
+            elif node.get("id_link") and node.children and slug(node["refuri"]) in anchors:
+                node.replace_self(nodes.reference("", "", *node.children, refid=anchors[slug(node["refuri"])]))
+            elif isinstance(node, nodes.raw) and node.get("format") == "html":
+                self.adopt_html(node)
+
+    def adopt_html(self, node: nodes.raw) -> None:
+        """Copy the files that raw HTML refers to into the site, and point the HTML at the copies."""
+        node[:] = [nodes.Text(readdressed(node.astext(), lambda name: self.pending(name, node)))]
+
+    def pending(self, name: str, node: nodes.raw) -> str | None:
+        """Return a placeholder for an address in raw HTML, used until the page is written, or None to leave the address alone."""
+        path = self.locate(name)
+        inner = self.build.settings.name(path)
+        if self.is_page(path):
+            return f"bookstitch-page:{quote(self.env.path2doc(str(path)))}"
+        if modified(path) and path.is_file():
+            self.env.note_dependency(str(path))
+            copy = quote(str(self.env.dlfiles.add_file(self.env.docname, inner)))
+            return f"bookstitch-demo:{self.demos[path]}/{copy}" if path in self.demos else f"bookstitch-file:{copy}"
+        for docname in (inner.removesuffix(".html"), docname_join(self.env.docname, name.removesuffix(".html"))):
+            if docname in self.env.found_docs:
+                return f"bookstitch-page:{quote(docname)}"
+        if not IN_THE_SITE.search(name) and "<script" not in node.astext():  # a script may construct its addresses
+            self.env.note_reread()
+            log.warning("file not found: %s", inner, location=node, type="bookstitch", subtype="file")
+        return None
+
+
+def on_resolved(app: Sphinx, doctree: nodes.document, docname: str) -> None:
+    """Point a link to another notebook at its place in the book. If no page shows it whole, the link stays a download."""
+    for link in list(doctree.findall(addnodes.download_reference)):
+        if target := app.env.domaindata["std"]["anonlabels"].get(f"demo-{link.get('demo')}"):
+            link.replace_self(make_refnode(app.builder, docname, target[0], target[1], list(link.children[0].children)))
+
+
+def on_page(app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+    """Complete the addresses that `adopt_html` began."""
+
+    def address(found: re.Match[str]) -> str:
+        kind, name = found.groups()
+        if kind == "page":
+            return str(context["pathto"](unquote(name))).removesuffix("#")
+        if kind == "demo":
+            number, _, name = name.partition("/")
+            if target := app.env.domaindata["std"]["anonlabels"].get(f"demo-{number}"):
+                return f"{context['pathto'](target[0]).partition('#')[0]}#{target[1]}"
+        return f"{context['pathto']('_downloads', True)}/{name}"
+
+    if "body" in context:
+        context["body"] = PENDING.sub(address, context["body"])
+
+
+def wording(heading: nodes.Element) -> str:
+    """Return a heading's text, without the remark that docutils puts into it when a page has the heading twice."""
+    return "".join(child.astext() for child in heading.children if not isinstance(child, nodes.system_message))
+
+
+def slug(heading: str) -> str:
+    """Reduce a heading or a link to it to what the anchors of Jupyter and MyST have in common."""
+    return re.sub(r"\W", "", heading.casefold())
+
+
+def ancestors(node: nodes.Element | None) -> Iterator[nodes.Element]:
+    """Yield a node, then its parent, and so on."""
+    while node is not None:
+        yield node
+        node = node.parent
+
+
+def is_output(node: nodes.Element) -> bool:
+    """Whether a cell produced this node."""
+    return any("cell_output" in each["classes"] for each in ancestors(node))

@@ -1,0 +1,141 @@
+"""How Sphinx draws each form of an output. MyST-NB draws most of them; these are the ones where it differs from JupyterLab."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import replace
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from docutils import nodes
+from myst_nb.core.render import MimeData, NbElementRenderer, get_mime_priority, load_renderer
+from myst_nb.sphinx_ import NbMetadataCollector
+
+from bookstitch.markup import tag
+from bookstitch.stitching import ansi
+from bookstitch.stitching.build_state import build_of
+from bookstitch.stitching.outputs import FORMS, PDF, PLOTLY, SCRIPTS, TEXT
+from bookstitch.stitching.raw_html import contained
+
+HTML, SVG = "text/html", "image/svg+xml"
+PLOTLY_JS = "plotly.min.js"
+DRAW_PLOTLY = "Plotly.newPlot(element, {...figure, config: {responsive: true, ...figure.config}})"
+BRACES = r"\{(?:\\.|[^\\{}]|\{(?:\\.|[^\\{}]|\{[^{}]*+\})*+\})*+\}"  # the dollars in `\text{if $x$}` end no formula
+FORMULA = re.compile(
+    r"(?P<environment>\\begin\{(?P<name>[^{}]+)\}.*?\\end\{(?P=name)\})"
+    r"|(?:\$\$|\\\[)(?P<displayed>(?:\\.|[^\\])+?)(?:\$\$|\\\])"
+    rf"|(?:\$|\\\()(?P<inline>(?>{BRACES}|\\.|[^\\$])+?)(?:\$|\\\))"
+    r"|(?P<words>(?:\\[\\$]|.)(?:\\\$|[^\\$])*)",
+    re.DOTALL,
+)
+
+
+def plotly_script() -> Path | None:
+    """Return the script that draws Plotly's figures, which comes with its Python package, or None if that is not installed."""
+    spec = find_spec("plotly")
+    script = Path(spec.origin).parent / "package_data" / PLOTLY_JS if spec and spec.origin else None
+    return script if script and script.exists() else None
+
+
+def showable(env: Any) -> list[str]:
+    """Return the forms that a page can show, including those for which the book has renderers of its own."""
+    added = [form for form in get_mime_priority("html", env.config.nb_mime_priority_overrides) if form not in FORMS]
+    return [*added, *(form for form in FORMS if form != PLOTLY or plotly_script())]
+
+
+def adapt(env: Any, data: dict[str, Any]) -> dict[str, Any]:
+    """Return forms among which MyST-NB chooses as JupyterLab would. ``data`` has the best form first.
+
+    MyST-NB chooses when it knows the builder, so the other forms stay: LaTeX cannot use HTML.
+    """
+    overrides = env.config.nb_mime_priority_overrides
+    priority = [form for form in get_mime_priority("html", overrides) if form not in SCRIPTS]
+    best, value = next(iter(data.items()))
+    has_own_renderer = best == PLOTLY and best in priority
+    if not has_own_renderer and (drawn := as_html(env, best, value)):
+        best, data = HTML, {**data, HTML: drawn}
+    if best in priority and not any(builder in ("html", "*") for builder, *_ in overrides):  # or the book has chosen for itself
+        priority = priority[priority.index(best) :]
+    return {form: value for form, value in data.items() if form in priority or form == PDF}
+
+
+def as_html(env: Any, form: str, value: Any) -> str | None:
+    """Return HTML for a form that MyST-NB would draw wrongly or not at all, and None for the others."""
+    if form in SCRIPTS:
+        return script(value)
+    if form == PLOTLY:
+        NbMetadataCollector.add_js_file(env, env.docname, PLOTLY_JS, PLOTLY_JS, {})
+        return script(f"const figure = {json.dumps(value)}; {DRAW_PLOTLY}")
+    if form == SVG and "currentColor" in value:  # it must inherit the page's colour: an <img> would stay black in dark mode
+        return f'<div class="bookstitch-figure">{re.sub(r"(?s)^.*?(?=<svg)", "", value, count=1)}</div>'
+    if form in ("image/webp", "image/bmp", PDF):
+        address = f"data:{form};base64,{''.join(value.split())}"
+        return tag("object", data=address, type=PDF, width="100%", height=480) if form == PDF else tag("img", src=address, alt="")
+    return None
+
+
+def script(code: str) -> str:
+    """Return HTML that runs a script as Jupyter does: in a scope of its own, where `element` is the place of the output."""
+    quoted = json.dumps(code).replace("<", "\\u003c")
+    return f'<div></div><script>new Function("element", {quoted})(document.currentScript.previousElementSibling)</script>'
+
+
+def styled(text: str, block: nodes.Element) -> nodes.Element:
+    """Return a block of plain text with its styles restored for HTML.
+
+    MyST-NB's lexer for outputs knows only some of the styles, and drops blank lines at either end.
+    """
+    if block.get("language") != "myst-ansi" or not ("\x1b" in text or text.startswith("\n") or text.endswith("\n\n")):
+        return block
+    markup = f'<div class="highlight"><pre><span></span>{ansi.html(text)}</pre></div>'  # a browser skips a newline after <pre>
+    raw = nodes.raw("", markup, format="html", classes=[*block["classes"], "highlight-myst-ansi", "notranslate"])
+    forms = nodes.container("", raw, mime_type=HTML), nodes.container("", block, mime_type=TEXT)
+    return nodes.container("", *forms, nb_element="mime_bundle")  # MyST-NB chooses between them, by the builder
+
+
+class Elements(NbElementRenderer):  # type: ignore[misc]
+    """MyST-NB's renderer of outputs, with JupyterLab's reading of text, HTML, Markdown and LaTeX."""
+
+    def render_stdout(self, output: Any, *place: Any) -> list[nodes.Element]:
+        return [styled(output.text, block) for block in super().render_stdout({"text": ansi.plain(output.text)}, *place)]
+
+    def render_stderr(self, output: Any, *place: Any) -> list[nodes.Element]:
+        return [styled(output.text, block) for block in super().render_stderr({"text": ansi.plain(output.text)}, *place)]
+
+    def render_text_plain(self, data: MimeData) -> list[nodes.Element]:
+        return [styled(data.string, block) for block in super().render_text_plain(replace(data, content=ansi.plain(data.string)))]
+
+    def render_text_html(self, data: MimeData) -> list[nodes.Element]:
+        return list(super().render_text_html(replace(data, content=contained(data.string))))
+
+    def render_markdown(self, data: MimeData) -> list[nodes.Element]:
+        """Unless the author has chosen a dialect, it is Jupyter's."""
+        dialect = self.renderer.get_cell_level_config("render_markdown_format", data.cell_metadata, line=data.line)
+        if dialect != "commonmark" or "nb_render_markdown_format" in build_of(self.renderer.sphinx_env).written:
+            return list(super().render_markdown(data))
+        return list(self.renderer.markdown_output(data.string, data.line or 0))
+
+    def render_text_latex(self, data: MimeData) -> list[nodes.Element]:
+        """LaTeX is text with formulas in it. MyST-NB takes all of it for one formula."""
+        parts = list(FORMULA.finditer(data.string.strip()))
+        box = nodes.container(classes=["output", "text_latex"])
+        paragraph = None  # the one that takes the next words or inline formula
+        for part in parts:
+            formula = part["environment"] or part["displayed"] or part["inline"]
+            if formula and (len(parts) == 1 or not part["inline"]):
+                bare = bool(part["environment"])  # Sphinx must not put it into an environment of its own
+                box += nodes.math_block(formula, formula, number=None, nowrap=bare, **{"no-wrap": bare})
+                paragraph = None
+            elif paragraph is not None or part[0].strip():
+                if paragraph is None:
+                    box += (paragraph := nodes.paragraph(support_smartquotes=False))
+                paragraph += nodes.math(formula, formula) if formula else nodes.Text(part[0].replace("\\$", "$"))
+        return [box]
+
+
+def elements(plugin: str) -> Any:
+    """Return the class that renders outputs. The methods of a book's own plugin come before those of `Elements`."""
+    own = load_renderer(plugin)
+    return Elements if own is NbElementRenderer else type(own.__name__, (own, Elements), {})

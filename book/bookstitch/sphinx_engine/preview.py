@@ -1,0 +1,174 @@
+"""A live preview: serve the book on loopback, rebuild it when a file changes, and reload the pages that are open.
+
+Each build is a new process, so it sees a changed configuration or library, and a crash does not end the preview. It is forked from
+a server that has imported Sphinx already, which is most of the time that a small build takes. The script that reloads a page is
+added as the page is served: the site on disk stays fit to publish.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import io
+import json
+import multiprocessing
+import signal
+import sys
+import threading
+import time
+from collections.abc import Iterable
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any
+
+from sphinx.application import builtin_extensions
+
+from bookstitch.files import PAGE_SUFFIXES, files, modified
+from bookstitch.notebooks import inputs
+from bookstitch.notebooks.leaks import COLOUR
+from bookstitch.problems import BookError
+from bookstitch.sphinx_engine.commands import opened
+from bookstitch.stitching.build_state import BUILDS
+
+POLL_S = 0.2
+STATUS = "/_bookstitch/status"
+SCRIPT = Path(__file__).parents[1] / "static" / "preview.js"
+EDITED_SUFFIXES = (*PAGE_SUFFIXES, ".py", ".yml", ".css")
+PRELOADED = [__name__, "bookstitch.sphinx_engine.extension", "papermill", "jupytext", "myst_nb.sphinx_ext", *builtin_extensions]
+PRELOADED += ["jupyter_book.config", "sphinx_book_theme", "sphinx_design.extension", "sphinxcontrib.bibtex", "IPython.lib.lexers"]
+
+
+def serve(root: Path, port: int) -> None:
+    """Preview the book until the process is interrupted."""
+    status = {"build": "", "problems": "Building the book…"}
+    try:
+        server = ThreadingHTTPServer(("127.0.0.1", port), functools.partial(Handler, status, directory=root / "_build" / "html"))
+    except (OSError, OverflowError) as error:
+        raise BookError([f"cannot listen on port {port}: {error}; choose another with --port"]) from error
+    if sys.platform != "win32":
+        multiprocessing.set_forkserver_preload(PRELOADED)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with server, contextlib.suppress(KeyboardInterrupt):
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        say(f"http://127.0.0.1:{server.server_port}/  (Ctrl-C stops the preview)")
+        keep_building(root, status)
+
+
+def keep_building(root: Path, status: dict[str, str]) -> None:
+    """Build, wait for a change, and repeat."""
+    watched = {root}
+    changed: set[Path] = set()
+    during_last: set[Path] = set()
+    while True:
+        before, began = times(watched), time.monotonic()
+        built, problems, outside = build_apart(root, changed)
+        status.update(build=str(time.time_ns()), problems=problems)
+        say(f"{problems}\n{'built' if built else 'failed'} in {time.monotonic() - began:.1f} s".lstrip())
+        before = times(outside - watched) | before
+        watched |= outside
+        after = times(watched)
+        during = differing(before, after)
+        # Data that changes during two builds in a row is written by the build, which must not keep triggering itself.
+        changed = {path for path in during if path.suffix in EDITED_SUFFIXES or path not in during_last}
+        during_last = during
+        while not changed:
+            time.sleep(POLL_S)
+            changed = differing(after, times(watched))
+
+
+def times(places: Iterable[Path]) -> dict[Path, int]:
+    return {path: modified(path) for place in places for path in files(place) if not path.name.startswith(".")}
+
+
+def differing(before: dict[Path, int], after: dict[Path, int]) -> set[Path]:
+    return {path for path, _ in before.items() ^ after.items()}
+
+
+def build_apart(root: Path, changed: set[Path]) -> tuple[bool, str, set[Path]]:
+    """Build in a new process. Returns whether it worked, the faults and warnings, and what the book uses outside its folder."""
+    if sys.platform == "win32":
+        context = multiprocessing.get_context("spawn")
+    else:
+        context = multiprocessing.get_context("forkserver")
+    receiver, sender = context.Pipe(duplex=False)
+    process = context.Process(target=build, args=(root, changed, sender))
+    with sender:
+        process.start()
+    try:
+        outcome: tuple[bool, str, set[Path]] = receiver.recv()
+        return outcome
+    except EOFError:
+        return False, "The build crashed; the terminal shows why.", set()
+    except KeyboardInterrupt:
+        process.terminate()
+        raise
+    finally:
+        process.join()
+        receiver.close()
+
+
+def build(root: Path, changed: set[Path], answer: Connection) -> None:
+    """Run one build, and send its outcome."""
+    signal.signal(signal.SIGINT, lambda *_: None)  # the parent passes Ctrl-C on, so that it arrives once
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # an exception, so that the kernels are ended
+    warnings = io.StringIO()
+    try:
+        with opened(root, root / "_build", status=None, warning=warnings) as app:
+            env = app.env
+            # Sphinx misses an edit that was saved while it was reading the page.
+            app.connect("env-get-outdated", lambda *_: [name for name in env.found_docs if Path(env.doc2path(name)) in changed])
+            app.build()
+    except BookError as error:
+        answer.send((False, str(error), used_outside(root)))
+    else:
+        answer.send((True, COLOUR.sub("", warnings.getvalue()).strip(), used_outside(root)))
+
+
+def used_outside(root: Path) -> set[Path]:
+    """Return the files and folders outside the book that this process's build has used, however far it got."""
+    places: set[Path] = set()
+    for env, book in BUILDS.items():
+        records = [*env.dependencies.values(), *(inputs.read(result.record) for result in book.results.values())]
+        used = {(root / name).resolve() for name in set().union(*records)}
+        places |= {book.settings.notebooks, *book.settings.sources, *filter(Path.is_file, used)}
+    return {path for path in places if not path.is_relative_to(root)}
+
+
+def say(text: str) -> None:
+    sys.stdout.write(f"{text}\n")
+    sys.stdout.flush()
+
+
+class Handler(SimpleHTTPRequestHandler):
+    """Serves the site, with the script in every page, and the status that the script asks for."""
+
+    def __init__(self, status: dict[str, str], *arguments: Any, **options: Any) -> None:
+        self.status = status
+        with contextlib.suppress(ConnectionError):  # a page that reloads drops its requests
+            super().__init__(*arguments, **options)
+
+    def do_GET(self) -> None:
+        name = self.translate_path(self.path)
+        path = Path(name, "index.html") if name.endswith("/") else Path(name)
+        if self.path == STATUS:
+            self.answer(200, "application/json", json.dumps(self.status).encode())
+        elif path.suffix == ".html" and "_downloads" not in path.parts:
+            script = f'<script data-build="{self.status["build"]}" data-status="{STATUS}">{SCRIPT.read_text("utf8")}</script>'
+            code, page = (200, path.read_bytes()) if path.is_file() else (404, b"<!doctype html><p>This page is not built.</p>")
+            self.answer(code, "text/html; charset=utf-8", page + script.encode())
+        else:
+            super().do_GET()
+
+    def answer(self, code: int, kind: str, body: bytes) -> None:
+        self.send_response(code)
+        self.send_header("Content-Type", kind)
+        self.end_headers()
+        self.wfile.write(body)
+
+    def end_headers(self) -> None:
+        self.send_header("Cache-Control", "no-store")
+        super().end_headers()
+
+    def log_message(self, format: str, *args: Any) -> None:
+        """Keep the terminal for the builds."""

@@ -1,0 +1,197 @@
+"""From an executed notebook to the nodes of a page.
+
+A whole notebook becomes a box with a header: number, title, and a link to its source. MyST-NB renders the cells, so cell tags
+and widgets behave as on a page of its own. The notebook's first heading becomes the title. Deeper headings become rubrics, which
+stay out of the page's table of contents.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+from docutils import nodes
+from markdown_it.token import Token
+from markdown_it.tree import SyntaxTreeNode
+from mdit_py_plugins.footnote.index import footnote_ref
+from myst_nb.core.execute.base import NotebookClientBase
+from myst_nb.core.loggers import SphinxDocLogger
+from myst_nb.core.nb_to_tokens import nb_node_to_dict, notebook_to_tokens
+from myst_nb.sphinx_ import SphinxNbRenderer
+from myst_parser.parsers.mdit import create_md_parser
+from sphinx import addnodes
+from sphinx.util.logging import getLogger
+
+from bookstitch.files import modified
+from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.runner import NUMBER
+from bookstitch.sphinx_engine import mime_types
+from bookstitch.sphinx_engine.links import Links, ancestors
+from bookstitch.stitching import outputs
+from bookstitch.stitching.build_state import build_of
+from bookstitch.stitching.cell_selection import BadRequest, take_title
+
+LINES_PER_CELL = 10_000  # MyST-NB's convention: line 30002 of a notebook is in its third cell
+WHOLE_PAGE_TOKENS = ("nb_initialise", "nb_finalise")  # they set the metadata of a page that is a notebook itself
+HIDING_RULES = ["front_matter", "myst_line_comment", "myst_block_break", "myst_target"]  # lines like `% of total` would vanish
+REWRITING_EXTENSIONS = {"replacements", "smartquotes", "substitution"}
+
+
+def render_notebook(document: nodes.document, place: nodes.Element, demo: Demo, notebook: Any) -> nodes.Element:
+    """Return the box that shows a whole notebook, and make it the target `demo-N`."""
+    env = document.settings.env
+    settings = build_of(env).settings
+    name, label = f"demo-{demo.number}", f"{settings.label} {demo.number}".strip()
+    anchor = f"{name}-notebook" if name in document.ids else name  # a heading "Demo 3" has the same id
+    title = nodes.inline(classes=["bookstitch-title"])
+    line = nodes.paragraph("", "", nodes.inline("", label, classes=["bookstitch-number"]), nodes.Text(" "), title, nodes.Text(" "))
+    if demo.saved:
+        line += [saved_note(), nodes.Text(" ")]
+    link = addnodes.download_reference("", "", reftarget="/" + settings.name(demo.path), refdoc="", classes=["bookstitch-source"])
+    link += nodes.literal("", demo.path.name)
+    line += link
+    box = nodes.container("", nodes.container("", line, classes=["bookstitch-head"]), classes=["bookstitch"], ids=[anchor])
+    fill(box, title, Links(document, demo), place, notebook)
+    env.get_domain("std").note_hyperlink_target(name, env.docname, anchor, f"{label}: {title.astext()}".removesuffix(": "))
+    heading = document.next_node(nodes.title)
+    if settings.gallery and heading and heading.astext() == title.astext().removeprefix(f"{demo.number}. "):
+        title.clear()  # the demo's own page already shows the title
+    return box
+
+
+def render_cell(document: nodes.document, place: nodes.Element, demo: Demo, notebook: Any) -> nodes.Element:
+    """Return the cells of a notebook without a box or a title."""
+    box = nodes.container()
+    fill(box, None, Links(document, demo), place, notebook)
+    if demo.saved:
+        box += nodes.paragraph("", "", saved_note())
+    return box
+
+
+def saved_note() -> nodes.Element:
+    """Tell the reader that this build did not produce the output."""
+    return nodes.inline("", "saved output", classes=["bookstitch-saved"])
+
+
+def fill(box: nodes.Element, title: nodes.Element | None, links: Links, place: nodes.Element, notebook: Any) -> None:
+    """Render the cells into ``box``, and the opening heading into ``title`` if that is given."""
+    document = links.document
+    markdown, config = configurations(links.env, notebook)
+    outputs.prepare(links.build.settings, links.demo, notebook, mime_types.showable(links.env))
+    for cell in notebook.cells:
+        cell.metadata.get("mystnb", {}).pop("merge_streams", None)
+        links.unpack_attachments(cell, Path(config.output_folder))
+        for output in cell.get("outputs", []):
+            if "data" in output:
+                output.data = mime_types.adapt(links.env, output.data)
+    notebook.metadata.source_map = [cell.metadata.get(NUMBER, 0) * LINES_PER_CELL - 1 for cell in notebook.cells]
+    parser = create_md_parser(markdown, Renderer)
+    renderer: Any = parser.renderer
+    logger = Logger(document, links.demo.path)
+    with links.as_source(), NotebookClientBase(notebook, links.demo.path, config, logger) as client:
+        parser.options.update({"document": document, "nb_config": config, "nb_client": client})
+        document["nb_renderer"] = mime_types.elements(config.render_plugin)(renderer, logger)
+        renderer.begin(links, place)
+        tokens = [t for t in notebook_to_tokens(notebook, parser, renderer.md_env, logger) if t.type not in WHOLE_PAGE_TOKENS]
+        if title is not None:
+            renderer.render_into(title, take_title(tokens))
+        renderer.render_into(box, tokens)
+    links.adopt(box, title)
+
+
+def configurations(env: Any, notebook: Any) -> tuple[Any, Any]:
+    """Return the options of MyST and MyST-NB that make a notebook look as it does in Jupyter."""
+    markdown, written = env.myst_config, build_of(env).written
+    double_inline = markdown.dmath_double_inline or "myst_dmath_double_inline" not in written
+    extensions = {*markdown.enable_extensions, "amsmath", "dollarmath"}
+    markdown = markdown.copy(enable_extensions=extensions, dmath_double_inline=double_inline)
+    # `outputs` joins the streams. MyST-NB would move their pieces past other outputs, and change their white space.
+    fixed = {"execution_mode": "off", "output_folder": env.mystnb_config.output_folder, "merge_streams": False}
+    try:
+        return markdown, env.mystnb_config.copy(**nb_node_to_dict(notebook.metadata.get("mystnb", {})) | fixed)
+    except (TypeError, ValueError) as error:
+        raise BadRequest(f"the notebook's `mystnb` metadata cannot be used: {error.args[0]}") from error
+
+
+class Logger(SphinxDocLogger):  # type: ignore[misc]
+    """MyST-NB's logger, which names the notebook instead of the page."""
+
+    def __init__(self, document: nodes.document, notebook: Path) -> None:
+        super().__init__(document)
+        self.notebook = notebook
+
+    def process(self, msg: str, kwargs: dict[str, Any]) -> tuple[str, dict[str, Any]]:
+        line = kwargs.pop("line", None)
+        msg, kwargs = super().process(msg, kwargs)
+        return msg, {**kwargs, "location": f"{self.notebook}:{line or ''}"}
+
+
+class Renderer(SphinxNbRenderer):  # type: ignore[misc]
+    """MyST-NB's renderer, for a notebook that is only a part of its page."""
+
+    def begin(self, links: Links, place: nodes.Element) -> None:
+        self.setup_render(self.md.options, {})
+        self.links = links
+        self.footnote_prefix = f"notebook-{links.env.new_serialno('bookstitch')}-"  # every notebook may have a `[^1]`
+        depth = sum(isinstance(each, nodes.section) for each in ancestors(place))
+        self._heading_offset = max(1, min(depth, 4)) - 1  # the notebook's `##` is one level below the enclosing section
+
+    def render_into(self, node: nodes.Element, tokens: list[Token]) -> None:
+        with self.current_node_context(node):
+            self._render_tokens(tokens)
+            for definitions in self.md_env.pop("foot_refs", {}).values():  # MyST 3 holds them back for the end of the page
+                self.render_footnote_reference(definitions[0])
+
+    def create_warning(self, message: str, subtype: Any, *, wtype: str | None = None, line: int | None = None, **_: Any) -> None:
+        """MyST 5 would name the page instead of the notebook."""
+        kind, name = wtype or "myst", getattr(subtype, "value", subtype)
+        note = "" if self.links.env.config.show_warning_types else f" [{kind}.{name}]"
+        getLogger(__name__).warning(message + note, type=kind, subtype=name, location=f"{self.document['source']}:{line or ''}")
+
+    def markdown_output(self, text: str, line: int) -> list[nodes.Node]:
+        """Return the nodes for Markdown that a program wrote. Its text stays as it is, and its link definitions are its own."""
+        extensions = {*self.md_config.enable_extensions, "strikethrough", "tasklist"} - REWRITING_EXTENSIONS
+        parser = create_md_parser(self.md_config.copy(enable_extensions=extensions), Renderer).disable(HIDING_RULES)
+        parser.inline.ruler.at("footnote_ref", footnote_ref)  # MyST 5 takes `[^a-z]` for a footnote, even if none is defined
+        references = self.md_env.pop("references", {})
+        box = nodes.Element()
+        with self.current_node_context(box):
+            tokens = parser.parse(text + "\n", self.md_env)
+            for token in tokens:
+                token.map = token.map and [line + each for each in token.map]
+            self._render_tokens(tokens)
+        self.md_env["references"] = references
+        for block in box.findall(nodes.TextElement):
+            block["support_smartquotes"] = False
+        return box.children
+
+    def render_s(self, token: SyntaxTreeNode) -> None:
+        """MyST would warn that only HTML can strike text out."""
+        self.current_node.append(nodes.raw("", "<s>", format="html"))
+        self.render_children(token)
+        self.current_node.append(nodes.raw("", "</s>", format="html"))
+
+    def render_footnote_ref(self, token: SyntaxTreeNode) -> None:
+        token.meta["label"] = self.footnote_prefix + token.meta["label"]
+        super().render_footnote_ref(token)
+
+    def render_footnote_reference(self, token: SyntaxTreeNode) -> None:
+        token.meta["label"] = self.footnote_prefix + token.meta["label"]
+        super().render_footnote_reference(token)
+
+    def render_hr(self, _token: SyntaxTreeNode) -> None:
+        """Docutils allows its own rule only between the parts of a section."""
+        self.current_node.append(nodes.raw("", '<hr class="docutils">', format="html"))
+
+    def render_link_unknown(self, token: SyntaxTreeNode) -> None:
+        """Offer any file that is not a page for download. MyST goes by the suffix, and takes every notebook for a page."""
+        name = re.split("[#?]", str(token.attrs["href"]))[0]
+        path = self.links.locate(name)
+        if modified(path) and path.is_file() and not self.links.is_page(path):
+            token.attrs["href"] = name
+            self.render_link_path(token)
+        else:
+            if path.suffix and not modified(path):
+                self.links.env.note_reread()  # the author may supply the file without touching the notebook
+            super().render_link_unknown(token)

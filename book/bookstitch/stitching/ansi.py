@@ -1,0 +1,172 @@
+r"""What is left on the screen after a program has printed text with terminal codes in it.
+
+    >>> plain("10%\r100%\n\x1b[?25l\x1b[31mdone\x1b[0m\n")
+    '100%\ndone\n'
+
+Carriage returns, backspaces, cursor movements and erasures are applied. Colours and other styles are kept, with JupyterLab's
+palette. Every other code is dropped, so a hyperlink leaves its label.
+"""
+
+from __future__ import annotations
+
+import re
+from html import escape
+from itertools import groupby
+from typing import NamedTuple
+
+TOKEN = re.compile(
+    r"\x1b\[(?P<arguments>[0-?]*)[ -/]*(?P<command>[@-~])"  # styles, movements and erasures
+    r"|\x1b[\]PX^_][^\x07\x1b\n]*(?:\x07|\x1b\\)"  # hyperlinks, window titles and other strings for the terminal
+    r"|\x1b[ -/]*[0-~]"  # short codes, such as the choice of a character set
+    r"|(?P<text>[^\x00-\x08\x0a-\x1f\x7f]+)"
+    r"|(?P<control>.)",
+    re.DOTALL,
+)
+CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
+COLUMNS_MAX = 1000  # programs move the cursor absurdly far to reach the right edge
+
+# Black, red, green, yellow, blue, magenta, cyan and white; then the same again, intense.
+PALETTE = "3e424d e75c58 00a250 ddb62b 208ffb d160c4 60c6c8 c5c1b4 282c36 b22b31 007427 b27d12 0065ca a03196 258f8f a1a6b2"
+BOLD, FAINT, ITALIC, UNDERLINE, INVERSE, STRUCK = 1, 2, 3, 4, 7, 9
+ENDED_BY = {22: {BOLD, FAINT}, 23: {ITALIC}, 24: {UNDERLINE}, 27: {INVERSE}, 29: {STRUCK}}
+EFFECTS = {BOLD: "font-weight:bold", FAINT: "opacity:0.7", ITALIC: "font-style:italic"}
+LINES = {UNDERLINE: "underline", STRUCK: "line-through"}
+
+
+class Style(NamedTuple):
+    """How a character looks. A colour is the numbers of the code that sets it, such as (31,) or (38, 5, 208)."""
+
+    effects: frozenset[int] = frozenset()
+    colour: tuple[int, ...] = ()
+    background: tuple[int, ...] = ()
+
+
+PLAIN = Style()
+BLANK = (" ", PLAIN)
+
+
+class Screen:
+    """A terminal of unlimited size."""
+
+    def __init__(self) -> None:
+        self.lines: list[list[tuple[str, Style]]] = [[]]
+        self.row = self.column = 0
+        self.style = PLAIN
+
+    def print(self, text: str) -> None:
+        for token in TOKEN.finditer(text):
+            line = self.lines[self.row]
+            if token["text"]:
+                line += [BLANK] * (self.column - len(line))
+                line[self.column : self.column + len(token[0])] = [(character, self.style) for character in token[0]]
+                self.column += len(token[0])
+            elif token["command"] and re.fullmatch(r"[0-9;:]{0,200}", token["arguments"]):
+                self.obey(token["command"], token["arguments"])
+            elif token["control"] == "\n":
+                self.row, self.column = self.row + 1, 0
+                self.lines += [[]] if self.row == len(self.lines) else []
+            elif token["control"] == "\r":
+                self.column = 0
+            elif token["control"] == "\b" and self.column:  # Jupyter deletes the character, where a terminal only steps back
+                self.column -= 1
+                del line[self.column : self.column + 1]
+
+    def obey(self, command: str, arguments: str) -> None:
+        line, number = self.lines[self.row], int(re.split("[;:]", arguments)[0] or 0)
+        steps = min(number or 1, COLUMNS_MAX)
+        if command == "m":
+            self.style = restyled(self.style, arguments)
+        elif command in "AFBE":  # up and down; F and E also return to the first column
+            self.row = max(self.row - steps, 0) if command in "AF" else min(self.row + steps, len(self.lines) - 1)
+            self.column = self.column if command in "AB" else 0
+        elif command in "CDG":
+            self.column = {"C": self.column + steps, "D": max(self.column - steps, 0), "G": steps - 1}[command]
+        elif command == "K" and number == 1:
+            line[: self.column + 1] = [BLANK] * len(line[: self.column + 1])
+        elif command == "K":
+            del line[0 if number else self.column :]
+        elif command == "J" and number == 0:
+            del line[self.column :], self.lines[self.row + 1 :]
+
+
+def restyled(style: Style, arguments: str) -> Style:
+    """Return the style after the code `ESC [ arguments m`."""
+    arguments = re.sub(r"([345]8:2):[0-9]*(?=(?::[0-9]*){3})", r"\1", arguments)  # the form with colons may name a colour space
+    arguments = re.sub(r"(?<![^;])4:([0-9])", lambda kind: "24" if kind[1] == "0" else "4", arguments)  # curly, dotted and so on
+    codes = [int(code or 0) for code in re.split("[;:]", arguments)]
+    while codes:
+        code, colour = codes[0], tuple(codes[:1])
+        if code in (38, 48, 58):
+            length = 5 if codes[1:2] == [2] else 3
+            colour = tuple(codes[:length])
+            if len(colour) < length or max(colour) > 255:
+                break
+        del codes[: len(colour)]
+        if code == 0:
+            style = PLAIN
+        elif code in (*EFFECTS, *LINES, INVERSE):
+            style = style._replace(effects=style.effects | {code})
+        elif code in ENDED_BY:
+            style = style._replace(effects=style.effects - ENDED_BY[code])
+        elif 30 <= code <= 39 or 90 <= code <= 97:
+            style = style._replace(colour=() if code == 39 else colour)
+        elif 40 <= code <= 49 or 100 <= code <= 107:
+            style = style._replace(background=() if code == 49 else colour)
+    return style
+
+
+def runs(text: str) -> list[tuple[str, Style]]:
+    """Return what is left of a text, in pieces that each have one style."""
+    if not CONTROL.search(text):
+        return [(text, PLAIN)]
+    screen = Screen()
+    screen.print(text)
+    cells = [cell for line in screen.lines for cell in (*line, ("\n", PLAIN))][:-1]
+    return [("".join(character for character, _ in run), style) for style, run in groupby(cells, lambda cell: cell[1])]
+
+
+def plain(text: str) -> str:
+    """Return what is left of a text, without its styles."""
+    return "".join(piece for piece, _ in runs(text))
+
+
+def settled(text: str) -> str:
+    """Return what is left of a text, with no codes except those for its styles."""
+
+    def coded(piece: str, style: Style) -> str:
+        codes = ";".join(map(str, (*sorted(style.effects), *style.colour, *style.background)))
+        return f"\x1b[{codes}m{piece}\x1b[0m" if codes else piece
+
+    return "".join(coded(*run) for run in runs(text))
+
+
+def html(text: str) -> str:
+    """Return what is left of a text, as the content of a `pre` element."""
+    pieces = ((escape(piece), css(style)) for piece, style in runs(text))
+    return "".join(f'<span style="{rules}">{piece}</span>' if rules else piece for piece, rules in pieces)
+
+
+def css(style: Style) -> str:
+    colour, background = rgb(style.colour), rgb(style.background)
+    if INVERSE in style.effects:
+        colour, background = background or "#ffffff", colour or rgb((30,))
+    lines = " ".join(line for code, line in LINES.items() if code in style.effects)
+    values = {"color": colour, "background-color": background, "text-decoration": lines}
+    rules = [rule for code, rule in EFFECTS.items() if code in style.effects]
+    return ";".join([*rules, *(f"{name}:{value}" for name, value in values.items() if value)])
+
+
+def rgb(colour: tuple[int, ...]) -> str:
+    """Return a colour as CSS writes it, or an empty string for the default one."""
+    match colour:
+        case (code,):
+            return f"#{PALETTE.split()[code % 10 + (8 if code >= 90 else 0)]}"
+        case (_, _, index) if index < 16:
+            return f"#{PALETTE.split()[index]}"
+        case (_, _, index) if index < 232:  # a cube with six levels of red, green and blue
+            return f"#{bytes(level and 55 + 40 * level for level in ((index - 16) // step % 6 for step in (36, 6, 1))).hex()}"
+        case (_, _, index):  # greys
+            return f"#{bytes([8 + 10 * (index - 232)] * 3).hex()}"
+        case (_, _, *levels):
+            return f"#{bytes(levels).hex()}"
+    return ""

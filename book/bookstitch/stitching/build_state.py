@@ -1,0 +1,85 @@
+"""The state of a build: `Build` lasts for one run of the engine, and Sphinx saves each `Page` with its environment.
+
+A directive or a transform cannot stop a build cleanly, so it notes its problems on its page. `book_problems` collects them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from bookstitch.config.settings import Settings
+from bookstitch.notebooks.runner import Result
+
+DRY = "bookstitch_dry"  # the tag of a Sphinx that reads pages, but executes and downloads nothing
+
+
+@dataclass
+class Build:
+    """One run of the engine."""
+
+    settings: Settings
+    dry: bool
+    written: set[str] = field(default_factory=set)  # the Sphinx options that the author has set
+    parcel: Path | None = None  # what the button of a live figure loads
+    results: dict[int, Result] = field(default_factory=dict)
+
+
+@dataclass
+class Page:
+    """What one page shows, what is wrong with it, and what may make it stale."""
+
+    markers: list[tuple[int, str]] = field(default_factory=list)  # number and file:line of each whole notebook
+    stamps: dict[int, str] = field(default_factory=dict)  # `Result.stamp` of each demo that it shows, whole or in part
+    own_pages: dict[int, str | None] = field(default_factory=dict)  # where the `gallery` had the demo of each marker
+    meant: set[int] = field(default_factory=set)  # numbers in faulty markers, whose notebooks are not reported as unused too
+    problems: list[str] = field(default_factory=list)
+    editions: list[tuple[tuple[str, ...], str]] = field(default_factory=list)  # packages, and the text shown for them
+    figures: list[str] = field(default_factory=list)  # names of live figures
+    exercises: list[str] = field(default_factory=list)  # and of exercises
+    plays: list[tuple[str, str]] = field(default_factory=list)  # file:line, and the live figure that a link there plays
+
+
+def book_problems(pages: dict[str, Page], build: Build) -> list[str]:
+    """The problems of the individual pages, followed by those of the book as a whole."""
+    problems = [problem for _, page in sorted(pages.items()) for problem in page.problems]
+    for _, page in sorted(pages.items()):
+        missing = [(where, name) for where, name in page.plays if name not in page.figures]
+        problems += [f"{where}: play: this page has no live figure {name}" for where, name in missing]
+    first: dict[int, str] = {}
+    for _, page in sorted(pages.items()):
+        for number, where in page.markers:
+            if number in first:
+                problems.append(f"{where}: duplicate demo {number}; it is already at {first[number]}")
+            first.setdefault(number, where)
+    problems += [
+        f'{own}: a card leads to this page, which does not show demo {number}; write <!-- @demo:num="{number}" -->'
+        for _, page in sorted(pages.items())
+        for number, own in page.own_pages.items()
+        if own and number not in first
+    ]
+    if not build.settings.allow_unused:
+        used = {number for page in pages.values() for number in (*page.stamps, *page.meant)}
+        problems += [
+            f'{build.settings.name(result.demo.path)}: no page shows demo {number}; write <!-- @demo:num="{number}" -->, '
+            'or "bookstitch": {"unused": true} in its metadata'
+            for number, result in build.results.items()
+            if number not in used and not result.demo.unused
+        ]
+    return list(dict.fromkeys(problems))  # report a fault once, even if its file is included twice
+
+
+BUILDS: WeakKeyDictionary[Any, Build] = WeakKeyDictionary()  # by environment; an attribute would be saved along with it
+
+
+def build_of(env: Any) -> Build:
+    """Return the build that an environment belongs to."""
+    return BUILDS[env]
+
+
+def page_of(env: Any) -> Page:
+    """Return the notes about the page that Sphinx is reading."""
+    page: Page = env.bookstitch.setdefault(env.docname, Page())
+    return page

@@ -1,0 +1,106 @@
+"""What counts as a marker, and what merely looks like one.
+
+The one valid form is `<!-- @demo:num="3" -->`: one space on each side, a decimal number without leading zeros, double
+quotes. As Markdown allows, it may be indented by up to three spaces. A near miss is a fault and not a comment, because a
+comment is invisible: the demo would silently vanish from the page. Text is normalised first (NFKC, lower case, no spaces),
+so that a full-width colon or a non-breaking space does not hide an intended marker.
+
+`bookstitch_lookalikes` says how near is too near: `close` takes what begins like a marker, `broad` takes any HTML that mentions
+`@demo` or a demo's number, and `none` takes nothing. These are pure functions on strings; `stitch` finds the comments in a page.
+Limit: a marker misspelt beyond recognition stays a comment; the notebook that it named is then reported as unused.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+
+FORM = '<!-- @demo:num="N" -->'
+MARKER = re.compile(r' {0,3}<!-- @demo:num="(0|[1-9][0-9]*)" -->[ \t]*\n?')
+
+COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
+NOT_MARKUP = re.compile(r"<(script|style|textarea)\b.*?</\1>", re.DOTALL | re.IGNORECASE)
+
+# These match normalised text. Visible text may speak of demos and numbers, so only the marker's own shape counts there.
+CLOSE_COMMENT = re.compile(r"\W*(?:@demos?\W*(?:num\W|\d+\W*$|$|\w{1,6}=)|demos?\W?num=|@(?:d\w{2,4}|\w?emo|edmo):num=)")
+CLOSE_TEXT = re.compile(r"(?:^|<)\W*@demos?[:=]?num[=:]")
+BROAD_HTML = re.compile(r"@demo|demos?[:=]?num")
+BROAD_COMMENT = re.compile(r"num[=:]\W?[0-9]")
+BROAD_TEXT = re.compile(r"@demos?[:=]?num")
+
+
+class MalformedMarker(ValueError):
+    """A comment or a line of text that somebody meant as a marker."""
+
+
+def normalise(text: str) -> str:
+    """Remove differences that are easy to overlook: compatibility forms, case, spaces, invisible characters."""
+    return "".join(c for c in unicodedata.normalize("NFKC", text).casefold() if c.isprintable() and c != " ")
+
+
+def parse_comment(text: str, rules: str = "close") -> int | None:
+    """The number that a raw HTML block asks for; None when it has nothing to do with demos.
+
+    >>> parse_comment('<!-- @demo:num="3" -->')
+    3
+    >>> parse_comment("<!-- an ordinary comment -->") is None
+    True
+
+    Raises MalformedMarker for everything in between.
+    """
+    if match := MARKER.fullmatch(text):
+        return int(match[1])
+    if rules == "none":
+        return None
+    comments = [normalise(comment) for comment in COMMENT.findall(NOT_MARKUP.sub("", text))]
+    broad = rules == "broad" and (BROAD_HTML.search(normalise(text)) or any(map(BROAD_COMMENT.search, comments)))
+    if broad or any(map(CLOSE_COMMENT.match, [normalise(text), *comments])):
+        raise MalformedMarker(f"malformed demo marker {excerpt(text)}: {cause(text)}")
+    return None
+
+
+def cause(text: str) -> str:
+    """Say why a look-alike is not a marker, and what to do about it."""
+    if any(MARKER.fullmatch(line.lstrip(" \t")) for line in text.split("\n")) and "\n" in text.strip():
+        return "it is part of the HTML block around it; put a blank line before and after it"
+    if odd := odd_character(text):
+        return odd
+    if MARKER.search(text):
+        return f"it shares its line with something else; write {FORM} alone on its line"
+    if not (number := re.search(r'@demo:num="([^"]*)"', text)):
+        return f"{'the number needs double quotes' if '@demo:num=' in text else 'it is misspelt'}; write {FORM}"
+    if not re.fullmatch("0|[1-9][0-9]*", number[1]):
+        return f"{number[1]!r} is not a whole number without leading zeros"
+    if re.match(r"\s*\w+=", text[number.end() :]):
+        return "a marker takes only a number; the {demo} directive shows a single cell"
+    return f"it needs two hyphens and one space on each side; write {FORM}"
+
+
+def odd_character(text: str) -> str:
+    """Name the first character of a marker that an editor or a keyboard has swapped in, or return an empty string."""
+    for marker in re.findall(r"[^\w\n]*@[^>\n]*[^\w\n]*", text):
+        for character in marker:
+            if not character.isascii():
+                return f"it contains U+{ord(character):04X} {unicodedata.name(character, '')}; retype the line as {FORM}"
+    return ""
+
+
+def check_text(text: str, rules: str = "close", *, rst: bool = False) -> None:
+    """Raise `MalformedMarker` if visible text was meant as a marker (`<!- @demo:num="3" -->` is not a comment)."""
+    if rules != "none" and (BROAD_TEXT if rules == "broad" else CLOSE_TEXT).search(normalise(text)):
+        why = odd_character(text) or f"it is not an HTML comment; write {FORM}, or put it in backticks to show it"
+        if rst:
+            why = "reStructuredText has no HTML comments; write `.. demo:: N`"
+        raise MalformedMarker(f"this text looks like a demo marker, {excerpt(text)}: {why}")
+
+
+def numbers_in(text: str) -> set[int]:
+    """Return the demos that a faulty marker was probably meant to show."""
+    return {int(number) for number in re.findall(r"(?:demo|num)\D{0,9}(\d{1,9})", normalise(text))}
+
+
+def excerpt(text: str, width: int = 60) -> str:
+    """The part of a text that is worth showing in a message: the line with the word, cut at `width`."""
+    lines = [line.strip(" ") for line in text.splitlines()] or [""]
+    chosen = next((line for line in lines if "demo" in normalise(line) or "num" in normalise(line)), lines[0])
+    return repr(chosen if len(chosen) <= width else chosen[: width - 1] + "…")
