@@ -58,7 +58,7 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
 
 
 def _list(options: argparse.Namespace) -> int:
-    from durable.notebook.formatting import when
+    from durable.formatting import when
 
     found = _listed(options)
     if options.json:
@@ -72,7 +72,7 @@ def _list(options: argparse.Namespace) -> int:
 
 
 def _versions(options: argparse.Namespace) -> int:
-    from durable.notebook.formatting import when
+    from durable.formatting import when
 
     def since(at_ms: int | None) -> str:
         return "-" if at_ms is None else when(at_ms)
@@ -94,7 +94,7 @@ def _versions(options: argparse.Namespace) -> int:
 
 
 def _show(options: argparse.Namespace) -> int:
-    from durable.notebook.formatting import when
+    from durable.formatting import when
 
     one = ask_remote(options, lambda cluster: cluster.handle(options.id).metadata()) if is_remote(options) else _metadata(options)
     if options.json:
@@ -135,9 +135,9 @@ def _remarks(options: argparse.Namespace, one: WorkflowMetadata) -> list[tuple[s
 
 
 def _journal(options: argparse.Namespace) -> int:
-    from durable.notebook.formatting import origin_ms, when
+    from durable.formatting import origin_ms, when
+    from durable.journal.unawaited_operations import settled
     from durable.notebook.tables import JOURNAL_HEAD, JOURNAL_NUMBERS, journal_words
-    from durable.notebook.unawaited_operations import settled
 
     one, journal = ask_remote(options, lambda cluster: _look(cluster, options.id)) if is_remote(options) else _entries(options)
     if options.json:

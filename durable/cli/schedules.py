@@ -50,7 +50,7 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
 
 
 def _schedules(options: argparse.Namespace) -> int:
-    from durable.notebook.formatting import when
+    from durable.formatting import when
     from durable.workflows.schedules import LATEST_PLAN, Schedule
 
     found: list[Schedule]

@@ -10,10 +10,10 @@ from typing import Any
 import msgspec
 
 from durable.client.listing import Executions, Latest, Purged, Retried, ranges
+from durable.formatting import duration, failure, plain, shorten, value, when
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.journal.failures import one_line
 from durable.notebook.figure import Figure, chip, code, esc, html_table, tag, text_table
-from durable.notebook.formatting import duration, failure, plain, shorten, value, when
 from durable.notebook.retry_chart import retry_delays
 from durable.notebook.tables import ROWS_MAX, brief, journal_table, rest, with_notes
 

@@ -5,11 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence, Sized
 from typing import Any
 
-from durable.journal.entries import JournalEntry
-from durable.journal.failures import one_line
-from durable.journal.replay import DECISIONS, Decision
-from durable.notebook.figure import Figure, chip, code, esc, html_table, nothing, tag, text_table
-from durable.notebook.formatting import (
+from durable.formatting import (
     KIND,
     arguments,
     attempt,
@@ -23,7 +19,11 @@ from durable.notebook.formatting import (
     shorten,
     took_ms,
 )
-from durable.notebook.unawaited_operations import settled
+from durable.journal.entries import JournalEntry
+from durable.journal.failures import one_line
+from durable.journal.replay import DECISIONS, Decision
+from durable.journal.unawaited_operations import settled
+from durable.notebook.figure import Figure, chip, code, esc, html_table, nothing, tag, text_table
 
 NAME_CHARS = 16
 ROWS_MAX = 200

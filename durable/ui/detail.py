@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 from markupsafe import Markup
 
+from durable.formatting import duration
 from durable.journal.entries import EntryType, Status, WorkflowMetadata
 from durable.journal.journal import Journal
-from durable.notebook.formatting import duration
 from durable.ui.formatting import badge, doing, failure, plan_of, queued, value, wakes_at, when
 from durable.ui.lists import label_links
 from durable.ui.markup import Visit, confirming, el, join

@@ -9,8 +9,8 @@ from datetime import datetime
 import msgspec
 from markupsafe import Markup
 
+from durable.formatting import shorten
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, Status, WorkflowMetadata
-from durable.notebook.formatting import shorten
 from durable.os_compat import utc_datetime
 from durable.ui.markup import el, join
 from durable.workflows.registry import SCHEDULE_WORKFLOW

@@ -1,4 +1,4 @@
-"""Every module path of commit d71533f (listed in ``modules.txt``) imports, and stored failures keep naming those paths."""
+"""Every released module path (listed in ``modules.txt``) imports, and stored failures keep naming those paths."""
 
 import importlib
 import subprocess

@@ -10,6 +10,7 @@ import pytest
 
 import durable
 from durable import Context, EntryType, JournalEntry, NodeConfig, RetryPolicy
+from durable.formatting import duration, label
 from durable.journal.entries import Attempt, Failure
 from durable.journal.journal import Journal
 from durable.journal.replay import DECISIONS
@@ -25,7 +26,6 @@ from durable.notebook import (
     table,
 )
 from durable.notebook.figure import Figure, esc
-from durable.notebook.formatting import duration, label
 from durable.notebook.timeline import Segment, pieces
 from durable.runtime.transitions import TRANSITIONS
 

@@ -1,4 +1,4 @@
-"""Formats durations, values and operations as text, for both the tables and the timelines.
+"""Formats durations, values and operations as text, for notebooks, the web UI and the command line.
 
 Everything is rounded to a useful precision, and is relative to the start: neither the date nor the last millisecond of a
 run is worth a line, and two runs should read alike.
@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from durable.journal.entries import EntryType, Failure, JournalEntry
-from durable.notebook.unawaited_operations import TIMEOUT
+from durable.journal.unawaited_operations import TIMEOUT
 from durable.os_compat import utc_datetime
 
 KIND = {
