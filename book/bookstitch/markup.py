@@ -5,7 +5,7 @@
     >>> tag("p", tag("b", "once"), " & for all", class_="said")
     '<p class="said"><b>once</b> &amp; for all</p>'
 
-It is for the pictures of live figures: a browser reads the result as HTML, and the build as XML, to check it.
+It is for the pictures of figures: a browser reads the result as HTML, and the build as XML, to check it.
 """
 
 from __future__ import annotations
@@ -21,6 +21,9 @@ class Markup(str):
     """A string that goes into a page unchanged."""
 
     __slots__ = ()
+
+    def _repr_html_(self) -> str:
+        return str(self)
 
 
 def tag(name: str, *inner: object, **attributes: object) -> Markup:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import html
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 NOT_RELATIVE = re.compile(r"$|/|[a-z][a-z0-9+.-]*:", re.IGNORECASE)
 TAG = re.compile(r"""(?P<tag><[a-z](?:"[^"]*"|'[^']*'|[^<>"'])*+>)|<!--.*?-->""", re.IGNORECASE | re.DOTALL)
@@ -20,6 +20,25 @@ MARKUP = re.compile(
 )
 UNPAIRED = re.compile("area|base|body|br|col|embed|head|hr|html|img|input|link|meta|p|param|source|track|wbr")
 END_IS_OPTIONAL = re.compile("caption|colgroup|dd|dt|li|optgroup|option|rp|rt|tbody|td|tfoot|th|thead|tr")
+ID_LISTS = re.compile(r"""(\s(?:id|for|headers|list|aria-(?:labelledby|describedby|controls))=["'])([^"']*)""")
+ID_LINKS = re.compile(r"""(href=["']#|url\((?:["']|&quot;|&#x27;)?#)([^"'&)]+)""")
+ID_SELECTORS = re.compile(r"(#)([\w-]+)(?=[^{};]*\{)")
+
+
+def renamed(text: str, ids: Mapping[str, str]) -> str:
+    """Return HTML or SVG with other ids, and with its references to them changed to match.
+
+    >>> renamed('<g id="a"/><use href="#a" fill="#a"/> id="a"', {"a": "b"})
+    '<g id="b"/><use href="#b" fill="#a"/> id="a"'
+    """
+
+    def names(found: re.Match[str]) -> str:
+        return found[1] + (ids.get(found[2]) or " ".join(ids.get(name, name) for name in found[2].split(" ")))
+
+    def element(found: re.Match[str]) -> str:
+        return ID_LINKS.sub(names, (ID_SELECTORS if found["verbatim"] == "style" else ID_LISTS).sub(names, found[0]))
+
+    return MARKUP.sub(element, text) if ids else text
 
 
 def readdressed(text: str, replacement: Callable[[str], str | None]) -> str:

@@ -1,0 +1,191 @@
+"""What a notebook's cell would show of a value, without a notebook.
+
+A value offers *forms* by mime type, through the methods of IPython's display protocol. Asking for them needs no IPython, which
+takes half a second to import, so only a value that can do nothing but display itself (`_ipython_display_`) loads it.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from base64 import b64encode
+from dataclasses import dataclass
+from io import BytesIO
+from pkgutil import get_data
+from typing import Any, NamedTuple
+
+from bookstitch.markup import Markup, escaped, tag
+
+HTML, MARKDOWN, LATEX, SVG, PNG, TEXT = "text/html", "text/markdown", "text/latex", "image/svg+xml", "image/png", "text/plain"
+BITMAPS = (PNG, "image/jpeg", "image/gif", "image/webp")
+METHODS = {
+    HTML: "_repr_html_",
+    MARKDOWN: "_repr_markdown_",
+    LATEX: "_repr_latex_",
+    SVG: "_repr_svg_",
+    PNG: "_repr_png_",
+    "image/jpeg": "_repr_jpeg_",
+    "application/pdf": "_repr_pdf_",
+    "application/json": "_repr_json_",
+    "application/javascript": "_repr_javascript_",
+}
+PIXEL_RATIO = 2  # of a plot, so that it is sharp on a phone and on paper
+
+
+class Output(NamedTuple):
+    """One output, as a notebook stores it."""
+
+    data: dict[str, Any]  # the forms, by mime type; binary ones are in base64
+    metadata: dict[str, Any]  # such as a picture's width, by mime type
+
+
+@dataclass(frozen=True, repr=False)
+class Fragment:
+    """A piece of a page. A notebook displays its `html`, and ``str()`` gives its `text`."""
+
+    html: str
+    text: str
+
+    def __repr__(self) -> str:
+        return self.text
+
+    def _repr_html_(self) -> str:
+        return self.html
+
+
+def outputs(value: object) -> list[Output]:
+    """Return the outputs of a cell that ends with ``value``. A string is shown without quotes, and None is not shown."""
+    if value is None:
+        return []
+    if figure := _matplotlib_figure(value):
+        return [_plotted(figure)]
+    found = _offered(value)
+    if found.data.keys() <= {TEXT} and _method(value, "_ipython_display_"):
+        return _captured(value)
+    found.data.setdefault(TEXT, _text(value))
+    return [found]
+
+
+def _method(value: object, name: str) -> Any:
+    """Return a method of the protocol, or None. A class has none, and neither has an object that claims to have every attribute."""
+    if isinstance(value, type) or hasattr(value, "_ipython_canary_method_should_not_exist_"):
+        return None
+    return method if callable(method := getattr(value, name, None)) else None
+
+
+def _offered(value: object) -> Output:
+    def answer(name: str, **arguments: None) -> tuple[Any, Any]:
+        try:
+            given = method(**arguments) if (method := _method(value, name)) else None
+        except NotImplementedError:
+            given = None
+        return (given[0], given[1]) if isinstance(given, tuple) else (given, None)
+
+    data, metadata = (dict(part or {}) for part in answer("_repr_mimebundle_", include=None, exclude=None))
+    for form, name in METHODS.items():
+        if form not in data:
+            data[form], about = answer(name)
+            if about:
+                metadata[form] = about
+    return Output({form: _stored(form, content) for form, content in data.items() if content is not None}, metadata)
+
+
+def _stored(form: str, content: object) -> object:
+    if not isinstance(content, bytes):
+        return content
+    return content.decode() if form == SVG or form.startswith("text/") else b64encode(content).decode()
+
+
+def _text(value: object) -> str:
+    if not isinstance(value, str) and _method(value, "_repr_pretty_"):
+        from IPython.lib.pretty import pretty
+
+        return str(pretty(value))  # type: ignore[no-untyped-call]
+    return str(value) if isinstance(value, str) or type(value).__repr__ is object.__repr__ else repr(value)
+
+
+def _matplotlib_figure(value: object) -> Any:
+    """Return the figure that a value is or belongs to, as axes and Seaborn's grids do, or None."""
+    if (module := sys.modules.get("matplotlib.figure")) is None or _method(value, "_repr_png_"):
+        return None
+    if type(value).__module__.startswith("matplotlib.animation"):
+        return None
+    if isinstance(value, list | tuple) and value:  # as `plot` returns
+        value = value[0]
+    figure = value if isinstance(value, module.Figure) else getattr(value, "figure", None)
+    return figure if isinstance(figure, module.Figure) else None
+
+
+def _plotted(figure: Any) -> Output:
+    """Draw a figure and close it, as the end of a cell does. Otherwise a notebook would show it a second time."""
+    picture = BytesIO()
+    figure.savefig(picture, format="png", dpi=figure.dpi * PIXEL_RATIO, bbox_inches="tight", metadata={"Software": None})
+    if pyplot := sys.modules.get("matplotlib.pyplot"):
+        pyplot.close(figure)
+    width = int.from_bytes(picture.getvalue()[16:20]) // PIXEL_RATIO  # from the PNG's header
+    return Output({PNG: b64encode(picture.getvalue()).decode(), TEXT: repr(figure)}, {PNG: {"width": width}})
+
+
+def _captured(value: Any) -> list[Output]:
+    from IPython.core.interactiveshell import InteractiveShell
+    from IPython.utils.capture import capture_output
+    from traitlets.config import Config
+
+    if not InteractiveShell.initialized():
+        main = sys.modules["__main__"]  # which a new shell replaces
+        InteractiveShell.instance(config=Config(HistoryManager={"enabled": False}))
+        sys.modules["__main__"] = main
+    with capture_output(stderr=False) as captured:
+        value._ipython_display_()
+    printed = [Output({TEXT: captured.stdout}, {})] if captured.stdout else []
+    shown = [Output({form: _stored(form, one) for form, one in each.data.items()}, each.metadata) for each in captured.outputs]
+    return printed + shown
+
+
+def as_html(output: Output) -> Markup:
+    """Return the best form of an output as HTML that needs no kernel. Raises `TypeError` for a widget and the like."""
+    data = output.data
+    if HTML in data:
+        return Markup(data[HTML])
+    if MARKDOWN in data:
+        return markdown(data[MARKDOWN])
+    if LATEX in data:
+        formulas = re.sub(r"(?s)(?<!\\)\$(.+?)(?<!\\)\$", r"\\(\1\\)", re.sub(r"(?s)\$\$(.+?)\$\$", r"\\[\1\\]", data[LATEX]))
+        return tag("div", formulas, class_="math mathjax_process")
+    if SVG in data:
+        return Markup(re.sub(r"(?s)^.*?(?=<svg)", "", data[SVG], count=1))
+    if form := next((form for form in BITMAPS if form in data), None):
+        about = output.metadata.get(form, {})
+        address = f"data:{form};base64,{''.join(data[form].split())}"
+        return tag("img", src=address, alt=about.get("alt", ""), width=about.get("width"))
+    if others := sorted(data.keys() - {TEXT, "application/json"}):
+        raise TypeError(f"an output of type {', '.join(others)} cannot be shown; display it as HTML, a picture or text")
+    return tag("pre", data.get(TEXT, ""))
+
+
+def markdown(text: str) -> Markup:
+    """Return Markdown as HTML. Tags in it stay text. Without markdown-it-py, as in a browser, only code is marked."""
+    try:
+        from markdown_it import MarkdownIt
+    except ImportError:
+        return tag("p", with_code(text))
+    return Markup(MarkdownIt("js-default").render(text))
+
+
+def with_code(text: str) -> Markup:
+    """Return text in which backticks mark code.
+
+    >>> with_code("`a < b` & c")
+    '<code>a &lt; b</code> &amp; c'
+    """
+    parts = re.split("`([^`]+)`", text)
+    return Markup("".join(tag("code", part) if index % 2 else escaped(part) for index, part in enumerate(parts)))
+
+
+def asset(name: str) -> Markup:
+    """Return a style sheet or a script of `static` as an element, without its indentation and its lines of comment."""
+    source = (get_data("bookstitch", f"static/{name}") or b"").decode()
+    lines = "\n".join(line for line in map(str.strip, source.splitlines()) if line and not line.startswith(("//", "/*")))
+    if name.endswith(".css"):
+        return tag("style", Markup(lines))
+    return tag("script", Markup(f"//<![CDATA[\n{lines}\n//]]>"))  # so that the fragment is well-formed XML too

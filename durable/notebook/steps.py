@@ -1,0 +1,19 @@
+"""`steps`: the book generator's figure to step through, as a `Figure`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from durable.notebook.figure import STYLE, Figure
+
+
+def steps(frames: Iterable[tuple[object, str]], title: str = "Step by step", style: str = "") -> Figure:
+    """Show one picture at a time, each with a caption of one sentence. The figure needs no kernel.
+
+    The arguments are those of `bookstitch.steps.steps`. A picture is anything that a cell can display, such as another `Figure`.
+    A plain string is shown as text; wrap HTML or SVG in `bookstitch.markup.Markup`.
+    """
+    from bookstitch.steps import steps as stepped  # no other figure needs the book generator
+
+    made = stepped(frames, title, style)
+    return Figure(made.html.replace(f"<style>{STYLE}</style>", ""), str(made))
