@@ -43,7 +43,7 @@ MOVED = {
     "bookstitch.stitch": "bookstitch.sphinx_engine.stitch",
     "bookstitch.terminal": "bookstitch.directives.terminal",
     "bookstitch.web": "bookstitch.browser.downloads",
-    "bookstitch.witness": "bookstitch.notebooks.file_tracer",
+    "bookstitch.witness": "bookstitch.caching.file_tracer",
     "bookstitch.wrap": "bookstitch.sphinx_engine.line_wrapping",
 }
 

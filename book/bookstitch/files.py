@@ -1,16 +1,18 @@
-"""Lists the author's files, and detects changes to them."""
+"""Lists the author's files; also writes a file in one step."""
 
 from __future__ import annotations
 
-import hashlib
 import os
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 PAGE_SUFFIXES = (".md", ".rst", ".ipynb")
 GENERATED = {"__pycache__", "_build", "jupyter_execute", "node_modules"}
-SIGNS_OF_GENERATED = {".buildinfo", ".doctrees", "environment.pickle", "sphinx.sty", "pyvenv.cfg", "conda-meta"}
-HASHED_BYTES_MAX = 16_000_000
+NOT_COPIED = {"__pycache__", "_build", ".cache"}
+RESULTS_MARK = ".bookstitch-results"
+BUILT = {".buildinfo", ".doctrees", "environment.pickle", "sphinx.sty", RESULTS_MARK}  # a folder with one of these is a build's
+SIGNS_OF_GENERATED = BUILT | {"pyvenv.cfg", "conda-meta"}
 
 
 def files(place: Path) -> Iterator[Path]:
@@ -28,23 +30,15 @@ def files(place: Path) -> Iterator[Path]:
         yield from (Path(folder) / name for name in sorted(names))
 
 
-def fingerprint(path: Path) -> str:
-    """Return a string that changes with a file's content or a folder's listing; it is empty if there is nothing to read.
-
-    A large file is judged by its size and time, so that an unchanged build does not read gigabytes.
-    """
-    try:
-        if path.is_dir():
-            content = repr(sorted({each.name for each in path.iterdir()} - GENERATED)).encode()
-        elif not path.is_file():
-            return ""
-        elif (status := path.stat()).st_size > HASHED_BYTES_MAX:
-            return f"{status.st_size}@{status.st_mtime_ns}"
-        else:
-            content = path.read_bytes()
-    except OSError:
-        return ""
-    return hashlib.sha256(content).hexdigest()
+def copied(folder: Path, above: frozenset[Path] = frozenset()) -> Iterator[Path]:
+    """Yield all that a terminal session gets of a folder, each folder before its content. Hidden files are part of it."""
+    above |= {folder.resolve()}  # links may form a cycle
+    for path in sorted(folder.iterdir()) if folder.is_dir() else ():
+        if not path.is_dir():
+            yield path
+        elif path.name not in NOT_COPIED and path.resolve() not in above and not any((path / name).exists() for name in BUILT):
+            yield path
+            yield from copied(path, above)
 
 
 def modified(path: Path) -> int:
@@ -57,6 +51,6 @@ def modified(path: Path) -> int:
 
 def replace(path: Path, text: str) -> None:
     """Write a file in one step: an interrupted build leaves the old content or the new."""
-    partial = path.with_suffix(".partial")
-    partial.write_text(text, "utf8")
+    partial = path.with_name(f".{path.name}.{os.getpid()}-{threading.get_ident()}")  # two builds may write it at once
+    partial.write_text(text, "utf8", newline="\n")
     partial.replace(path)

@@ -49,7 +49,7 @@ def public_names(module_name: str) -> list[str]:
     module = import_module(module_name)
     defined = (name for name, value in vars(module).items() if getattr(value, "__module__", None) == module_name)
     names = {*getattr(module, "__all__", defined), *vars(module).get("_WHEN_USED", ())}
-    return [f"{module_name}.{name}" for name in sorted(names, key=str.lower) if not name.startswith("_")]
+    return [f"{module_name}.{name}" for name in sorted(names, key=lambda name: (name.lower(), name)) if not name.startswith("_")]
 
 
 def resolve(full_name: str) -> Any:

@@ -21,17 +21,16 @@ from __future__ import annotations
 
 import inspect
 import re
-import tempfile
 import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, ClassVar
 
+from bookstitch.caching.directive_cache import cached, depend_on
 from bookstitch.directives.terminal import TerminalError, parse, session
-from bookstitch.files import files
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine.extension import stopping
-from bookstitch.stitching.build_state import build_of, page_of
+from bookstitch.stitching.build_state import Watched, build_of, page_of
 from docutils import nodes
 from docutils.parsers.rst import directives
 from sphinx.application import Sphinx
@@ -50,8 +49,7 @@ class FromSource(SphinxDirective):
 
     def depend_on_sources(self) -> None:
         for place in build_of(self.env).settings.sources:
-            for path in files(place):
-                self.env.note_dependency(str(path))
+            depend_on(self.env, Watched(place))
 
     def complain(self, problem: str) -> None:
         page_of(self.env).problems.append(f"{self.env.docname}.md:{self.lineno}: {problem}")
@@ -98,9 +96,13 @@ class Api(FromSource):
         if not self.content or build.dry:
             return ""
         program = "\n".join(self.content)
-        with tempfile.TemporaryDirectory() as folder:
-            Path(folder, "example.py").write_text(f"import durable\n{program}\n", "utf8")
-            printed = session(parse(["python example.py"]), Path(folder), build.settings).partition("\n")[2]
+
+        def run(log: Path) -> str:
+            (folder := log.with_name("example")).mkdir()
+            (folder / "example.py").write_text(f"import durable\n{program}\n", "utf8")
+            return session(parse(["python example.py"]), folder, build.settings, log).partition("\n")[2]
+
+        printed = cached(self, "example", program, run, None)
         if not printed:
             raise TerminalError("the example prints nothing")
         return f".. code-block:: python\n\n{indented(program)}\n\n.. code-block:: text\n   :class: terminal\n\n{indented(printed)}"
@@ -155,4 +157,4 @@ def unlisted(env: BuildEnvironment) -> Iterator[str]:
 def top_level(env: BuildEnvironment) -> list[str]:
     """Return the full names of the entries that are not members of a class."""
     objects = env.domaindata["py"]["objects"]
-    return [name for name, each in objects.items() if each.objtype in ("class", "exception", "function", "data")]
+    return [name for name, each in sorted(objects.items()) if each.objtype in ("class", "exception", "function", "data")]

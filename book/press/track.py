@@ -15,14 +15,16 @@ from __future__ import annotations
 
 import difflib
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple
 
+from bookstitch.caching.directive_cache import cached_call, depend_on
+from bookstitch.directives import programs
 from bookstitch.directives.drawn import FromCode
 from bookstitch.directives.exercise import MIDDLE, around, program
 from bookstitch.directives.live import Running
 from bookstitch.markup import Markup, tag
-from bookstitch.stitching.build_state import page_of
-from byo import STAGES, Verdict, drawing, judge, workspace
+from bookstitch.stitching.build_state import Watched, build_of, page_of
+from byo import STAGES, drawing, workspace
 from docutils import nodes
 from docutils.parsers.rst import directives
 
@@ -44,17 +46,30 @@ def solution(stage: int) -> dict[str, str]:
     return {name: solved(stage, name) for name in STAGES[stage].files}
 
 
+class Verdict(NamedTuple):
+    """What a page needs of the checker's verdict, from `track.verdict` in the folder of live figures."""
+
+    stage: int
+    passed: bool
+    said: str
+    picture: str
+    text: str
+
+
 def shown(verdict: Verdict) -> list[nodes.Node]:
     words = tag("p", Markup(drawing.words(verdict.said)))
-    box = tag("div", words, Markup(verdict.picture()), class_=f"book-verdict {'right' if verdict.passed else 'wrong'}")
-    return [nodes.raw("", box, format="html"), nodes.raw("", verdict.text(), format="text")]
+    box = tag("div", words, Markup(verdict.picture), class_=f"book-verdict {'right' if verdict.passed else 'wrong'}")
+    return [nodes.raw("", box, format="html"), nodes.raw("", verdict.text, format="text")]
 
 
 class OfAStage(FromCode):
     def stage(self) -> int:
-        for path in SOLUTIONS.glob("*.py"):
-            self.env.note_dependency(str(path))
+        depend_on(self.env, Watched(SOLUTIONS))
         return int(self.arguments[0])
+
+    def judge(self, sources: dict[str, str]) -> Verdict:
+        call = f"{programs.__name__}.called", "track.verdict", [self.stage(), sources]
+        return Verdict(*cached_call(self, "stage", *call, folder=build_of(self.env).settings.live))
 
 
 class Accident(OfAStage):
@@ -62,7 +77,7 @@ class Accident(OfAStage):
 
     def made(self) -> list[nodes.Node]:
         stage = self.stage()
-        verdict = judge(stage, given(stage))
+        verdict = self.judge(given(stage))
         if verdict.passed or verdict.stage != stage or self.options["says"] not in verdict.said:
             raise ValueError(f"the page tells another accident than the checker: {verdict.said}")
         return shown(verdict)
@@ -89,7 +104,7 @@ class Solution(OfAStage):
     def made(self) -> list[nodes.Node]:
         stage = self.stage()
         before, after = given(stage), solution(stage)
-        verdict = judge(stage, after)
+        verdict = self.judge(after)
         if not verdict.passed:
             raise ValueError(f"the solution does not pass: {verdict.said}")
         made: list[nodes.Node] = []

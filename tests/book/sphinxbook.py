@@ -42,7 +42,7 @@ class Project(Book):
         """Execute without Sphinx. Returns how many notebooks ran, and all that the book would show as printed."""
         chosen = Settings.make(self.root, self.root / "_build", options)
         found = results(chosen, discover(chosen)).values()
-        count = execute(chosen, found, forget_others=True)
+        count = len(execute(chosen, found, forget_others=True))
         cells = [cell for result in found for cell in with_outputs(chosen, result).cells]
         return count, "".join(output.get("text", "") for cell in cells for output in cell.get("outputs", []))
 

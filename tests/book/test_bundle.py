@@ -78,7 +78,7 @@ def compiled(tmp_path_factory: pytest.TempPathFactory) -> Path:
     (root / "live" / "label").mkdir()
     for name, text in EXERCISE.items():
         (root / "live" / "label" / f"{name}.py").write_text(text, "utf8")
-    bundle.parcel(Settings.make(root, root / "_build", {"sources": ["lamps"]}), root / "live")
+    bundle.prepare(Settings.make(root, root / "_build", {"sources": ["lamps"]}), root / "live")
     return root
 
 

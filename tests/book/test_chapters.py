@@ -1,17 +1,12 @@
-"""The chapters, without building them: what they quote, name and run is there, and does what the page says."""
+"""The chapters, without building them: what they quote and name is there. The build itself runs their sessions and figures."""
 
 from __future__ import annotations
 
 import ast
-import importlib
-import inspect
-import multiprocessing
 import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
-from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -60,26 +55,6 @@ def test_every_page_is_in_the_table_of_contents() -> None:
     assert sorted(ROOT / f"{name}.md" for part in contents().values() for name in part) == CHAPTERS
 
 
-@pytest.fixture(scope="module")
-def elsewhere() -> Iterator[Executor]:
-    """Another process. Figures register workflows, under names that other tests use too."""
-    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
-        yield process
-
-
-@each_chapter
-@pytest.mark.slow
-def test_what_is_drawn_and_tabulated_is_there(chapter: Path, elsewhere: Executor) -> None:
-    for name, options, _ in directives(chapter, "drawn"):
-        drawn = pytest.importorskip("bookstitch.directives.drawn", reason="the extra `book` is not installed")
-        folder = chapter.parent / options["folder"] if "folder" in options else None
-        assert elsewhere.submit(drawn.shown, name, folder).result()[0]
-    for name, _, _ in directives(chapter, "doctable"):
-        assert "\n====" in (inspect.getdoc(importlib.import_module(name)) or "")
-    for _, options, _ in directives(chapter, "raw"):
-        assert (chapter.parent / options["file"]).exists()
-
-
 def test_the_tests_that_it_names_exist() -> None:
     text = "".join(path.read_text("utf8") for path in (ROOT / "tests").rglob("test_*.py"))
     there = set(re.findall(r"def (test_\w+)", text))
@@ -116,25 +91,10 @@ def test_each_demonstration_has_a_page_with_its_title_and_a_card_in_chapter_seve
         assert MARKER.findall(page) == [number]
 
 
-def sessions() -> list[object]:
-    return [
-        pytest.param(chapter, options, lines, id=f"{chapter.stem}-{number}")
-        for chapter in CHAPTERS
-        for number, (_, options, lines) in enumerate(directives(chapter, "terminal"), 1)
-    ]
-
-
 @each_chapter
 def test_its_sessions_need_no_program_of_the_system(chapter: Path) -> None:
     commands = [line for _, _, lines in directives(chapter, "terminal") for line in lines]
     assert [line for line in commands if line and not line.startswith(("python ", "durable ", "@"))] == []
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("chapter", "options", "lines"), sessions())
-def test_a_session_goes_as_its_page_says(chapter: Path, options: dict[str, str], lines: list[str]) -> None:
-    terminal = pytest.importorskip("bookstitch.directives.terminal", reason="the extra `book` is not installed")
-    assert terminal.session(terminal.parse(lines), chapter.parent / options["folder"] if "folder" in options else None)
 
 
 @pytest.mark.slow

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from bookmaker import REPOSITORY, contents
 from bookstitch.cell import MODULE, PRINTED_CHARS_MAX, Verdict, judged
-from bookstitch.directives.drawn import importable
-from bookstitch.directives.exercise import programs, tried
+from bookstitch.directives.exercise import start_and_solution
+from bookstitch.directives.programs import importable, tried
 from bookstitch.stage import answer
 
 pytestmark = pytest.mark.slow
@@ -777,8 +777,8 @@ def exercises() -> Iterator[None]:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_the_solution_passes_and_what_is_given_does_not(name: str) -> None:
-    given, solution = programs(f"exercises.{name}", LIVE)
-    found, passed = tried(f"exercises.{name}", LIVE, given, solution)
+    given, solution = start_and_solution(f"exercises.{name}", LIVE)
+    found, passed = tried(f"exercises.{name}", given, solution, LIVE)
     assert (found.outcome, passed.outcome) == ("wrong", "right")
     assert f"{{exercise}} exercises.{name}\n" in CHAPTERS
     assert len(RIGHT[name]) >= 2 and len(WRONG[name]) >= 3
@@ -797,7 +797,7 @@ def test_an_exercise_that_would_mislead_is_refused(tmp_path: Path, given: str, s
     check = "def check(code):\n    if code.x != 2:\n        raise Wrong(f'x is {code.x}')\n"
     (tmp_path / "two" / "check.py").write_text(f"from bookstitch.cell import Wrong\n{check}")
     with pytest.raises(ValueError, match=re.escape(said)):
-        tried("two", tmp_path, given, solution)
+        tried("two", given, solution, tmp_path)
 
 
 @pytest.mark.parametrize(("name", "code"), [(name, code) for name in NAMES for code in RIGHT[name]])

@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 
 import pytest
 from bookmaker import REPOSITORY
-from bookstitch.directives.drawn import beside
+from bookstitch.directives.programs import beside
 from bookstitch.stage import Stage
 
 HAND = "by_hand.ByHand"

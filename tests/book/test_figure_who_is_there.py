@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 
 import pytest
 from bookmaker import REPOSITORY
-from bookstitch.directives.drawn import beside
+from bookstitch.directives.programs import beside
 from bookstitch.stage import Stage
 
 WHO = "who_is_there.WhoIsThere"

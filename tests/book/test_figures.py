@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 import pytest
 from bookmaker import REPOSITORY
 from bookstitch import stage
-from bookstitch.directives.drawn import beside
+from bookstitch.directives.programs import beside
 from bookstitch.markup import Markup, tag
 from bookstitch.stage import ACTIONS_MAX, TIME_MAX_MS, Button, Figure, Stage, answer, parsed
 

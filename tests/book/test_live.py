@@ -17,7 +17,8 @@ pytest.importorskip("jupyter_book", reason="the extra `book` is not installed")
 
 import pygments
 from bookmaker import Book
-from bookstitch.directives import drawn, terminal
+from bookstitch.directives import terminal
+from bookstitch.directives.programs import shown
 from bookstitch.directives.terminal import Command, TerminalError, parse, session
 from bookstitch.sphinx_engine.line_wrapping import on_page, wrapped
 from pygments.formatters import HtmlFormatter
@@ -133,12 +134,11 @@ def test_a_message_quotes_the_end_of_the_output(programs: Path) -> None:
     assert "\n\ufffd" in run(programs, "python many.py", "@fails"), "bytes that are no text are replaced"
 
 
-def test_a_session_notices_every_file_that_it_may_read(programs: Path) -> None:
-    names = {path.name for path in programs.iterdir()}
-    for name in ("node.env", "sub/rows.json", "__pycache__/a.pyc", ".git/index", "_build/index.html"):
+def test_a_session_gets_hidden_files_and_no_caches(programs: Path) -> None:
+    for name in ("sub/node.env", "sub/__pycache__/a.pyc", "sub/.git/index", "sub/_build/index.html"):
         (programs / name).parent.mkdir(exist_ok=True)
         (programs / name).touch()
-    assert {path.name for path in terminal.files(programs)} == names | {"node.env", "rows.json"}
+    assert run(programs, "python -c \"import os; print(*sorted(os.listdir('sub')))\"").endswith("\n.git node.env\n")
 
 
 @pytest.mark.parametrize("lines", [["@kill x"], ["python a.py", "@stop"], ["python a.py", "@kill"], ["a", "@fails soon"]])
@@ -185,9 +185,9 @@ def test_what_draws_may_import_its_neighbours_and_leaves_nothing_imported(tmp_pa
         "def figure():\n    return Figure(colours.INK)\n"
     )
     before, path = dict(sys.modules), list(sys.path)
-    assert drawn.shown("own.figure", tmp_path) == ("black", "Figure(ink='black')")
+    assert shown("own.figure", tmp_path) == ("black", "Figure(ink='black')")
     (tmp_path / "colours.py").write_text("INK = 'dark blue'\n")
-    assert drawn.shown("own.figure", tmp_path)[0] == "dark blue"
+    assert shown("own.figure", tmp_path)[0] == "dark blue"
     assert (sys.modules.get("json"), "colours" in sys.modules, "own" in sys.modules) == (before.get("json"), False, False)
     assert sys.path == path
 

@@ -1,4 +1,4 @@
-"""The parcel that a page loads once the button of a live figure is pressed: Python, the library and the figures.
+"""The bundle that a page loads once the button of a live figure is pressed: Python, the library and the figures.
 
 The option `bookstitch_live` names a folder with the figures, and with two kinds of locked downloads beside them:
 
@@ -6,7 +6,8 @@ The option `bookstitch_live` names a folder with the figures, and with two kinds
     requirements.txt                   packages with compiled parts, built for that Python, with their hashes
 
 The library itself comes from `bookstitch_sources`. All Python is compiled by Pyodide under Node (see `bytecode`), which takes half
-a minute, so a parcel is cached under a hash of all its inputs. The hash is also the *edition* in the links that readers share.
+a minute, so a bundle is cached under a hash of all its inputs. The hash is also the *edition* in the links that readers share.
+After an edit, only the changed files are compiled again.
 
 Limit: a package can run in a page if it is pure Python, or if PyPI has a wheel for Pyodide.
 """
@@ -19,9 +20,10 @@ import json
 import shutil
 import subprocess
 import zipfile
+from contextlib import suppress
 from pathlib import Path
 
-from bookstitch.browser.bytecode import module_name
+from bookstitch.browser.bytecode import MEMO, module_name
 from bookstitch.browser.downloads import KEY_CHARS, fetch, filling, node
 from bookstitch.config.settings import Settings, importable_from
 from bookstitch.files import files
@@ -36,7 +38,7 @@ PACKED = ("pyodide.asm.wasm", "python_stdlib.zip", "code.zip")
 """The files that the worker unpacks itself, so that no host has to compress them. It counts their bytes as they load."""
 
 
-def parcel(settings: Settings, live: Path) -> Path:
+def prepare(settings: Settings, live: Path) -> Path:
     """Return a folder whose `live/` belongs in `_static`. It is rebuilt if anything in it has changed."""
     fetched = fetch(live)
     pyodide = fetched / "vendor" / "pyodide"
@@ -53,7 +55,16 @@ def parcel(settings: Settings, live: Path) -> Path:
     if not ready.exists():
         with filling(ready) as work:
             roots = [module_name(path.relative_to(live).as_posix()) for path in files(live) if path.suffix == ".py"]
+            memo = (
+                settings.cache / f"{MEMO}-{hashlib.sha256(fetched.name.encode() + tools[1].read_bytes()).hexdigest()[:KEY_CHARS]}"
+            )
+            (work / "site" / "live").mkdir(parents=True)
+            with suppress(FileNotFoundError):
+                shutil.copy(memo, work / "site" / "live" / MEMO)
             fill(work, pyodide, code, roots, key[:EDITION_CHARS])
+            for old in settings.cache.glob(f"{MEMO}-*"):
+                old.unlink(missing_ok=True)
+            (work / "site" / "live" / MEMO).replace(memo)
     return ready
 
 
@@ -75,7 +86,7 @@ def fill(work: Path, pyodide: Path, code: dict[str, bytes], figures: list[str], 
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(data)
     target = work / "site" / "live"
-    shutil.copytree(STATIC, target)
+    shutil.copytree(STATIC, target, dirs_exist_ok=True)
     with (target / "live.js").open("a", encoding="utf8") as script:  # a page loads one script, whatever it shows
         script.write((target / "exercise.js").read_text("utf8"))
     (target / "exercise.js").unlink()

@@ -10,16 +10,37 @@ worker in a browser cannot use: processes, terminals, servers.
 from __future__ import annotations
 
 import ast
+import hashlib
 import importlib.util
+import marshal
 import sys
 import zipfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from importlib import _bootstrap_external
 from pathlib import Path
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 CODECS = ("encodings.utf_8", "encodings.ascii", "encodings.latin_1", "encodings.cp437")  # imported by names made at run time
 LEFT_OUT = {"_pyrepl", "doctest", "email", "ftplib", "http", "mimetypes", "multiprocessing", "pdb", "pydoc"}
 LEFT_OUT |= {"socketserver", "tarfile", "unittest", "webbrowser", "wsgiref", "xmlrpc"}
+MEMO = "bytecode"
+"""A file in the target folder, with what the last run worked out about each source file."""
+
+
+class Memo:
+    """Works something out only once for each content of a file. It saves only what this run has asked for."""
+
+    def __init__(self, saved: bytes = b"") -> None:
+        self.old: dict[bytes, Any] = marshal.loads(saved) if saved else {}
+        self.new: dict[bytes, Any] = {}
+
+    def get(self, function: Callable[..., T], source: bytes, *details: object) -> T:
+        key = hashlib.sha256(repr((function.__name__, details)).encode() + source).digest()
+        value: T = self.old[key] if key in self.old else function(source, *details)
+        self.new[key] = value
+        return value
 
 
 def pack(stdlib: Path, code: Path, roots: Iterable[str], target: Path) -> None:
@@ -31,13 +52,16 @@ def pack(stdlib: Path, code: Path, roots: Iterable[str], target: Path) -> None:
         wanted = [name for name in given.namelist() if name.partition("/")[0].removesuffix(".py") not in LEFT_OUT]
         library = {name: given.read(name) for name in wanted}
     own = {path.relative_to(code).as_posix(): path.read_bytes() for path in sorted(code.rglob("*")) if path.is_file()}
-    reached = reach(library, own, [*roots, *CODECS, *sys.modules])
-    write(target / "python_stdlib.zip", {path: data for path, data in library.items() if path in reached})
-    write(target / "code.zip", {path: data for path, data in own.items() if path in reached or not path.endswith(".py")})
+    memo = Memo((target / MEMO).read_bytes() if (target / MEMO).exists() else b"")
+    reached = reach(library, own, [*roots, *CODECS, *sys.modules], memo)
+    write(target / "python_stdlib.zip", {path: data for path, data in library.items() if path in reached}, memo)
+    write(target / "code.zip", {path: data for path, data in own.items() if path in reached or not path.endswith(".py")}, memo)
+    (target / MEMO).write_bytes(marshal.dumps(memo.new))
 
 
-def reach(library: dict[str, bytes], own: dict[str, bytes], roots: Iterable[str]) -> set[str]:
+def reach(library: dict[str, bytes], own: dict[str, bytes], roots: Iterable[str], memo: Memo | None = None) -> set[str]:
     """The paths of all modules that the roots import, directly or not. Only ``own`` code is expected to import by name."""
+    memo = memo or Memo()
     files = {**library, **own}
     modules = {module_name(path): path for path in files if path.endswith(".py")}
     reached: set[str] = set()
@@ -49,8 +73,17 @@ def reach(library: dict[str, bytes], own: dict[str, bytes], roots: Iterable[str]
             continue
         reached.add(path)
         package = name if path.endswith("/__init__.py") else name.rpartition(".")[0]
-        waiting += [name.rpartition(".")[0], *imports(ast.parse(files[path]), package, by_name=path in own)]
+        waiting += [name.rpartition(".")[0], *memo.get(imported, files[path], package, path in own)]
     return reached
+
+
+def imported(source: bytes, package: str, by_name: bool) -> list[str]:
+    return sorted(set(imports(ast.parse(source), package, by_name=by_name)))
+
+
+def compiled(source: bytes, name: str) -> bytes:
+    code = compile(source, name, "exec", dont_inherit=True, optimize=2)  # 2: without docstrings
+    return bytes(_bootstrap_external._code_to_hash_pyc(code, bytes(8), False))  # type: ignore[attr-defined]
 
 
 def module_name(path: str) -> str:
@@ -79,7 +112,7 @@ def imports(tree: ast.AST, package: str, *, by_name: bool) -> Iterator[str]:
             yield node.value if "." in node.value else f"{package}.{node.value}"
 
 
-def write(target: Path, files: dict[str, bytes]) -> None:
+def write(target: Path, files: dict[str, bytes], memo: Memo) -> None:
     """Write a reproducible zip, with bytecode in place of source.
 
     Its files are not compressed, because compressing the whole zip afterwards makes it 9% smaller.
@@ -87,6 +120,5 @@ def write(target: Path, files: dict[str, bytes]) -> None:
     with zipfile.ZipFile(target, "w") as made:
         for name, data in sorted(files.items()):
             if name.endswith(".py"):
-                code = compile(data, name, "exec", dont_inherit=True, optimize=2)  # 2: without docstrings
-                name, data = f"{name}c", _bootstrap_external._code_to_hash_pyc(code, bytes(8), False)  # type: ignore[attr-defined]
+                name, data = f"{name}c", memo.get(compiled, data, name)
             made.writestr(zipfile.ZipInfo(name, (1980, 1, 1, 0, 0, 0)), data)

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from bookstitch.config.options import DEFAULTS, mistyped, unknown
+from bookstitch.files import RESULTS_MARK
 from bookstitch.problems import BookError
 
 WORKERS_MAX = 4  # a kernel takes 100 MB and most of a core while it starts
@@ -31,6 +32,7 @@ class Settings:
     allow_unused: bool = False
     web: Path | None = None
     live: Path | None = None
+    committed: Path | None = None  # the folder of results, if they are meant to be committed
     saved: tuple[int, ...] = ()
     leaks: tuple[str, ...] = ()
     lookalikes: str = "close"
@@ -62,6 +64,7 @@ class Settings:
             allow_unused=bool(given["allow_unused"]),
             web=(root / given["web"]).resolve() if given["web"] else None,
             live=(root / given["live"]).resolve() if given["live"] else None,
+            committed=results_folder(root, given["results"], file),
             saved=tuple(given["saved"]),
             leaks=tuple(given["leaks"]),
             lookalikes=given["lookalikes"],
@@ -82,6 +85,17 @@ class Settings:
             return Path(os.path.relpath(path, self.root)).as_posix()
         except ValueError:  # it is on another drive
             return path.as_posix()
+
+
+def results_folder(root: Path, name: str, file: str) -> Path | None:
+    """Return the folder that `bookstitch_results` names. Raises `BookError` if it holds the author's files, which it would hide."""
+    if not name:
+        return None
+    folder = Path(os.path.normpath(root / name))
+    others = [each for each in folder.glob("[!.]*") if each.suffix != ".json"]
+    if folder.is_file() or (others and not (folder / RESULTS_MARK).exists()):
+        raise BookError([f"{file}: bookstitch_results: {name} holds other files; name a new folder, such as _results"])
+    return folder
 
 
 def importable_from(source: Path) -> Path | None:

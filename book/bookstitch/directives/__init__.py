@@ -1,1 +1,1 @@
-"""The directives that a page can use. Each module is named after its directive."""
+"""The directives that a page can use. Each module is named after its directive, and `programs` runs the author's code for them."""

@@ -25,8 +25,9 @@ from typing import Any, ClassVar
 from docutils import nodes
 from docutils.parsers.rst import directives
 
-from bookstitch.cell import Verdict, judged
-from bookstitch.directives.drawn import importable
+from bookstitch.caching.directive_cache import cached_call
+from bookstitch.cell import Verdict
+from bookstitch.directives import programs
 from bookstitch.directives.live import Running
 from bookstitch.markup import Markup, tag
 from bookstitch.notebooks.leaks import find_leak
@@ -42,8 +43,9 @@ class Exercise(Running):
     def made(self) -> list[nodes.Node]:
         settings, folder = self.begin()
         name = self.named(page_of(self.env).exercises)
-        given, solution = programs(self.arguments[0], folder)
-        found, passed = tried(self.arguments[0], folder, given, solution)
+        given, solution = start_and_solution(self.arguments[0], folder)
+        verdicts = cached_call(self, "exercise", f"{programs.__name__}.tried", self.arguments[0], given, solution, folder=folder)
+        found, passed = (Verdict(*each) for each in verdicts)
         if leak := find_leak("".join(found[1:] + passed[1:]), settings.root, settings.leaks):
             raise ValueError(f"it shows {leak}")
         box = nodes.container(classes=["exercise"], ids=[name])
@@ -58,23 +60,10 @@ class Exercise(Running):
         return [box]
 
 
-def programs(exercise: str, folder: Path) -> list[str]:
+def start_and_solution(exercise: str, folder: Path) -> list[str]:
     """Read what the reader is given, and a solution."""
     where = folder.joinpath(*exercise.split("."))
     return [(where / f"{name}.py").read_text("utf8") for name in ("start", "solution")]
-
-
-def tried(exercise: str, folder: Path, given: str, solution: str) -> tuple[Verdict, Verdict]:
-    """Run the check on both. Raises `ValueError` if it does not tell them apart."""
-    with importable(folder):
-        found, passed = judged(exercise, given), judged(exercise, solution)
-    if passed.outcome != "right":
-        raise ValueError(f"solution.py does not pass the check: {passed.said}")
-    if found.outcome == "right":
-        raise ValueError("start.py passes the check, so there is nothing to do")
-    if found.outcome == "raised":
-        raise ValueError(f"the check does not say what is wrong with start.py, which raises an error: {found.said}")
-    return found, passed
 
 
 MIDDLE = Markup("<!-- -->")

@@ -27,20 +27,20 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any, ClassVar
 from urllib.parse import parse_qsl
-from xml.etree import ElementTree
 
 from docutils import nodes
 from docutils.parsers.rst import directives
 from sphinx.application import Sphinx
 from sphinx.util.docutils import ReferenceRole
 
+from bookstitch.caching.directive_cache import cached_call, depend_on
 from bookstitch.config.settings import Settings
-from bookstitch.directives.drawn import FromCode, beside
-from bookstitch.files import files
+from bookstitch.directives import programs
+from bookstitch.directives.drawn import FromCode
 from bookstitch.markup import Markup, tag
 from bookstitch.notebooks.leaks import find_leak
-from bookstitch.stage import Stage, parsed
-from bookstitch.stitching.build_state import build_of, page_of
+from bookstitch.stage import parsed
+from bookstitch.stitching.build_state import Watched, build_of, page_of
 
 
 class Running(FromCode):
@@ -54,8 +54,7 @@ class Running(FromCode):
         settings = build_of(self.env).settings
         if settings.live is None:
             raise ValueError("_config.yml has no bookstitch_live, the folder of live figures")
-        for path in files(settings.live):
-            self.env.note_dependency(str(path))
+        depend_on(self.env, Watched(settings.live))
         if missing := [name for name in self.required if not self.options.get(name, "").strip()]:
             raise ValueError(f"needs :{missing[0]}:")
         return settings, settings.live
@@ -80,9 +79,9 @@ class Running(FromCode):
 
     def size(self) -> str:
         """Say how much the first press of a button loads."""
-        parcel = build_of(self.env).parcel
-        assert parcel is not None
-        size = sum(path.stat().st_size for path in parcel.iterdir())
+        bundle = build_of(self.env).bundle
+        assert bundle is not None
+        size = sum(path.stat().st_size for path in bundle.iterdir())
         return f"{size / 1e6:.1f} MB"
 
     def words(self) -> nodes.Node:
@@ -105,7 +104,8 @@ class Live(Running):
         settings, folder = self.begin()
         name = self.named(page_of(self.env).figures)
         seed = self.options.get("seed", 1)
-        shown = played(self.arguments[0], folder, seed, self.options.get("do", ""), self.options.get("at", 0))
+        moment = seed, self.options.get("do", ""), self.options.get("at", 0)
+        shown = cached_call(self, "live-figure", f"{programs.__name__}.played", self.arguments[0], *moment, folder=folder)
         if leak := find_leak(shown["html"] + shown["said"], settings.root, settings.leaks):
             raise ValueError(f"it shows {leak}")
         return [self.figure(name, shown, {"figure": self.arguments[0], "seed": seed, "size": self.size()})]
@@ -121,21 +121,6 @@ class Live(Running):
         figure += nodes.raw("", picture + said, format="html")
         figure += nodes.raw("", f"{self.options['title']}\n{self.options['alt']}\n{shown['said']}\n", format="text")
         return figure
-
-
-def played(figure: str, folder: Path, seed: int, trail: str, until_ms: int) -> dict[str, Any]:
-    """Play a figure of that folder up to a moment. Raises `ValueError` if its picture is not well-formed."""
-    with beside(figure.rpartition(".")[0], folder):
-        stage = Stage(figure, seed, trail, until_ms)
-        try:
-            shown = stage.shown()
-        finally:
-            stage.figure.close()
-    try:
-        ElementTree.fromstring(f"<div>{shown['html']}</div>")
-    except ElementTree.ParseError as error:
-        raise ValueError(f"its picture is not well-formed: {error}") from error
-    return shown
 
 
 class Play(ReferenceRole):

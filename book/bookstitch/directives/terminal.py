@@ -23,8 +23,8 @@ Each command has its own session, and nothing in it outlives the command's proce
 orphans of a kill can affect the next command.
 
 Anything else stops the build: a status that was not expected, a TEXT that never comes, more than 60 seconds for one command, more
-than a million characters of output, output that the book forbids (`leaks`). The page is read again when a file of the folder
-or of the library has changed.
+than a million characters of output, output that the book forbids (`leaks`). A transcript is kept until the
+library, the folder or another file that the session's Python code used has changed.
 
 Limits: bytes that are not UTF-8 are shown as �; a process that leaves the command's session survives it, and is an error only if
 it keeps the output open. On Windows the same goes for any process whose parent has ended.
@@ -48,11 +48,13 @@ from docutils import nodes
 from docutils.parsers.rst import directives
 from sphinx.util.docutils import SphinxDirective
 
+from bookstitch.caching.directive_cache import cached
+from bookstitch.caching.store import tracing
 from bookstitch.config.settings import Settings, pythonpath
-from bookstitch.files import files
+from bookstitch.files import copied
 from bookstitch.notebooks.kernel import KILLED, end_group
 from bookstitch.notebooks.leaks import find_leak
-from bookstitch.stitching.build_state import build_of, page_of
+from bookstitch.stitching.build_state import Watched, build_of, page_of
 
 TIMEOUT_S = 60.0
 DRAIN_S = 5.0  # draining a pipe is instant, unless another process holds it open: then it never ends
@@ -103,25 +105,37 @@ def parse(lines: list[str]) -> list[Command]:
     return commands
 
 
-def session(commands: list[Command], folder: Path | None, settings: Settings | None = None) -> str:
-    """Run the commands in a fresh copy of the folder, and return the transcript. Raises `TerminalError`."""
+def session(commands: list[Command], folder: Path | None, settings: Settings | None = None, log: Path | None = None) -> str:
+    """Run the commands in a fresh copy of the folder, and return the transcript. Raises `TerminalError`.
+
+    ``log`` receives the names of the files that their Python code uses.
+    """
     if folder is not None and not folder.is_dir():
         raise TerminalError(f"there is no folder {folder.name}")
     library = settings.python_path if settings else ()
-    environment = {**os.environ, **pythonpath(library), "PYTHONUNBUFFERED": "1", "COLUMNS": "80", "NO_COLOR": "1"}
+    environment = {**os.environ, **(tracing(log, library) if log else pythonpath(library))}
+    environment |= {"PYTHONUNBUFFERED": "1", "COLUMNS": "80", "NO_COLOR": "1"}
     environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{environment.get('PATH', os.defpath)}"
     environment["PYTHONIOENCODING"] = "utf8"  # Windows would write to the pipe in its code page
-    with tempfile.TemporaryDirectory(prefix="terminal-", ignore_cleanup_errors=True) as place:
+    with tempfile.TemporaryDirectory(prefix="terminal-", dir=log and log.parent, ignore_cleanup_errors=True) as place:
         here = Path(place).resolve() / "here"  # as the command sees it: on a Mac, the temporary folder is behind a link
-        if folder is None:
-            here.mkdir()
-        else:
-            shutil.copytree(folder, here, ignore=shutil.ignore_patterns("__pycache__", ".cache"))
+        here.mkdir()
+        if folder is not None:
+            copy(folder, here)
         text = "".join(f"$ {command.line}\n{run(command, here, environment)}" for command in commands)
         text = text.replace(f"{here}{os.sep}", "")
     if leak := find_leak(text, settings.root, settings.leaks) if settings else find_leak(text):
         raise TerminalError(f"the output shows {leak}")
     return text
+
+
+def copy(folder: Path, target: Path) -> None:
+    """Copy exactly the files that a session's result is known to depend on."""
+    for path in copied(folder):
+        if path.is_dir():
+            (target / path.relative_to(folder)).mkdir()
+        else:
+            shutil.copy2(path, target / path.relative_to(folder))
 
 
 def run(command: Command, here: Path, environment: dict[str, str]) -> str:
@@ -227,12 +241,13 @@ class Terminal(SphinxDirective):
         folder = None
         if "folder" in self.options:
             folder = (Path(self.env.doc2path(self.env.docname)).parent / self.options["folder"]).resolve()
-        for place in (*settings.sources, *([folder] if folder else [])):
-            for path in files(place):
-                self.env.note_dependency(str(path))
         try:
             commands = parse(list(self.content))
-            text = session([] if build_of(self.env).dry else commands, folder, settings)
+            if build_of(self.env).dry:
+                text = session([], folder, settings)
+            else:
+                watched = Watched(folder, is_copied=True) if folder else None
+                text = cached(self, "terminal-session", commands, lambda log: session(commands, folder, settings, log), watched)
         except (TerminalError, OSError) as error:
             page = page_of(self.env)
             where = Path(os.path.relpath(self.get_source_info()[0], self.env.srcdir)).as_posix()

@@ -42,7 +42,7 @@ class Session:
         try:
             build = open_book(self.root, dry=bool(self.report))
             if not build.dry:
-                ran = execute(build.settings, build.results.values(), forget_others=True)
+                ran = len(execute(build.settings, build.results.values(), forget_others=True))
                 if ran or not self.pages:
                     sys.stderr.write(f"bookstitch: {ran} of {len(build.results)} notebooks executed\n")
             self.build, self.failures = build, []

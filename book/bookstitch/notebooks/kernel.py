@@ -19,8 +19,9 @@ from typing import Any, ClassVar
 from jupyter_client.kernelspec import KernelSpec, KernelSpecManager
 from jupyter_client.manager import AsyncKernelManager
 
+from bookstitch.caching import file_tracer
 from bookstitch.config.settings import Settings, pythonpath
-from bookstitch.notebooks import file_tracer
+from bookstitch.notebooks import kernel_launcher
 from bookstitch.notebooks.discovery import Demo
 
 ORDINARY = ("", "python", "python3")  # kernel names that say nothing about an environment
@@ -70,7 +71,7 @@ class BookKernel(AsyncKernelManager):
         """Return the spec directly, without searching Jupyter's data folders."""
         if self.chosen:
             return KernelSpec(**self.chosen)
-        argv = [sys.executable, file_tracer.__file__, "-f", "{connection_file}"]
+        argv = [sys.executable, kernel_launcher.__file__, "-f", "{connection_file}"]
         argv += ["--HistoryManager.enabled=False", "--InteractiveShellApp.exec_PYTHONSTARTUP=False"]
         argv += ["--InteractiveShell.display_page=True"]  # `len?` becomes an output, which is how JupyterLab shows it
         argv += ["--IPKernelApp.log_level=40"]  # errors; it warns about loopback at every start
@@ -94,10 +95,10 @@ class BookKernel(AsyncKernelManager):
 
 
 def manager(settings: Settings, chosen: dict[str, Any] | None, work: Path) -> type[BookKernel]:
-    """Return the manager's class for one run (papermill makes the instance). It writes `console` and `witness` in ``work``."""
+    """Return the manager's class for one run (papermill makes the instance). It writes `console` and `trace` in ``work``."""
     environment = {
         "IPYTHONDIR": str(work / "ipython"),
-        file_tracer.VARIABLE: str(work / "witness"),
+        file_tracer.VARIABLE: str(work / "trace"),
         **pythonpath(settings.python_path),
     }
     return type("Kernel", (BookKernel,), {"chosen": chosen, "environment": environment, "console": work / "console"})

@@ -21,10 +21,11 @@ from typing import Any
 
 import nbformat
 
+from bookstitch.caching import store
+from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import modified, replace
 from bookstitch.notebooks import inputs, kernel
-from bookstitch.notebooks.cache_keys import digest
 from bookstitch.notebooks.discovery import Demo, is_output, joined
 from bookstitch.notebooks.leaks import notebook_leaks
 
@@ -44,11 +45,7 @@ class Result:
     demo: Demo
     path: Path  # the demo's own file, if its outputs are saved there
     kernel: dict[str, Any] | None = None  # see `kernel.choose`
-
-    @property
-    def record(self) -> Path:
-        """The file that lists the `inputs` of the run."""
-        return self.path.with_suffix(".inputs")
+    lacks: str = ""  # why this machine cannot run it; a committed result may make that unnecessary
 
     @property
     def stamp(self) -> str:
@@ -106,17 +103,29 @@ def with_outputs(settings: Settings, result: Result) -> Any:
     """Return the notebook that a page shows: the prose as it is now, and the outputs of the result."""
     notebook = prepared(settings, result.demo)
     if not result.demo.saved:
-        ran = nbformat.v4.to_notebook(json.loads(result.path.read_text("utf8")))
-        code = ([cell for cell in each.cells if cell.cell_type == "code"] for each in (notebook, ran))
-        for cell, done in zip(*code, strict=True):
-            cell.update(outputs=done.outputs, execution_count=done.execution_count)
-        notebook.metadata.update({key: ran.metadata[key] for key in ("language_info", "widgets") if key in ran.metadata})
+        ran = nbformat.from_dict(store.read(result.path)["value"])
+        for cell, done in zip((cell for cell in notebook.cells if cell.cell_type == "code"), ran.cells, strict=True):
+            cell.update(done)
+        notebook.metadata.update(ran.metadata)
     return notebook
+
+
+def essence(notebook: Any) -> dict[str, Any]:
+    """Return what `with_outputs` needs of an executed notebook. Times are left out, so that the same outputs give the same file."""
+    cells = [
+        {"outputs": cell.outputs, "execution_count": cell.execution_count} for cell in notebook.cells if cell.cell_type == "code"
+    ]
+    return {
+        "cells": cells,
+        "metadata": {key: notebook.metadata[key] for key in ("language_info", "widgets") if key in notebook.metadata},
+    }
 
 
 def run(settings: Settings, result: Result) -> list[str]:
     """Execute one notebook, and keep its result if it is good. Otherwise return what is wrong with it, and where."""
     demo = result.demo
+    if result.lacks:
+        return [f"{settings.name(demo.path)}: {result.lacks}"]
     failed = settings.cache / "failed" / f"{demo.path.stem}.ipynb"
     failed.unlink(missing_ok=True)
     result.path.unlink(missing_ok=True)
@@ -129,8 +138,9 @@ def run(settings: Settings, result: Result) -> list[str]:
         problems = problems or leaks(settings, notebook, kept)
         if problems:
             failed.parent.mkdir(exist_ok=True)
-        replace(result.record, json.dumps(inputs.observed(settings, demo, Path(folder) / "witness")))
-    replace(failed if problems else result.path, json.dumps(notebook, indent=1, default=str))
+            replace(failed, json.dumps(notebook, indent=1, default=str))
+        else:
+            store.save(settings, result.path, essence(notebook), inputs.observed(settings, demo, Path(folder) / "trace"))
     return [f"{settings.name(demo.path)}: {problem}" for problem in problems]
 
 

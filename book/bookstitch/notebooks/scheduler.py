@@ -18,6 +18,7 @@ import contextlib
 import logging
 import shutil
 import sys
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
@@ -26,9 +27,10 @@ from typing import Any
 
 from filelock import FileLock, Timeout
 
+from bookstitch.caching import store
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks import inputs, kernel
-from bookstitch.notebooks.cache_keys import common_digest, demo_digest, variant
+from bookstitch.notebooks.cache_keys import common_digest, demo_digest
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.runner import CANCELLED, Result, prepared, problems_of_saved, run, secrets_in_file
 from bookstitch.problems import BookError
@@ -47,10 +49,7 @@ def results(settings: Settings, demos: Mapping[int, Demo]) -> dict[int, Result]:
             if demo.saved:
                 found[number] = Result(demo, demo.path)
                 continue
-            if chosen := kernel.choose(demo):
-                prepared(settings, demo)  # papermill cannot write parameters in every language
-            name = f"{variant(settings)}-{number}-{demo_digest(demo, common, chosen)}.ipynb"
-            found[number] = Result(demo, settings.cache / name, chosen)
+            found[number] = result_of(settings, demo, common)
         except Exception as error:
             problems.append(f"{settings.name(demo.path)}: {error}")
     if problems:
@@ -58,30 +57,54 @@ def results(settings: Settings, demos: Mapping[int, Demo]) -> dict[int, Result]:
     return found
 
 
-def execute(settings: Settings, wanted: Iterable[Result], *, forget_others: bool = False, force: bool = False) -> int:
-    """Execute the notebooks that are out of date, and return how many there were. Raises `BookError` with every failure."""
+def result_of(settings: Settings, demo: Demo, common: str) -> Result:
+    """Return the location of one result. Raises `LookupError` if the notebook's kernel is needed and not installed."""
+    try:
+        chosen, lacks = kernel.choose(demo), ""
+    except LookupError as error:
+        if not settings.committed:
+            raise
+        chosen, lacks = None, str(error)
+    if chosen:
+        prepared(settings, demo)  # papermill cannot write parameters in every language
+    name, language = kernel.asked_for(demo)
+    named = None if name in kernel.ORDINARY and language.lower() in ("", "python") else (name, language)
+    key = demo_digest(demo, common, named if settings.committed else chosen)  # a kernel's paths differ between machines
+    return Result(demo, store.locate(settings, f"demo-{demo.number}", key), chosen, lacks)
+
+
+def execute(settings: Settings, wanted: Iterable[Result], *, forget_others: bool = False, force: bool = False) -> dict[int, float]:
+    """Execute the notebooks that are out of date, and return the seconds of each by its number. Raises `BookError`."""
     results = [result for result in wanted if not result.demo.saved]
+    seconds: dict[int, float] = {}
     with lock(settings):
         shutil.rmtree(settings.cache / "running", ignore_errors=True)  # left by a killed build; no other build is running
-        stale = [each for each in results if force or not each.path.exists() or not inputs.unchanged(settings, each.record)]
+        stale = [each for each in results if force or not store.current(settings, each.path)]
         runs: Counter[Path] = Counter()
         while stale:
             with inputs.discounting_writes(settings):
-                run_all(settings, stale)
+                seconds |= run_all(settings, stale)
             runs.update(each.path for each in stale)
             # One notebook may have rewritten what another reads. Two that rewrite each other's data would never settle.
-            stale = [each for each in results if runs[each.path] < 2 and not inputs.unchanged(settings, each.record)]
+            stale = [
+                each for each in results if runs[each.path] < 2 and each.path.exists() and not store.current(settings, each.path)
+            ]
         if forget_others:
-            prune(settings, results)
-    return len(runs)
+            store.prune(settings, {result.path.name for result in results}, of_notebooks=True)
+    return seconds
 
 
 def execute_some(settings: Settings, found: Mapping[int, Result], numbers: list[int], *, force: bool) -> tuple[int, int]:
-    """Execute the demos with these numbers, or all. Returns how many ran, and how many were asked for."""
+    """Execute the demos with these numbers, or all. Returns how many ran, and how many were asked for.
+
+    To ``force`` all of them also forgets the results of directives, which the next build then works out again.
+    """
     if unknown := [number for number in numbers if number not in found]:
         raise BookError(f"there is no demo {number} in {settings.name(settings.notebooks)}" for number in unknown)
     wanted = [result for number, result in found.items() if number in numbers or not numbers]
-    return execute(settings, wanted, force=force), len(wanted)
+    if force and not numbers:
+        store.prune(settings, (), of_notebooks=False)
+    return len(execute(settings, wanted, forget_others=not numbers, force=force)), len(wanted)
 
 
 @contextlib.contextmanager
@@ -100,28 +123,29 @@ def lock(settings: Settings) -> Iterator[None]:
         yield
 
 
-def run_all(settings: Settings, stale: list[Result]) -> None:
-    """Run these, most of them side by side. Raises BookError with every failure."""
+def run_all(settings: Settings, stale: list[Result]) -> dict[int, float]:
+    """Run these, most of them side by side, and return the seconds of each. Raises BookError with every failure."""
     for result in stale:
-        if not result.kernel and (name := kernel.asked_for(result.demo)[0]) not in kernel.ORDINARY:
+        if not (result.kernel or result.lacks) and (name := kernel.asked_for(result.demo)[0]) not in kernel.ORDINARY:
             where = settings.name(result.demo.path)
             sys.stderr.write(f"{where}: the kernel {name!r} is not installed, so it runs on the Python that builds the book\n")
     problems: list[str] = []
+    seconds: dict[int, float] = {}
+
+    def timed(result: Result) -> list[str]:
+        began = time.monotonic()
+        found = run(settings, result)
+        seconds[result.demo.number] = time.monotonic() - began
+        return found
+
     with progress(len(stale)) as done:
         beside = [result for result in stale if not result.demo.alone]
         alone = [result for result in stale if result.demo.alone]
         for group, workers in ((beside, settings.workers), (alone, 1)):
-            problems += run_group(settings, group, workers, done)
+            problems += run_group(timed, group, workers, done)
     if problems:
         raise BookError(sorted(problems))
-
-
-def prune(settings: Settings, wanted: Iterable[Result]) -> None:
-    """Delete the results whose keys are no longer needed."""
-    keep = {result.path.stem for result in wanted}
-    for path in settings.cache.glob(f"{variant(settings)}-*"):
-        if path.stem not in keep:
-            path.unlink()
+    return seconds
 
 
 @contextlib.contextmanager
@@ -138,12 +162,12 @@ def progress(total: int) -> Any:
         yield done
 
 
-def run_group(settings: Settings, group: list[Result], workers: int, done: Callable[[str], None]) -> list[str]:
+def run_group(run_one: Callable[[Result], list[str]], group: list[Result], workers: int, done: Callable[[str], None]) -> list[str]:
     """Run these notebooks on the given number of threads, each waiting for a kernel. Returns all of their problems."""
     problems: list[str] = []
     pool = ThreadPoolExecutor(max_workers=workers)
     try:
-        waiting: dict[Future[list[str]], Result] = {pool.submit(run, settings, result): result for result in group}
+        waiting: dict[Future[list[str]], Result] = {pool.submit(run_one, result): result for result in group}
         while waiting:
             finished, _ = wait(waiting, return_when=FIRST_COMPLETED)
             for future in finished:

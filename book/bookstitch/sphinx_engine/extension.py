@@ -1,12 +1,13 @@
 """The build's events, in order: where everything meets Sphinx.
 
-1. `config-inited`: read the options, tell pages from notebooks (`page_discovery`), fetch the browser's files.
-2. `builder-inited`: find the notebooks, execute what is out of date. A failure here ends the build.
-3. `env-get-outdated`: a page whose demo has a new result must be read again, though its text did not change.
-4. reading: `stitch.StitchDemos` replaces markers and notes problems, page by page.
+1. `config-inited`: read the options, tell pages from notebooks (`page_discovery`), fetch the browser's files (`downloads`).
+2. `builder-inited`: execute the notebooks that are out of date, and meanwhile pack the `bundle`. A failure here ends the build.
+3. `env-get-outdated`: a page whose results have changed must be read again, though its text did not change (`incremental`).
+4. reading: `stitch.StitchDemos` replaces markers, and the directives run. Each notes its problems on its page.
 5. `env-updated`: duplicates, unknown numbers, unused notebooks. It runs after all pages are read and before Sphinx
    saves them, so the next build finds the same fault again. If the fault were raised later, the next build would find
    unchanged pages, read nothing, and succeed.
+6. `build-finished`: give the `report`.
 """
 
 from __future__ import annotations
@@ -15,25 +16,30 @@ import difflib
 import os
 import shutil
 import sys
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from myst_nb.sphinx_ import NbMetadataCollector
+from myst_nb.sphinx_ext import add_global_html_resources
 from sphinx.application import Sphinx
 from sphinx.config import Config
 from sphinx.util import logging
 from sphinx.util.docutils import is_directive_registered
 
-from bookstitch.browser.bundle import parcel
+from bookstitch.browser import bundle
 from bookstitch.browser.downloads import fetch
+from bookstitch.caching import store
 from bookstitch.config.options import DEFAULTS
 from bookstitch.config.settings import Settings
 from bookstitch.directives.demo import Excerpt
 from bookstitch.directives.drawn import DocTable, Drawn
-from bookstitch.directives.edition import Edition, day, edition_text
+from bookstitch.directives.edition import Edition, day
 from bookstitch.directives.exercise import Exercise
 from bookstitch.directives.live import Live, Play
 from bookstitch.directives.live import on_page as on_live_page
@@ -42,15 +48,17 @@ from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks.discovery import discover
 from bookstitch.notebooks.scheduler import execute, results
 from bookstitch.problems import BookError, BuildStopped
-from bookstitch.sphinx_engine import links, page_discovery
-from bookstitch.sphinx_engine.gallery import own_pages
+from bookstitch.sphinx_engine import incremental, links, page_discovery, parallel, sidebar
 from bookstitch.sphinx_engine.line_wrapping import on_page
 from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
+from bookstitch.sphinx_engine.report import Report
 from bookstitch.sphinx_engine.stitch import StitchDemos
-from bookstitch.stitching.build_state import BUILDS, DRY, Build, book_problems, build_of
+from bookstitch.stitching.build_state import BUILDS, DRY, Build, Work, book_problems, build_of, page_of
 
 log = logging.getLogger(__name__)
 STYLE = Path(__file__).parents[1] / "static" / "bookstitch.css"
+REPORTS: WeakKeyDictionary[Sphinx, Report] = WeakKeyDictionary()  # a dry build has none
+UNDO = ExitStack()  # restores the settings of the process that a build has changed
 
 
 @contextmanager
@@ -59,6 +67,7 @@ def stopping() -> Iterator[None]:
     try:
         yield
     except BookError as error:
+        UNDO.close()
         raise BuildStopped(error) from None
 
 
@@ -83,6 +92,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("builder-inited", on_builder)
     app.connect("env-get-outdated", on_outdated)
     app.connect("env-before-read-docs", on_reading)
+    app.connect("doctree-read", on_read)
     app.connect("env-purge-doc", on_purge)
     app.connect("env-merge-info", on_merge)
     app.connect("env-updated", on_updated)
@@ -90,8 +100,10 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("html-page-context", links.on_page)
     app.connect("html-page-context", on_page)
     app.connect("html-page-context", on_live_page)
-    app.connect("build-finished", on_finished)
-    return {"version": "1", "env_version": 7, "parallel_read_safe": True, "parallel_write_safe": True}
+    app.connect("html-page-context", sidebar.before_theme, priority=400)
+    app.connect("html-page-context", sidebar.on_page, priority=800)  # after the theme has put its function there
+    app.connect("build-finished", on_finished, priority=990)
+    return {"version": "1", "env_version": 8, "parallel_read_safe": True, "parallel_write_safe": True}
 
 
 @stopping()
@@ -116,9 +128,7 @@ def on_config(app: Sphinx, config: Config) -> None:
         return
     if settings.web:
         config.html_static_path = [*config.html_static_path, str(fetch(settings.web))]
-    if settings.live:
-        build.parcel = parcel(settings, settings.live) / "live"
-        config.html_static_path = [*config.html_static_path, str(build.parcel.parent)]
+    parallel.use_cores(app, settings.workers, asked=bool(config.bookstitch_workers))
 
 
 def read_settings(app: Sphinx, config: Config, written: set[str]) -> Settings:
@@ -141,21 +151,35 @@ def on_builder(app: Sphinx) -> None:
     build = BUILDS[env] = app.bookstitch  # type: ignore[attr-defined]
     build.results = results(build.settings, discover(build.settings))
     if not build.dry:
-        ran = execute(build.settings, build.results.values(), forget_others=True)
-        log.info("bookstitch: %d of %d notebooks executed", ran, len(build.results))
+        report = REPORTS[app] = Report(is_quiet=app.quiet, is_parallel=app.parallel > 1)
+        report.begin("executing the notebooks that are out of date" + ", and compiling for the browser" * bool(build.settings.live))
+        with ThreadPoolExecutor(1) as beside:  # notebooks mostly wait; the thread has ended before Sphinx forks
+            packing = beside.submit(pack_for_the_browser, app, build) if build.settings.live else None
+            seconds = execute(build.settings, build.results.values(), forget_others=True)
+        log.info("bookstitch: %d of %d notebooks executed", len(seconds), len(build.results))
+        report.work += [Work("notebook", build.settings.name(each.demo.path), seconds.get(n)) for n, each in build.results.items()]
+        report.work += [packing.result()] if packing else []
 
 
-def on_outdated(app: Sphinx, env: Any, _added: set[str], _changed: set[str], _removed: set[str]) -> list[str]:
-    """Return the pages that show an outdated result, card or edition."""
-    present = {number: result.stamp for number, result in build_of(env).results.items()}
-    root, own = Path(app.srcdir), own_pages(env)
-    return [
-        docname
-        for docname, page in env.bookstitch.items()
-        if page.stamps.items() - present.items()
-        or any(own.get(number) != name for number, name in page.own_pages.items())
-        or any(edition_text(root, packages) != text for packages, text in page.editions)
-    ]
+def pack_for_the_browser(app: Sphinx, build: Build) -> Work:
+    assert build.settings.live is not None
+    began, before = time.monotonic(), set(build.settings.cache.glob("live/*"))
+    ready = bundle.prepare(build.settings, build.settings.live)
+    build.bundle = ready / "live"
+    app.config.html_static_path = [*app.config.html_static_path, str(ready)]
+    return Work("browser-bundle", build.settings.name(build.settings.live), None if ready in before else time.monotonic() - began)
+
+
+def on_outdated(app: Sphinx, env: Any, *_: object) -> list[str]:
+    """Reading is about to begin: note how the last build left things. Its results count as kept unless they are run again."""
+    build = build_of(env)
+    build.contents.clear()
+    build.site_files = incremental.site_files(app)
+    for page in env.bookstitch.values():
+        page.work = [each._replace(seconds=None) for each in page.work]
+    if not build.dry:
+        UNDO.enter_context(parallel.rare_collections())
+    return incremental.outdated(app, env)
 
 
 @stopping()
@@ -169,6 +193,8 @@ def on_reading(app: Sphinx, env: Any, docnames: list[str]) -> None:
             problems.append(f"{build_of(env).settings.name(path)}: is not {error.encoding.upper()}")
     if problems:
         raise BookError(problems)
+    if report := REPORTS.get(app):
+        report.begin_reading(len(docnames))
 
 
 def missing_root(app: Sphinx, settings: Settings) -> str:
@@ -192,17 +218,42 @@ def on_merge(_app: Sphinx, env: Any, docnames: set[str], other: Any) -> None:
     env.bookstitch.update({name: other.bookstitch[name] for name in docnames if name in other.bookstitch})
 
 
+def on_read(app: Sphinx, _doctree: Any) -> None:
+    page_of(app.env)  # every page has notes, even if it uses nothing of ours
+    if report := REPORTS.get(app):
+        report.has_read(app.env.docname)
+
+
 @stopping()
-def on_updated(_app: Sphinx, env: Any) -> None:
+def on_updated(app: Sphinx, env: Any) -> list[str]:
     """All pages are read and nothing is saved yet: the last moment to refuse (see the module's docstring)."""
-    if problems := book_problems(env.bookstitch, build_of(env)):
+    build = build_of(env)
+    if problems := book_problems(env.bookstitch, build):
         raise BookError(problems)
+    if build.dry:
+        return []
+    store.prune(build.settings, {name for page in env.bookstitch.values() for name in page.results}, of_notebooks=False)
+    incremental.remove_leftovers(app, build.site_files)
+    REPORTS[app].begin("writing the pages")
+    copy_assets(app)
+    return incremental.rewritten(app, env)
 
 
 def on_finished(app: Sphinx, exception: Exception | None) -> None:
-    """Copy the few lines of CSS that a box needs in any theme, and Plotly's script if a page has one of its figures."""
-    if exception is None and app.builder.format == "html":
+    UNDO.close()
+    if exception is None and (report := REPORTS.get(app)):
+        report.finish(each for page in app.env.bookstitch.values() for each in page.work)  # type: ignore[attr-defined]
+
+
+def copy_assets(app: Sphinx) -> None:
+    """Copy the few lines of CSS that a box needs in any theme, and Plotly's script if a page has one of its figures.
+
+    A page's link to such a file has its checksum, if the file is there already. So they are copied before any page is written, and
+    so is MyST-NB's style sheet: otherwise the first build would give other pages than the second.
+    """
+    if app.builder.format == "html":
         plots = any(PLOTLY_JS in NbMetadataCollector.get_js_files(app.env, name) for name in app.env.found_docs)
-        (Path(app.outdir) / "_static").mkdir(exist_ok=True)
+        (Path(app.outdir) / "_static").mkdir(parents=True, exist_ok=True)
         for path in filter(None, (STYLE, plotly_script() if plots else None)):
             shutil.copyfile(path, Path(app.outdir) / "_static" / path.name)
+        add_global_html_resources(app, None)

@@ -24,8 +24,8 @@ from typing import Any
 
 from sphinx.application import builtin_extensions
 
+from bookstitch.caching import store
 from bookstitch.files import PAGE_SUFFIXES, files, modified
-from bookstitch.notebooks import inputs
 from bookstitch.notebooks.leaks import COLOUR
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine.commands import opened
@@ -129,7 +129,9 @@ def used_outside(root: Path) -> set[Path]:
     """Return the files and folders outside the book that this process's build has used, however far it got."""
     places: set[Path] = set()
     for env, book in BUILDS.items():
-        records = [*env.dependencies.values(), *(inputs.read(result.record) for result in book.results.values())]
+        results = store.folder(book.settings).glob("*.json")
+        records = [*env.dependencies.values(), *(store.read(path).get("inputs", ()) for path in results)]
+        places |= {place.path for page in env.bookstitch.values() for place in page.watched}
         used = {(root / name).resolve() for name in set().union(*records)}
         places |= {book.settings.notebooks, *book.settings.sources, *filter(Path.is_file, used)}
     return {path for path in places if not path.is_relative_to(root)}

@@ -7,13 +7,28 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks.runner import Result
 
 DRY = "bookstitch_dry"  # the tag of a Sphinx that reads pages, but executes and downloads nothing
+
+
+class Watched(NamedTuple):
+    """A file or a folder that a directive depends on."""
+
+    path: Path
+    is_copied: bool = False  # a terminal session gets a copy of it, so its hidden and empty folders count too
+
+
+class Work(NamedTuple):
+    """One result that the book shows, for the build's report."""
+
+    kind: str  # such as "notebook" or "terminal-session"
+    where: str  # a file, or `file:line`
+    seconds: float | None  # how long this build took to work it out; None if it was kept
 
 
 @dataclass
@@ -23,8 +38,10 @@ class Build:
     settings: Settings
     dry: bool
     written: set[str] = field(default_factory=set)  # the Sphinx options that the author has set
-    parcel: Path | None = None  # what the button of a live figure loads
+    bundle: Path | None = None  # what the button of a live figure loads
     results: dict[int, Result] = field(default_factory=dict)
+    contents: dict[Watched, dict[str, str]] = field(default_factory=dict)  # the fingerprints of each place's files, taken once
+    site_files: set[Path] = field(default_factory=set)  # the files that the pages of the last build put into the site
 
 
 @dataclass
@@ -40,6 +57,10 @@ class Page:
     figures: list[str] = field(default_factory=list)  # names of live figures
     exercises: list[str] = field(default_factory=list)  # and of exercises
     plays: list[tuple[str, str]] = field(default_factory=list)  # file:line, and the live figure that a link there plays
+    watched: dict[Watched, str] = field(default_factory=dict)  # a hash of each place's files, from when the page was read
+    results: dict[str, int] = field(default_factory=dict)  # the file of each directive's result, and its modification time
+    work: list[Work] = field(default_factory=list)
+    doctree_time: int = 0  # the modification time of the tree that Sphinx saved for it
 
 
 def book_problems(pages: dict[str, Page], build: Build) -> list[str]:

@@ -1,0 +1,34 @@
+"""Calls one function for a directive, in a process of its own: `python child.py FOLDER`.
+
+So a result cannot depend on the pages that were read before it, and a function that crashes does not take the build with it.
+The folder has the file `request`, and receives `answer`. Both are JSON.
+"""
+
+from __future__ import annotations
+
+import atexit
+import importlib
+import json
+import os
+import sys
+
+
+def main(folder: str) -> None:
+    with open(os.path.join(folder, "request"), encoding="utf8") as file:
+        request = json.load(file)
+    sys.path[:] = request["path"]
+    module, _, name = request["function"].rpartition(".")
+    try:
+        answer = json.dumps({"value": getattr(importlib.import_module(module), name)(*request["arguments"])})
+    except SystemExit as error:
+        answer = json.dumps({"error": f"it ended with sys.exit({error})"})
+    except Exception as error:
+        answer = json.dumps({"error": f"{type(error).__name__}: {error}"})
+    with open(os.path.join(folder, "answer"), "w", encoding="utf8") as file:
+        file.write(answer)
+    atexit._run_exitfuncs()
+    os._exit(0)  # an ordinary exit would wait for any thread that the function has left running
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

@@ -1,0 +1,20 @@
+"""Python runs this at its start if the folder is on PYTHONPATH. It starts `file_tracer`, and then steps aside."""
+
+import os
+import sys
+from importlib.machinery import SourceFileLoader
+
+here = os.path.dirname(__file__)
+sys.path[:] = [entry for entry in sys.path if entry != here]
+
+# By its path, because this Python may be another one, which cannot import bookstitch.
+tracer = type(sys)("file_tracer")
+SourceFileLoader(tracer.__name__, os.path.join(os.path.dirname(here), "file_tracer.py")).exec_module(tracer)
+if log := os.environ.get(tracer.VARIABLE):
+    tracer.watch(log)
+
+this = sys.modules.pop(__name__)
+try:
+    import sitecustomize  # type: ignore[import-not-found, unused-ignore]  # noqa: F401 (the system's own, which this one hides)
+except ModuleNotFoundError:
+    sys.modules[__name__] = this

@@ -1,0 +1,106 @@
+"""Runs the author's code for `drawn`, `doctable`, `live` and `exercise`.
+
+Each of these functions is called in a process of its own (see `directive_cache`), so this module does not import Sphinx.
+"""
+
+from __future__ import annotations
+
+import importlib
+import importlib.util
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from bookstitch.cell import Verdict
+
+
+def shown(dotted: str, folder: str | Path | None = None) -> tuple[str, str]:
+    """Return the named function's result as HTML and as text. The function is in an installed module or a file in ``folder``."""
+    module, _, name = dotted.rpartition(".")
+    with installed(module) if folder is None else beside(module, Path(folder).resolve()) as found:
+        made = getattr(found, name)()
+        return str(made._repr_html_()), str(made)
+
+
+def docstring(module: str) -> str:
+    return importlib.import_module(module).__doc__ or ""
+
+
+def played(figure: str, seed: int, trail: str, until_ms: int, folder: str | Path) -> dict[str, Any]:
+    """Play a figure of that folder up to a moment. Raises `ValueError` if its picture is not well-formed."""
+    from xml.etree import ElementTree
+
+    from bookstitch.stage import Stage
+
+    with beside(figure.rpartition(".")[0], Path(folder)):
+        stage = Stage(figure, seed, trail, until_ms)
+        try:
+            shown = stage.shown()
+        finally:
+            stage.figure.close()
+    try:
+        ElementTree.fromstring(f"<div>{shown['html']}</div>")
+    except ElementTree.ParseError as error:
+        raise ValueError(f"its picture is not well-formed: {error}") from error
+    return shown
+
+
+def tried(exercise: str, given: str, solution: str, folder: str | Path) -> tuple[Verdict, Verdict]:
+    """Run an exercise's check on both programs. Raises `ValueError` if it does not tell them apart."""
+    from bookstitch.cell import judged
+
+    with importable(Path(folder)):
+        found, passed = judged(exercise, given), judged(exercise, solution)
+    if passed.outcome != "right":
+        raise ValueError(f"solution.py does not pass the check: {passed.said}")
+    if found.outcome == "right":
+        raise ValueError("start.py passes the check, so there is nothing to do")
+    if found.outcome == "raised":
+        raise ValueError(f"the check does not say what is wrong with start.py, which raises an error: {found.said}")
+    return found, passed
+
+
+def called(dotted: str, arguments: list[object], folder: str) -> Any:
+    """Return what a function of a file in the folder returns."""
+    module, _, name = dotted.rpartition(".")
+    with beside(module, Path(folder)) as found:
+        return getattr(found, name)(*arguments)
+
+
+@contextmanager
+def installed(name: str) -> Iterator[ModuleType]:
+    """A module of the library, which stays imported."""
+    yield importlib.import_module(name)
+
+
+@contextmanager
+def beside(name: str, folder: Path) -> Iterator[ModuleType]:
+    """Import a file in the folder afresh. It may import its neighbours, and none of them stays imported."""
+    path = folder / f"{name}.py"
+    spec = importlib.util.spec_from_file_location(name, path)
+    if spec is None or spec.loader is None:
+        raise ImportError(f"{path.name} cannot be imported")
+    with importable(folder):
+        made = sys.modules[name] = importlib.util.module_from_spec(spec)
+        spec.loader.exec_module(made)
+        yield made
+
+
+@contextmanager
+def importable(folder: Path) -> Iterator[None]:
+    """Allow the folder's modules to be imported afresh. None of them stays imported."""
+    neighbours = {each.stem for each in folder.glob("*.py")} | {each.parent.name for each in folder.glob("*/__init__.py")}
+    hidden = {key: sys.modules.pop(key) for key in list(sys.modules) if key.partition(".")[0] in neighbours}
+    sys.path.insert(0, str(folder))
+    importlib.invalidate_caches()
+    try:
+        yield
+    finally:
+        sys.path.remove(str(folder))
+        for key in [key for key in sys.modules if key.partition(".")[0] in neighbours]:
+            del sys.modules[key]
+        sys.modules.update(hidden)

@@ -1,0 +1,72 @@
+"""Makes a build that reads only some pages give the same site as a clean build.
+
+Sphinx reads a page again when a file that it used has become newer. It misses a new file in a folder, and a link to a heading that
+another page has reworded. It also leaves the files of a deleted page in the site. This module adds what is missing.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from sphinx.application import Sphinx
+
+from bookstitch.caching.directive_cache import is_stale
+from bookstitch.caching.fingerprints import digest
+from bookstitch.directives.edition import edition_text
+from bookstitch.files import modified
+from bookstitch.sphinx_engine.gallery import own_pages
+from bookstitch.stitching.build_state import build_of
+
+
+def outdated(app: Sphinx, env: Any) -> list[str]:
+    """Return the pages that must be read again although their text has not changed."""
+    build, own = build_of(env), own_pages(env)
+    present = {number: result.stamp for number, result in build.results.items()}
+    return [
+        name
+        for name, page in env.bookstitch.items()
+        if page.stamps.items() - present.items()
+        or any(own.get(number) != other for number, other in page.own_pages.items())
+        or any(edition_text(Path(app.srcdir), packages) != text for packages, text in page.editions)
+        or page.doctree_time != doctree_time(app, name)
+        or is_stale(build, page)
+    ]
+
+
+def doctree_time(app: Sphinx, name: str) -> int:
+    """A build that fails has replaced the trees of the pages that it read, but has not saved its notes about them."""
+    return modified(Path(app.doctreedir, f"{name}.doctree"))
+
+
+def rewritten(app: Sphinx, env: Any) -> list[str]:
+    """Return every page if something has changed that one page can show of another: a title, a label, the order of pages."""
+    for name, page in env.bookstitch.items():
+        page.doctree_time = doctree_time(app, name)
+    targets = sorted(str(each) for domain in env.domaindata for each in env.get_domain(domain).get_objects())
+    headings = {name: toc.pformat() for name, toc in env.tocs.items()}
+    before, env.bookstitch_shared = getattr(env, "bookstitch_shared", ""), digest(targets, headings)
+    return [] if before == env.bookstitch_shared else sorted(env.found_docs)
+
+
+def site_files(app: Sphinx) -> set[Path]:
+    """Return the files of the site that belong to the pages which the environment knows."""
+    builder: Any = app.builder
+    if builder.name not in ("html", "dirhtml"):
+        return set()
+    env, site = app.env, Path(app.outdir)
+    found = {Path(builder.get_outfilename(name)) for name in env.all_docs}
+    found |= {
+        site / "_sources" / f"{name}{suffix}{txt}"
+        for name in env.all_docs
+        for suffix in app.config.source_suffix
+        for txt in ("", ".txt")
+    }
+    found |= {site / "_images" / name for _, name in env.images.values()}
+    return found | {site / "_downloads" / name for _, name in env.dlfiles.values()}
+
+
+def remove_leftovers(app: Sphinx, before: set[Path]) -> None:
+    """Delete the files that belonged to the site before the pages were read, and no longer do."""
+    for path in before - site_files(app):
+        path.unlink(missing_ok=True)

@@ -1,0 +1,37 @@
+"""Has Sphinx read and write pages side by side, which Jupyter Book has no option for.
+
+Sphinx forks to do that. On a system that cannot fork, it works through the pages one by one by itself.
+"""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from sphinx.application import Sphinx
+
+UNDECLARED = ("sphinx_multitoc_numbering", "sphinx_jupyterbook_latex")
+"""Extensions of Jupyter Book that keep nothing while pages are read, but do not say so."""
+GC_THRESHOLDS = (50_000, 20, 100)
+
+
+def use_cores(app: Sphinx, workers: int, *, asked: bool) -> None:
+    """Allow several processes if every extension does. ``asked`` says that the author has set `bookstitch_workers`."""
+    for name in app.extensions.keys() & UNDECLARED:
+        app.extensions[name].parallel_read_safe = True
+    is_safe = all(each.parallel_read_safe and each.parallel_write_safe for each in app.extensions.values())
+    has_own_code = "setup" in app.config._raw_config  # a `setup` in conf.py cannot declare whether it is safe
+    if app.parallel <= 1 < workers and is_safe and (asked or not has_own_code):
+        app.parallel = workers + 1  # Sphinx writes with one process fewer than this
+
+
+@contextmanager
+def rare_collections() -> Iterator[None]:
+    """Collect garbage less often. A build makes millions of nodes that all stay alive, and would search them again and again."""
+    before = gc.get_threshold()
+    gc.set_threshold(*GC_THRESHOLDS)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*before)

@@ -1,0 +1,72 @@
+"""Says where the build is, and at its end what was run, what was kept, and which parts were the slowest."""
+
+from __future__ import annotations
+
+import multiprocessing
+import os
+import sys
+import time
+from collections import Counter
+from collections.abc import Iterable
+from typing import Any
+
+from sphinx.util import logging
+
+from bookstitch.stitching.build_state import Work
+
+log = logging.getLogger(__name__)
+PHASES = ("notebooks", "reading", "writing")
+SLOWEST = 5
+
+
+class Report:
+    """The progress of one build."""
+
+    def __init__(self, *, is_quiet: bool, is_parallel: bool) -> None:
+        self.counts_pages = is_parallel and not is_quiet  # in one process, Sphinx counts them itself
+        self.process = os.getpid()
+        self.began: list[float] = []  # when each of the `PHASES` so far began, in monotonic seconds
+        self.work: list[Work] = []  # what was done outside any page
+        self.pages = 0  # how many pages are to be read
+        self.read: Any = None  # how many have been read; the processes that read them share this counter
+
+    def begin(self, words: str) -> None:
+        """Announce the next phase."""
+        self.began.append(time.monotonic())
+        log.info("bookstitch: phase %d of %d: %s", len(self.began), len(PHASES), words)
+
+    def begin_reading(self, pages: int) -> None:
+        self.pages, self.read = pages, multiprocessing.RawValue("i") if self.counts_pages else None
+        del self.began[1:]  # one application can build several times
+        log.info("")
+        self.begin(f"reading {pages} page(s), and running their directives")
+
+    def has_read(self, name: str) -> None:
+        """Show a page that another process has read. Sphinx hears of those only in batches, half a minute apart."""
+        if os.getpid() != self.process and self.read is not None:
+            self.read.value += 1
+            line = f"read {self.read.value} of {self.pages}: {name}"
+            sys.stdout.write(f"\x1b[2K{line}\r" if sys.stdout.isatty() else f"{line}\n")
+            sys.stdout.flush()
+
+    def finish(self, work: Iterable[Work]) -> None:
+        ends = [*self.began[1:], time.monotonic()]
+        phases = ", ".join(f"{name} {end - start:.0f} s" for name, start, end in zip(PHASES, self.began, ends, strict=False))
+        log.info("bookstitch: built in %.0f s (%s)", ends[-1] - self.began[0], phases)
+        for line in summary([*self.work, *work]):
+            log.info("  %s", line)
+
+
+def summary(work: list[Work]) -> list[str]:
+    """Return the lines that count the results by kind, and that name the slowest."""
+    ran = sorted((each for each in work if each.seconds is not None), key=lambda each: -(each.seconds or 0))
+    kept = [each for each in work if each.seconds is None]
+    lines = [f"ran:  {counted(ran)}", f"kept: {counted(kept)}", *(["slowest:"] if ran else [])]
+    return lines + [f"{each.seconds:6.1f} s  {each.where} ({each.kind})" for each in ran[:SLOWEST]]
+
+
+def counted(work: list[Work]) -> str:
+    kinds = sorted(Counter(each.kind.replace("-", " ") for each in work).items())
+    return (
+        ", ".join(f"{count} {kind}{'' if count == 1 else 'zes' if kind == 'quiz' else 's'}" for kind, count in kinds) or "nothing"
+    )

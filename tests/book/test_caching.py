@@ -1,0 +1,264 @@
+"""Work is done once, and a kept result is never stale."""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+pytest.importorskip("myst_nb", reason="the extra `book` is not installed")
+
+import sphinx.builders
+from bookmaker import code, marker
+from bookstitch.problems import BookError
+from bookstitch.sphinx_engine import commands, sidebar
+from sphinxbook import Project, new_project
+
+pytestmark = pytest.mark.slow
+
+# Each program notes its runs outside the book, and shows all that it can see.
+COUNTED = "import os\nwith open(os.environ['RUNS'], 'a') as runs: runs.write({!r} + ' ')\n"
+SESSION = """
+from pathlib import Path
+import library
+print(sorted((str(each), each.is_file() and each.read_text()) for each in Path("data").rglob("*")), library.everything())
+"""
+DRAWING = """
+from pathlib import Path
+import library
+
+class Text(str):
+    def _repr_html_(self):
+        return f"<p>{self}</p>"
+
+def figure():
+    here = Path(__file__).parent
+    found = [*sorted(here.glob("*.txt")), *sorted((here.parent / "elsewhere").glob("*"))]
+    library.SEEN.append("drawn")
+    return Text(([each.read_text() for each in found], library.everything(), library.SEEN))
+"""
+LIBRARY = """
+import importlib, pkgutil
+SEEN = []
+def everything():
+    return [importlib.import_module(f"library.{each.name}").WORD for each in pkgutil.iter_modules(__path__)]
+"""
+TERMINAL = "```{terminal}\n:folder: shop\npython look.py\n```\n\n"
+DRAWN = "```{drawn} draw.figure\n:folder: figures\n```\n\n"
+INDEX = "# Shop\n\n```{toctree}\n:glob:\npage-*\n```\n\n"
+
+
+class Shop(Project):
+    def runs(self, *, strict: bool = False) -> list[str]:
+        """Build, and return the programs that ran."""
+        log = Path(os.environ["RUNS"])
+        log.write_text("")
+        commands.build(self.root, strict=strict)
+        return sorted(log.read_text().split())
+
+    def results(self, folder: str = "_build/.bookstitch/results") -> list[str]:
+        return sorted(path.name for path in (self.root / folder).rglob("*-*.json"))
+
+    def site(self) -> dict[str, bytes]:
+        html = self.root / "_build" / "html"
+        found = {path.relative_to(html).as_posix(): path for path in html.rglob("*") if path.is_file()}
+        return {name: path.read_bytes() for name, path in found.items() if not name.startswith(("_static", ".", "searchindex"))}
+
+    def copy(self, target: Path) -> Shop:
+        return Shop(shutil.copytree(self.root, target, ignore=shutil.ignore_patterns("_build", "__pycache__")))
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shop:
+    monkeypatch.setenv("RUNS", str(tmp_path / "runs"))
+    monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")  # Python itself misses an edit within the second of the one before
+    monkeypatch.setattr("sys.path", list(os.sys.path))
+    made = Shop(new_project(tmp_path / "first").root)
+    made.configure(sources=["library"])
+    made.write("library/__init__.py", LIBRARY)
+    made.write("shop/look.py", COUNTED.format("session") + SESSION)
+    made.write("figures/draw.py", COUNTED.format("drawing") + DRAWING)
+    made.page("index", INDEX)
+    made.page("page-1", f"# One\n\nTeh shop.\n\n{TERMINAL}{DRAWN}")
+    return made
+
+
+def edit_at_random(shop: Shop, draw: random.Random) -> str:
+    """Add, change or delete one file, and say which. A changed file keeps its size, and a file of data its time too."""
+    word, number = f"w{draw.randrange(10, 99)}", draw.randrange(2, 4)
+    blocks = "".join(draw.sample([TERMINAL, DRAWN, "[](page-1.md)\n\n", "![](picture.svg)\n\n"], 2))
+    name, text = draw.choice(
+        [
+            (f"shop/data/{draw.choice(['a.txt', 'inner/b.txt', '.hidden/c.txt'])}", word),
+            ("figures/a.txt", word),
+            ("elsewhere/a.txt", word),
+            (f"library/module_{number}.py", f"WORD = {word!r}\n"),
+            (f"page-{number}.md", f"# Title {word}\n\n{blocks}"),
+            ("page-1.md", f"# Title {word}\n\n{TERMINAL}{DRAWN}"),
+        ]
+    )
+    path = shop.root / name
+    before = path.stat() if path.exists() else None
+    if before and name != "page-1.md" and draw.random() < 0.5:
+        path.unlink()
+        return f"deleted {name}"
+    shop.write(name, text)
+    if before and path.suffix != ".md":
+        os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+    return f"wrote {name}"
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_after_any_edits_an_incremental_build_equals_a_clean_one(shop: Shop, tmp_path: Path, seed: int) -> None:
+    draw, edits = random.Random(seed), []
+    shop.write("picture.svg", "<svg xmlns='http://www.w3.org/2000/svg'/>")
+    shop.write("elsewhere/z.txt", "far")
+    shop.runs()
+    for step in range(int(os.environ.get("BOOKSTITCH_EDITS", 10))):
+        edits += [edit_at_random(shop, draw) for _ in range(draw.randint(1, 2))]
+        shop.runs()
+        clean = shop.copy(tmp_path / f"clean-{step}")
+        clean.runs()
+        assert shop.site() == clean.site(), edits
+        assert shop.results() == clean.results(), "results that no page shows are pruned"
+
+
+def test_prose_runs_nothing_and_the_report_says_so(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
+    assert shop.runs() == ["drawing", "session"]
+    said = capsys.readouterr().out
+    assert re.findall(r"phase (\d) of 3", said) == ["1", "2", "3"]
+    assert "ran:  1 drawing, 1 terminal session\n  kept: nothing\n  slowest:" in said
+    assert re.search(r"\d s  page-1.md:5 \(terminal-session\)", said)
+    shop.page("page-1", f"# One\n\nThe shop.\n\n{TERMINAL}{DRAWN}")
+    assert shop.runs() == shop.runs(strict=True) == []
+    assert "ran:  nothing\n  kept: 1 drawing, 1 terminal session\n" in capsys.readouterr().out
+    commands.execute_only(shop.root, [], force=True)
+    assert shop.runs() == ["drawing", "session"]
+    next((shop.root / "_build").rglob("drawing-*.json")).write_text("<<<<<<< HEAD")
+    assert shop.runs() == ["drawing"]
+
+
+def test_a_session_notices_a_module_outside_its_folder_and_the_sources(
+    shop: Shop, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "path").mkdir()
+    (tmp_path / "path" / "sitecustomize.py").write_text("print('the system has its own')")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "path"))
+    shop.page("page-1", '# One\n\n```{terminal}\npython -c "import installed"\n```\n')
+    for word in ("before", "after"):
+        (tmp_path / "path" / "installed.py").write_text(f"print({word!r})")
+        shop.runs()
+        assert "the system has its own" in shop.html("page-1") and word in shop.html("page-1")
+
+
+def test_a_failed_build_leaves_nothing_behind_in_a_page(shop: Shop) -> None:
+    shop.runs()
+    good = shop.site()
+    shop.write("library/broken.py", "1 / 0")
+    with pytest.raises(BookError, match="ZeroDivisionError"):
+        shop.runs()
+    (shop.root / "library/broken.py").unlink()
+    shutil.rmtree(shop.root / "_build" / "html")
+    assert shop.runs() == []
+    assert shop.site() == good
+
+
+def test_a_drawing_that_kills_its_process_is_a_fault_of_its_page(shop: Shop) -> None:
+    shop.write("figures/draw.py", "import os\nprint('last words', flush=True)\nos._exit(7)")
+    with pytest.raises(BookError, match=r"page-1.md:10: draw.figure: its process ended with status 7\nlast words"):
+        shop.runs()
+
+
+def test_pages_are_the_same_side_by_side_and_where_a_system_cannot_fork(
+    shop: Shop, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    shop.configure(sources=["library"], workers=2)
+    with (shop.root / "conf.py").open("a") as file:
+        file.write("html_theme = 'sphinx_book_theme'\n")
+    for n in range(2, 9):
+        inner = f"```{{toctree}}\npart/{n}-a\npart/{n}-b\n```\n" if n % 3 == 0 else ""
+        shop.page(f"page-{n}", f"# <Page> & {n}\n\n{DRAWN}{inner}")
+        for name in "ab" if inner else "":
+            shop.page(f"part/{n}-{name}", f"# Part {name}\n")
+    serial = shop.copy(tmp_path / "serial")
+    marked, marks = sidebar.marked, tmp_path / "marks"
+    monkeypatch.setattr(sidebar, "marked", lambda *given: marks.open("a").write("x") and marked(*given))
+    shop.runs(strict=True)
+    assert ("read 13 of 13" in capfd.readouterr().out) == hasattr(os, "fork")
+    assert len(marks.read_text()) >= 12, "the theme has drawn the sidebars itself"
+    monkeypatch.setattr(sphinx.builders, "parallel_available", False)
+    monkeypatch.setattr(sidebar, "on_page", lambda *_: None)
+    monkeypatch.setattr(sidebar, "before_theme", lambda *_: None)
+    serial.runs(strict=True)
+    assert "read 13 of 13" not in capfd.readouterr().out
+    assert shop.site() == serial.site()
+
+
+def git(folder: Path, *arguments: str) -> str:
+    command = ["git", "-c", "user.name=A", "-c", "user.email=a@example.org", "-c", "commit.gpgsign=false", *arguments]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout
+
+
+def test_committed_results_serve_another_checkout_until_the_code_changes(
+    shop: Shop, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shop.configure(sources=["library"], results="_results")
+    shop.write(".gitignore", "_build/\n__pycache__/\n*.big\nplot.txt\n")
+    for name in ("demos/private.big", "shop/notes.big", "library/notes.big", "data/rows.txt", "elsewhere/a.txt"):
+        shop.write(name, "one\ntwo\n")
+    source = (
+        COUNTED.format("notebook")
+        + "open('plot.txt', 'w').write('x')\nprint(open('private.big').read() + open('../data/rows.txt').read())"
+    )
+    shop.notebook("01-rows", code(source))
+    shop.page("index", INDEX + marker(1))
+    git(shop.root, "init", "-q")
+    assert shop.runs() == ["drawing", "notebook", "session"]
+    git(shop.root, "add", "-A")
+    git(shop.root, "commit", "-qm", "All")
+    assert not [path for path in (shop.root / "_results").iterdir() if tmp_path.name in path.read_text("utf8")]
+
+    other = Shop(tmp_path / "another" / "path")
+    git(tmp_path, "clone", "-q", "--config", "core.autocrlf=true", str(shop.root), str(other.root))
+    assert b"\r\n" in (other.root / "shop/look.py").read_bytes()
+    monkeypatch.setattr("bookstitch.caching.store.environment", lambda _root: "another Python, with other packages")
+    assert other.runs(strict=True) == []
+    assert other.html("page-1") == shop.html("page-1") and "one\ntwo\none\ntwo" in other.html()
+    assert git(other.root, "status", "--porcelain") == ""
+
+    other.write("demos/private.big", "one\ntwo\n")
+    assert other.runs() == []
+    for name, ran in {"demos/private.big": "notebook", "data/rows.txt": "notebook", "elsewhere/a.txt": "drawing"}.items():
+        other.write(name, "three")
+        assert other.runs() == [ran]
+    other.notebook("01-rows", code(source + "  # edited"))
+    other.write("shop/look.py", COUNTED.format("session"))
+    assert other.runs() == ["notebook", "session"]
+    assert len(other.results("_results")) == 3
+
+
+def test_a_committed_result_needs_no_kernel(shop: Shop, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    spec = {"argv": [os.sys.executable, "-m", "ipykernel", "-f", "{connection_file}"], "display_name": "Odd", "language": "odd"}
+    (tmp_path / "kernels" / "odd").mkdir(parents=True)
+    (tmp_path / "kernels" / "odd" / "kernel.json").write_text(json.dumps(spec))
+    monkeypatch.setenv("JUPYTER_PATH", str(tmp_path))
+    kernel = {"name": "odd", "language": "odd", "display_name": "Odd"}
+    shop.notebook("01-odd", code("print(42)"), kernelspec=kernel)
+    assert shop.executed(results="_results") == (1, "42\n")
+    shutil.rmtree(tmp_path / "kernels")
+    assert shop.executed(results="_results") == (0, "42\n")
+    shop.notebook("01-odd", code("print(43)"), kernelspec=kernel)
+    with pytest.raises(BookError, match="no kernel for odd is installed"):
+        shop.executed(results="_results")
+
+
+@pytest.mark.parametrize("folder", [".", "shop", "index.md"])
+def test_the_folder_of_results_cannot_be_one_of_the_authors(shop: Shop, folder: str) -> None:
+    with pytest.raises(BookError, match="holds other files; name a new folder"):
+        shop.executed(results=folder)
