@@ -77,3 +77,15 @@ def test_alone_it_is_confirmed_at_once() -> None:
     cluster.run(2, until=cluster.all_owned)
     asked = ask(cluster, "a", 1)
     assert cluster["a"].confirmed == asked
+
+
+def test_an_owner_that_was_replaced_without_knowing_it_confirms_nothing() -> None:
+    cluster = trio()
+    owner = cluster.owners()[0]
+    others = [name for name in "abc" if name != owner]
+    cluster.cut([owner], others)
+    cluster.run(30, until=lambda: any(0 in cluster[name].owned for name in others))
+    cluster.cuts.clear()
+    ask(cluster, owner, 0)  # it still takes itself for the owner
+    cluster.run(0.01)
+    assert cluster[owner].confirmed == []
