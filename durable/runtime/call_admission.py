@@ -10,17 +10,16 @@ A node loads this module with its first limited call, or if `NodeConfig.max_cras
 from __future__ import annotations
 
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from durable.errors import WorkflowError
 from durable.journal import failures, keys
-from durable.journal.entries import EntryType
 from durable.runtime.crash_loops import CrashLoopDetector, CrashWatch
 from durable.runtime.execution import Execution
 from durable.runtime.limit_enforcement import Limits, Route
 from durable.runtime.operations import Answer
 from durable.runtime.state import NodeState
-from durable.workflows.operation import Operation
+from durable.workflows.operation import CallOperation
 
 if TYPE_CHECKING:
     from durable.runtime.calls import Calls
@@ -90,7 +89,7 @@ class Admission:
         """Whether even its calls without a limit need admission. A waiting call loses its limit if its function is redefined."""
         return self._engine.config.max_crashes is not None or execution.workflow_id in self._permits
 
-    def admits(self, execution: Execution, operation: Operation[Any]) -> bool:
+    def admits(self, execution: Execution, operation: CallOperation) -> bool:
         """Return whether it is this call's turn. If not, the call is held back until it is."""
         number = operation.sequence_number
         permits = self._permits.setdefault(execution.workflow_id, {})
@@ -112,7 +111,7 @@ class Admission:
             self._calls.put_off(execution, operation, WorkflowError("the function had to wait for its turn"))
         return False
 
-    def enter(self, execution: Execution, operation: Operation[Any]) -> Permit | None:
+    def enter(self, execution: Execution, operation: CallOperation) -> Permit | None:
         """Return the permit of a call whose body may begin now. Otherwise the call is run again later, or has failed."""
         number = operation.sequence_number
         if not self.admits(execution, operation):
@@ -177,7 +176,7 @@ class Admission:
     def _resume(self, workflow_id: str, number: int) -> None:
         """Continue with a call that was held back."""
         engine = self._engine
-        if engine.closed or engine.failure is not None or number not in self._permits.get(workflow_id, ()):
+        if engine.is_stopped or number not in self._permits.get(workflow_id, ()):
             return
         permit = self._permits[workflow_id][number]
         permit.is_held = False
@@ -189,10 +188,10 @@ class Admission:
             execution.parking.effects.append((self._resume, workflow_id, number))
         elif execution.machine is None:
             engine.scheduler.wake(execution)  # the replay makes the call again
-        elif number in execution.machine.pending and number not in execution.working:
-            self._continue(execution, execution.machine.pending[number], permit)
+        elif isinstance(operation := execution.machine.pending.get(number), CallOperation) and number not in execution.working:
+            self._continue(execution, operation, permit)
 
-    def _continue(self, execution: Execution, operation: Any, permit: Permit) -> None:
+    def _continue(self, execution: Execution, operation: CallOperation, permit: Permit) -> None:
         """Run a call at once, unless it needs a write first, or its execution must get a turn.
 
         One write deletes the timer row which says that the call has not begun. A call under a rate needs any write, because after a
@@ -210,6 +209,5 @@ class Admission:
             scheduler.wake(execution)
 
 
-def _may_have_crashed(operation: Operation[Any]) -> bool:
-    once = operation.entry_type is EntryType.CALL and operation.payload.function.once
-    return not once and operation.sequence_number < len(operation.machine.cursor.recorded)
+def _may_have_crashed(operation: CallOperation) -> bool:
+    return not operation.is_once and operation.sequence_number < len(operation.machine.cursor.recorded)

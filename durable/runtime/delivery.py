@@ -136,7 +136,7 @@ class PostOffice:
     def _deliver(self, key: bytes, envelope: Envelope) -> None:
         engine = self._engine
         ownership = engine.ownerships.get(int.from_bytes(key[:2], "big"))
-        if ownership is None or engine.closed or engine.failure is not None:
+        if ownership is None or engine.is_stopped:
             return
         partition = keys.partition_of(envelope.receiver)
         if partition in self._left:
@@ -164,7 +164,7 @@ class PostOffice:
     def _answered(self, ownership: Ownership, key: bytes, envelope: Envelope, failure: Failure | None) -> None:
         """Handle the receiver's answer: it has either recorded the envelope durably or refused it."""
         engine = self._engine
-        if engine.ownerships.get(ownership.partition) is not ownership or engine.closed or engine.failure is not None:
+        if not engine.still_runs(ownership):
             return  # the sender's new owner finds the row, and delivers it again
         address = envelope.sender
         if envelope.kind in (EnvelopeKind.SEND, EnvelopeKind.STOP) or failure is not None:
@@ -178,7 +178,7 @@ class PostOffice:
 
     def _forget(self, key: bytes) -> None:
         """Delete the outbox row of an envelope that has done its work."""
-        if not self._engine.closed and self._engine.failure is None:
+        if not self._engine.is_stopped:
             self._engine.batches.of(int.from_bytes(key[:2], "big")).writes.append((key, None))
 
     def drop(self, partition: int) -> None:

@@ -142,7 +142,7 @@ def _next_run(engine: NodeState, request: Submit, row: StatusRow, mailbox: Mailb
 
 def _delete_earlier_runs(engine: NodeState, workflow_id: str, current: bytes, with_receipts: bool) -> None:
     """Their rows may be too many for the batch that replaces them. What a crash leaves goes with the next run, or a purge."""
-    if engine.closed or engine.failure is not None:
+    if engine.is_stopped:
         return
     partition = keys.partition_of(workflow_id)
     begin = len(keys.of(partition, keys.JOURNAL, workflow_id))

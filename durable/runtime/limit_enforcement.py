@@ -208,7 +208,7 @@ class Limits:
     # --- one lane in memory
 
     def look(self, limiter: Limiter[_PlaceInMemory], key: bytes, due_at: float = -inf) -> None:
-        if self._engine.closed or self._engine.failure is not None:
+        if self._engine.is_stopped:
             return
         for place in limiter.admit(key, max(self.now(), due_at)):  # a timer may fire one clock tick early
             place.on_grant()

@@ -97,7 +97,7 @@ class StoredLimits:
     def tell(self, claim: Claim, phase: Phase) -> None:
         """Record the next phase of a ticket, and then tell the owner. If this node has stopped running it, the next one does."""
         engine, ticket = self._engine, claim.ticket
-        if not self._runs(claim.ownership) or ticket.phase >= Phase.ENDED:
+        if not self._engine.still_runs(claim.ownership) or ticket.phase >= Phase.ENDED:
             return
         ticket.phase = phase
         self._claims.setdefault(ticket.holder, {})[ticket.token] = claim
@@ -119,12 +119,8 @@ class StoredLimits:
 
     # --- messages
 
-    def _runs(self, ownership: Ownership) -> bool:
-        engine = self._engine
-        return not engine.closed and engine.failure is None and engine.ownerships.get(ownership.partition) is ownership
-
     def _send(self, ownership: Ownership, envelope: Envelope) -> None:
-        if self._runs(ownership):
+        if self._engine.still_runs(ownership):
             self._carrier.add(ownership, envelope.body_json, envelope)
 
     def receive(self, envelope: Envelope) -> Failure | None:
@@ -141,7 +137,7 @@ class StoredLimits:
         return None
 
     def _answered(self, ownership: Ownership, _: bytes, envelope: Envelope, refusal: Failure | None) -> None:
-        if not self._runs(ownership):
+        if not self._engine.still_runs(ownership):
             return
         ticket = TICKET_ROW.unpack(envelope.body_json)
         if refusal is not None:

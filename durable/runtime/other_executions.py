@@ -67,7 +67,7 @@ def watch(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | 
 def _check_watched(engine: NodeState, envelope: Envelope, told: OnAnswer) -> None:
     """The waiter's row is durable, so any later end will find it. An earlier one has not, and is reported here."""
     workflow_id, partition = envelope.receiver, keys.partition_of(envelope.receiver)
-    if engine.closed or engine.failure is not None or partition not in engine.ownerships:
+    if engine.is_stopped or partition not in engine.ownerships:
         return
     if not engine.storage.at_hand(workflow_id):
         engine.storage.bring(workflow_id).add_done_callback(lambda _: _check_watched(engine, envelope, told))

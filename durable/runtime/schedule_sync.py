@@ -39,7 +39,7 @@ LOOK_S = 0.05
 
 def install(engine: NodeState, post: PostOffice, workflow_id: str) -> None:
     """Make the store match the declaration of this schedule, if this node owns it."""
-    if engine.closed or engine.failure is not None or not engine.owned.runs(workflow_id):
+    if engine.is_stopped or not engine.owned.runs(workflow_id):
         return
     if not engine.storage.at_hand(workflow_id):
         engine.storage.bring(workflow_id).add_done_callback(lambda _: install(engine, post, workflow_id))

@@ -49,7 +49,7 @@ from durable.workflows.call_context import CURRENT_CALL, Call
 from durable.workflows.call_messages import CallOrder, CallReply, Progress
 from durable.workflows.function_definition import Function
 from durable.workflows.observer import ObservedCall, Observers
-from durable.workflows.operation import CallWork, Operation, SideEffectWork
+from durable.workflows.operation import CallOperation, CallWork, SideEffectWork
 from durable.world import raised_by_a_signal
 
 DURABLE_BACKOFF_MS = 1_000
@@ -69,7 +69,7 @@ class Caller(Protocol):
     start: Start | None
     incarnation: bytes
     run: int
-    calls: dict[int, Any]
+    calls: dict[int, RunningCall]
     """The `RunningCall` of each call that is running."""
     attempts: dict[int, Attempt]
     """The last failed attempt of each call."""
@@ -96,7 +96,7 @@ class RunningCall(msgspec.Struct, eq=False):
 
     runner: FunctionRunner
     execution: Caller
-    operation: Operation[Any]
+    operation: CallOperation
     attempt: int
     """Counts from 1."""
     started_ms: int
@@ -125,6 +125,7 @@ class RunningCall(msgspec.Struct, eq=False):
     def body(self) -> Any:
         """Call the function with the recorded arguments."""
         work = self.operation.payload
+        assert isinstance(work, CallWork)
         if work.scalars is not None:
             return work.function.body(*work.scalars)
         args, kwargs = work.function.decode_arguments(self.operation.input_json, work.positional)
@@ -186,7 +187,7 @@ class FunctionRunner:
     def start(
         self,
         execution: Caller,
-        operation: Operation[Any],
+        operation: CallOperation,
         heartbeat_json: bytes | None = None,
         watcher: BodyWatcher | None = None,
         elsewhere: Callable[[], Awaitable[CallReply]] | None = None,
@@ -208,7 +209,7 @@ class FunctionRunner:
             running.observed = ObservedCall(*run, operation.name, number, attempt, type(work) is SideEffectWork)
             context.run(self.observers.tell, "began", running.observed)
         try:
-            if type(work) is SideEffectWork:
+            if isinstance(work, SideEffectWork):
                 self._start_side_effect(running, work, context)
                 return
             function = work.function
@@ -239,7 +240,7 @@ class FunctionRunner:
     def order_of(self, running: RunningCall) -> CallOrder:
         """Return what another process needs to run this attempt."""
         call, operation = cast(Call, running.call), running.operation
-        function, address = operation.payload.function, Address(call.workflow_id, call._incarnation, call.run, call.sequence_number)
+        function, address = operation.function, Address(call.workflow_id, call._incarnation, call.run, call.sequence_number)
         beat_json = encode_value(call.last_heartbeat, "heartbeat", self._value_bytes_max)
         return CallOrder(function.__module__, function.name, operation.input_json, address, call.attempt, call.epoch, beat_json)
 
@@ -353,7 +354,7 @@ class FunctionRunner:
                 return
         self._raised(running, error)
 
-    def _encode(self, operation: Operation[Any], result: Any, reply: CallReply | None) -> bytes:
+    def _encode(self, operation: CallOperation, result: Any, reply: CallReply | None) -> bytes:
         work, declared = operation.payload, operation.result_type
         kind = type(result)
         if kind is declared.annotation and kind in SCALARS and (scalar_json := encode_scalars(result, self._value_bytes_max)):
@@ -392,7 +393,7 @@ class FunctionRunner:
             running.watcher.hold_off(error.after)
         self._take_out(running, error)
         delay_s, error = self._next_delay_s(running, error)
-        if delay_s is None and self.closing and not (_is_once(running) or isinstance(error, EncodingError | ValueTooLarge)):
+        if delay_s is None and self.closing and not (running.operation.is_once or isinstance(error, EncodingError | ValueTooLarge)):
             return  # the end of the program may be the cause: a client was closed, or a tool was told to stop
         running.error = error
         failure = failures.record(error)
@@ -408,7 +409,7 @@ class FunctionRunner:
         elif running.attempt > 1:
             attempt = msgspec.structs.replace(execution.attempts[number], next_at_ms=next_at_ms)
         else:
-            attempt = Attempt(number, 0, execution.first_started_ms[number], next_at_ms, failure, failed_at_ms)
+            attempt = Attempt(number, 0, execution.first_started_ms[number], next_at_ms, failure, failed_at_ms, asked_again=True)
         self._failed(running, attempt)
 
     def _check_pulse(self, running: RunningCall, timeout_s: float) -> None:
@@ -429,7 +430,7 @@ class FunctionRunner:
         if execution.calls.get(operation.sequence_number) is not running:
             return
         error: Exception = FunctionTimeout(f"{operation.name} {what} {timeout_s:g} s (attempt {running.attempt})")
-        if operation.payload.function.once:
+        if operation.is_once:
             error = OutcomeUnknown(
                 f"{operation.name} {what} {timeout_s:g} s. It may still happen, or have happened. It is declared "
                 "once=True, so it is not run again."
@@ -494,7 +495,7 @@ class FunctionRunner:
             if task is None:
                 ends = running.begins is not None
             else:
-                ends = not task.done() and (_is_once(running) or sleeps_until(task) <= until)
+                ends = not task.done() and (running.operation.is_once or sleeps_until(task) <= until)
             if ends:
                 self._awaited.add(running)
         if self._awaited and within_s > 0:
@@ -554,11 +555,6 @@ class FunctionRunner:
 async def _replied(running: RunningCall, body: Callable[[], Awaitable[CallReply]]) -> bytes:
     running.reply = reply = await body()
     return reply.result_json()
-
-
-def _is_once(running: RunningCall) -> bool:
-    work = running.operation.payload
-    return type(work) is CallWork and work.function.once
 
 
 def _raise(error: BaseException) -> None:

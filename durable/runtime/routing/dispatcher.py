@@ -14,7 +14,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any
 
 from msgspec.structs import replace
 
@@ -31,6 +30,7 @@ from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
 from durable.storage.queries import ATTEMPT_ROW, attempt_write
 from durable.workflows.call_messages import BEAT_S, CallOrder, CallReply, WaitingCall, board_of
+from durable.workflows.operation import CallOperation
 from durable.world import begin_later
 
 log = logging.getLogger("durable")
@@ -45,7 +45,7 @@ LEASE_S = 10.0
 @dataclass(slots=True, eq=False)
 class _Waiting:
     execution: Execution
-    operation: Any
+    operation: CallOperation
     heartbeat_json: bytes | None
     permit: BodyWatcher | None
     is_marked: bool = False
@@ -104,7 +104,7 @@ class Dispatcher:
         engine: NodeState,
         runner: FunctionRunner,
         desk: Desk | None,
-        put_off: Callable[[Execution, Any, Exception], None],
+        put_off: Callable[[Execution, CallOperation, Exception], None],
         may_begin: Callable[[Execution], bool],
     ) -> None:
         self._engine = engine
@@ -135,9 +135,9 @@ class Dispatcher:
 
     # --- waiting
 
-    def run(self, execution: Execution, operation: Any, heartbeat_json: bytes | None, permit: BodyWatcher | None) -> None:
+    def run(self, execution: Execution, operation: CallOperation, heartbeat_json: bytes | None, permit: BodyWatcher | None) -> None:
         """Start the next attempt here, or let it wait for a server."""
-        label, waiting = operation.payload.function.on, _Waiting(execution, operation, heartbeat_json, permit)
+        label, waiting = str(operation.payload.on), _Waiting(execution, operation, heartbeat_json, permit)
         waiting.is_marked = (first := self._first_attempt(waiting)) is not None and first.is_unserved
         if label in self._engine.config.serves:
             self._mark(waiting, is_unserved=False)
@@ -162,7 +162,7 @@ class Dispatcher:
 
     def withdraw(self, execution: Execution, number: int | None = None) -> None:
         """Forget a call that waits, or all such calls of an execution."""
-        for each in list(self._waiting.get(execution, ())) if number is None else [number]:
+        for each in [each for each in self._waiting.get(execution, ()) if number in (None, each)]:
             waiting = self._take(self._waiting[execution][each])
             execution.lends -= 1
             self._mark(waiting, is_unserved=False)
@@ -237,12 +237,9 @@ class Dispatcher:
 
     def _mark(self, waiting: _Waiting, *, is_unserved: bool) -> None:
         """Record that nobody serves a call, or that this is over. The execution is WAITING meanwhile, unless it has other work."""
-        execution, number, label = waiting.execution, waiting.operation.sequence_number, waiting.operation.payload.function.on
+        execution, number, label = waiting.execution, waiting.operation.sequence_number, str(waiting.operation.payload.on)
         engine = self._engine
-        is_owner = (
-            not engine.closed and engine.failure is None and engine.ownerships.get(execution.partition) is execution.ownership
-        )
-        if not is_owner or not (is_unserved or waiting.is_marked):
+        if not engine.still_runs(execution.ownership) or not (is_unserved or waiting.is_marked):
             return
         waiting.is_marked, batch, last = is_unserved, engine.batch(execution), execution.attempts.get(number)
         reason = Unreachable(f"no worker serves {label!r} and has this function") if is_unserved else _had_to_wait(label)
@@ -263,11 +260,11 @@ class Dispatcher:
         waiting = None if queue is None else queue.calls.get(call)
         if token not in self._claimed and waiting is not None and self._may_begin(waiting.execution):
             machine = waiting.execution.machine
-            if machine is not None and call.sequence_number in machine.pending:
-                self._begin(self._take(call), machine.pending[call.sequence_number], token)
+            if machine is not None and isinstance(operation := machine.pending.get(call.sequence_number), CallOperation):
+                self._begin(self._take(call), operation, token)
         return self._claimed[token].order if token in self._claimed else None
 
-    def _begin(self, waiting: _Waiting, operation: Any, token: str) -> None:
+    def _begin(self, waiting: _Waiting, operation: CallOperation, token: str) -> None:
         execution, number = waiting.execution, operation.sequence_number
         execution.working[number] = operation
         self._mark(waiting, is_unserved=False)
@@ -283,7 +280,7 @@ class Dispatcher:
         claimed.watchdog = begin_later(self._watch(token, claimed, execution.partition))
         self._runner.start(execution, operation, waiting.heartbeat_json, claimed, claimed.body)
         claimed.running = execution.calls[number]
-        claimed.order = replace(self._runner.order_of(claimed.running), module=operation.payload.function.module)
+        claimed.order = replace(self._runner.order_of(claimed.running), module=operation.function.module)
 
     def report(self, report: ReportCall) -> bool | None:
         """See `ReportCall`. The answer may leave once the partition's writes are durable."""
@@ -305,7 +302,7 @@ class Dispatcher:
 
     async def _watch(self, token: str, claimed: _Claimed, partition: int) -> None:
         """Count the server's silence. An outage of the store does not count, because no report could have come."""
-        timeout_s = claimed.running.operation.payload.function.heartbeat_timeout
+        timeout_s = claimed.running.operation.function.heartbeat_timeout
         while claimed.silent_s < LEASE_S:
             await asyncio.sleep(BEAT_S)
             if claimed.silent_s >= BEAT_S:

@@ -24,6 +24,7 @@ from durable.runtime.executors.emit_channel import OVERHEAD_BYTES, WINDOW_BYTES,
 from durable.runtime.executors.runner import CLEAN_UP_S, FunctionRunner, RunningCall
 from durable.workflows.call_context import Call
 from durable.workflows.call_messages import BEAT_S, CallOrder, CallReply, Progress, WaitingCall, board_of
+from durable.workflows.function_definition import Function
 from durable.workflows.operation import CallWork
 from durable.workflows.registry import REGISTRY
 
@@ -44,6 +45,14 @@ class _Operation(Struct):
     payload: CallWork
     result_type: ValueType[Any]
     checked: Any = None
+
+    @property
+    def function(self) -> Function[..., Any]:
+        return self.payload.function
+
+    @property
+    def is_once(self) -> bool:
+        return self.function.once
 
 
 class _Job:
@@ -197,7 +206,7 @@ class CallServer:
         elif running.reply is not None and running.reply.error is not None:  # from a process, which saw the original exception
             job.reply = running.reply
         else:
-            job.reply = CallReply.raised(error, running.operation.payload.function.retry)
+            job.reply = CallReply.raised(error, running.operation.function.retry)
         job.news.set()
 
     def _failed(self, running: RunningCall, _: Attempt) -> None:
