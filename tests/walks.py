@@ -39,7 +39,7 @@ SUBMIT = {
     "WorkflowMachine.begin": "Starts the workflow's code on an event loop without I/O.",
     "Context.call": "The workflow asks for a function.",
     "WorkflowMachine.make": "Finds no such call in the journal, and so issues a command.",
-    "begin_call": "Adds an effect to the batch: run the function.",
+    "begin_call": "Makes the call READY, and adds an effect to the batch: run the function.",
     "LocalLog._flush": "Writes both batches to the store, with one fsync.",
     "Batches._durable": "Carries out the effects that were waiting.",
     "Calls.run": "Checks that the call is still wanted.",

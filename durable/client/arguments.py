@@ -15,8 +15,9 @@ from datetime import datetime, timedelta
 from typing import NoReturn, TypeAlias
 
 from durable.errors import WorkflowError
-from durable.journal import bounds, keys
+from durable.journal import keys
 from durable.journal.entries import FAILURES, OPEN, Status
+from durable.journal.values import bounds
 from durable.workflows.operation import plain, seconds
 
 Since: TypeAlias = float | timedelta | datetime | None

@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Literal, Never, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar, Unpack, overload
 
 from msgspec.structs import replace
 
@@ -44,6 +44,9 @@ from durable.workflows.observer import Observers
 from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
 from durable.workflows.workflow_definition import Workflow
 
+if TYPE_CHECKING:
+    from durable.workflows.workflow_definition import WorkflowWithDefault
+
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
 RETRIED_AT_ONCE = 200
@@ -72,7 +75,15 @@ class Client:
     async def submit(
         self,
         workflow: Workflow[I, R],
-        input: I = ...,
+        input: I,
+        workflow_id: str | None = None,
+        **keywords: Unpack[SubmitKeywords],
+    ) -> WorkflowHandle[R]: ...
+    @overload
+    async def submit(
+        self,
+        workflow: Workflow[None, R] | WorkflowWithDefault[Any, R],
+        *,
         workflow_id: str | None = None,
         **keywords: Unpack[SubmitKeywords],
     ) -> WorkflowHandle[R]: ...

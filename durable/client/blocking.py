@@ -25,6 +25,11 @@ from durable.notebook_hooks import Displayed
 from durable.workflows.operation import seconds
 from durable.workflows.workflow_definition import Workflow
 
+if TYPE_CHECKING:
+    from typing_extensions import TypeForm
+
+    from durable.workflows.workflow_definition import WorkflowWithDefault
+
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
 T = TypeVar("T")
@@ -41,7 +46,15 @@ class BlockingClient(ABC):
     def submit(
         self,
         workflow: Workflow[I, R],
-        input: I = ...,
+        input: I,
+        workflow_id: str | None = None,
+        **keywords: Unpack[SubmitKeywords],
+    ) -> BlockingHandle[R]: ...
+    @overload
+    def submit(
+        self,
+        workflow: Workflow[None, R] | WorkflowWithDefault[Any, R],
+        *,
         workflow_id: str | None = None,
         **keywords: Unpack[SubmitKeywords],
     ) -> BlockingHandle[R]: ...
@@ -226,6 +239,10 @@ class BlockingHandle(Displayed, Generic[R]):
         while not recorded.is_last:
             yield from feed(recorded := self.rows_after(recorded.position, None))
 
+    @overload
+    def stream(self, after: int = 0, *, type: TypeForm[T]) -> Iterator[StreamItem[T]]: ...
+    @overload
+    def stream(self, after: int = 0, *, type: Any = ...) -> Iterator[StreamItem]: ...
     def stream(self, after: int = 0, *, type: Any = Any) -> Iterator[StreamItem]:
         """Yield the values that the execution's functions emit. See `WorkflowHandle.stream`."""
         return self._stream(StreamReader(self.workflow_id, after, type))
@@ -238,6 +255,20 @@ class BlockingHandle(Displayed, Generic[R]):
         """Wait for what the execution records next. See `WorkflowHandle.rows_after`."""
         return self._ask(lambda handle: handle.rows_after(position, timeout))
 
+    @overload
+    def ask(
+        self,
+        channel: str,
+        value: Any = None,
+        *,
+        type: TypeForm[T],
+        timeout: float | timedelta | None = None,
+        key: str | None = None,
+    ) -> T: ...
+    @overload
+    def ask(
+        self, channel: str, value: Any = None, *, type: Any = ..., timeout: float | timedelta | None = None, key: str | None = None
+    ) -> Any: ...
     def ask(
         self, channel: str, value: Any = None, *, type: Any = Any, timeout: float | timedelta | None = None, key: str | None = None
     ) -> Any:

@@ -6,9 +6,10 @@ A pure core, shared by the async handle and the blocking one. The other side is 
 
 from __future__ import annotations
 
+import typing
 from collections.abc import Iterator
 from itertools import count
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple
 
 import msgspec
 
@@ -61,12 +62,20 @@ class Heartbeat(NamedTuple):
     details: Any
 
 
-class StreamItem(NamedTuple):
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    T = TypeVar("T", default=Any)  # so that a plain ``StreamItem`` passes a strict check
+else:
+    T = typing.TypeVar("T")
+
+
+class StreamItem(NamedTuple, Generic[T]):
     """A value that a function has emitted with ``current_call().emit(value)``."""
 
     position: int
     """Its place in the execution's stream, counted from 1 without gaps. Pass it as ``after`` to resume."""
-    value: Any
+    value: T
     name: str
     """The function that emitted it."""
     run: int

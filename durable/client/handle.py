@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import AsyncGenerator, Callable, Generator, Iterator
 from contextlib import aclosing
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 import msgspec
 
@@ -50,6 +50,8 @@ from durable.workflows.operation import seconds
 from durable.workflows.questions import Asked, Reply
 
 if TYPE_CHECKING:
+    from typing_extensions import TypeForm
+
     from durable.client.base import Client
 
 R = TypeVar("R")
@@ -121,6 +123,10 @@ class WorkflowHandle(Displayed, Generic[R]):
             for each in feed(recorded):
                 yield each
 
+    @overload
+    def stream(self, after: int = 0, *, type: TypeForm[T]) -> AsyncGenerator[StreamItem[T], None]: ...
+    @overload
+    def stream(self, after: int = 0, *, type: Any = ...) -> AsyncGenerator[StreamItem, None]: ...
     def stream(self, after: int = 0, *, type: Any = Any) -> AsyncGenerator[StreamItem, None]:
         """Yield the values that the execution's functions emit, from behind the position ``after``, as values of ``type``.
 
@@ -150,6 +156,20 @@ class WorkflowHandle(Displayed, Generic[R]):
         assert position is not None
         return Recorded(position, [], {})
 
+    @overload
+    async def ask(
+        self,
+        channel: str,
+        value: Any = None,
+        *,
+        type: TypeForm[T],
+        timeout: float | timedelta | None = None,
+        key: str | None = None,
+    ) -> T: ...
+    @overload
+    async def ask(
+        self, channel: str, value: Any = None, *, type: Any = ..., timeout: float | timedelta | None = None, key: str | None = None
+    ) -> Any: ...
     async def ask(
         self, channel: str, value: Any = None, *, type: Any = Any, timeout: float | timedelta | None = None, key: str | None = None
     ) -> Any:

@@ -92,7 +92,7 @@ class Health(Displayed, msgspec.Struct, frozen=True):
         gauges: list[tuple[str, str, Mapping[str, float]]] = [
             ("healthy", "1 if nothing is wrong.", {"": self.ok}),
             ("available", "1 if every partition accepts work.", {"": self.status != "unavailable"}),
-            ("voters", "Nodes in the roster.", {"": len(self.voters)}),
+            ("voters", "Nodes in the voter set.", {"": len(self.voters)}),
             ("voters_answering", "Voters that answered.", {"": len({*self.voters} & {*self.answered})}),
             ("partitions_unowned", "Partitions without an owner.", {"": len(self.unowned)}),
             ("partitions_under_replicated", "Partitions with fewer whole copies than wanted.", {"": len(self.under_replicated)}),

@@ -298,7 +298,7 @@ class Host:
         self._tell()
 
     def voter_set_changed(self, voter_set: VoterSet) -> None:
-        log.info("%s knows roster %d, with the voters %s", self._me, voter_set.version, ", ".join(voter_set.voters))
+        log.info("%s knows voter set %d, with the voters %s", self._me, voter_set.version, ", ".join(voter_set.voters))
         self.on_voter_set()
 
     def failed(self, error: BaseException) -> None:

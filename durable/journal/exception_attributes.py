@@ -7,8 +7,8 @@ models, and subclasses of text and of numbers. An exception among the values is 
 request, only the method and URL are recorded, and for a response, only the status and headers (`HttpSummary`). Bodies and
 cookies are left out, and so are request headers, because they may hold a key.
 
-`durable.journal.json_forms` writes the names of classes without their modules, ``{"Approved": {…}}``: the declared type says which
-class is meant. Here, no type is declared.
+`durable.journal.values.json_forms` writes the names of classes without their modules, ``{"Approved": {…}}``: the declared type says
+which class is meant. Here, no type is declared.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ import msgspec
 from durable._moved import stored_name
 from durable.journal.codec import value_type
 from durable.journal.entries import Failure
-from durable.journal.json_forms import is_text, plain_of
-from durable.journal.type_introspection import fields
+from durable.journal.values.json_forms import is_text, plain_of
+from durable.journal.values.type_introspection import fields
 
 BYTES_MAX = 64 * 1024
 """The limit for all attributes of one exception together. An attribute that would exceed it is left out."""

@@ -66,11 +66,15 @@ def state_diagram(
 def status_diagram(current: Any = None) -> Figure:
     """The statuses of an execution: `durable.runtime.transitions.TRANSITIONS`, as it stands in the code."""
     from durable.journal.entries import Status
-    from durable.runtime.transitions import TRANSITIONS
+    from durable.runtime.transitions import FROM_ANY_STATUS, TRANSITIONS
 
-    columns = dict.fromkeys(Status, 2)  # grouping the final states makes the diagram narrower
-    columns |= {Status.PENDING: 0, Status.RUNNING: 1, Status.PAUSED: 3, Status.DIVERGED: 3}
-    return state_diagram(TRANSITIONS, current, columns=columns)
+    drawn: dict[tuple[Any, Any], Status] = {
+        ("any unfinished" if event in FROM_ANY_STATUS else status, event): following
+        for (status, event), following in TRANSITIONS.items()
+    }
+    columns: dict[Any, int] = dict.fromkeys(Status, 2)  # grouping the final states makes the diagram narrower
+    columns |= {Status.PENDING: 0, Status.RUNNING: 1, Status.PAUSED: 3, Status.DIVERGED: 3, "any unfinished": 3}
+    return state_diagram(drawn, current, columns=columns)
 
 
 def words(item: Any) -> str:

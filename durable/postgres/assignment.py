@@ -34,7 +34,7 @@ _RELEASE = """
 
 
 class Assignment:
-    """Gives an engine its partitions, and the timers of the executions that are not at hand."""
+    """Gives an engine its partitions, and the timers of the executions that are not cached."""
 
     def __init__(
         self,

@@ -19,9 +19,9 @@ import msgspec
 from msgspec.structs import replace
 
 from durable.journal import keys
-from durable.journal.bounds import is_deeper
 from durable.journal.codec import CorruptRow, pack, unpack_row
 from durable.journal.entries import Command, Completion, EntryType, Failure, Row, Start, Status, StatusRow
+from durable.journal.values.bounds import is_deeper
 from durable.postgres.encryption import PLAIN, Cipher
 from durable.storage.queries import STATUS_ROW
 

@@ -39,8 +39,8 @@ from durable.postgres.database import Database
 from durable.postgres.encryption import PROOFS
 from durable.postgres.log import APPEND, GROUP_BYTES, PostgresLog
 from durable.postgres.worker_session import REGISTER
-from durable.runtime.limit_enforcement import as_tickets
-from durable.runtime.limit_tickets import key_of
+from durable.runtime.limiting.of_calls import as_tickets
+from durable.runtime.limiting.tickets import key_of
 from durable.runtime.worker import UNRECORDED_MS
 from durable.storage import open_store
 from durable.storage.folder import MOVED, engine_of, typed_error
@@ -181,7 +181,7 @@ def _of_the_node(storage: NodeStorage) -> dict[bytes, bytes]:
     rows = {keys.table(each, keys.CLOCK): keys.number(last_ms, 8) for each in partitions}
     for key, row in storage.scan(keys.LIMIT):
         for ticket in as_tickets(key.removeprefix(keys.LIMIT).decode(), row, min(now_ms, last_ms + UNRECORDED_MS), now_ms):
-            envelope = ticket.envelope(to_holder=True)
+            envelope = ticket.envelope(to_requester=True)
             rows[key_of(envelope)] = pack(envelope)
     return rows
 

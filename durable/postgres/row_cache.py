@@ -1,6 +1,6 @@
 """`RowCache`: the part of the database that a worker keeps in memory.
 
-The engine reads without waiting, so its rows must be here before it asks. A workflow id is *at hand* with all of its rows, or not
+The engine reads without waiting, so its rows must be here before it asks. A workflow id is *cached* with all of its rows, or not
 at all. It is loaded when a request, an envelope or a timer needs it, and dropped a while after its work ends. Memory therefore
 grows with the current work, and not with the history.
 
@@ -28,7 +28,7 @@ from durable.storage.queries import NodeStorage
 from durable.world import begin_later, monotonic_s
 
 LINGER_S = 10.0
-"""How often to check whether an id at hand can be dropped."""
+"""How often to check whether a cached id can be dropped."""
 _NOT_KEPT = (*keys.BY_TIME, keys.STREAM)
 """The tables that a worker never reads."""
 
@@ -38,7 +38,7 @@ class NotAtHand(ClusterError):
 
 
 class RowCache:
-    """Implements `durable.ports.Reader`. A scan of a whole table finds only the ids at hand. ``load(ids)`` runs
+    """Implements `durable.ports.Reader`. A scan of a whole table finds only the cached ids. ``load(ids)`` runs
     `columns.LOAD` on ``connection``."""
 
     def __init__(
@@ -51,9 +51,9 @@ class RowCache:
         self._fetch = load
         self._store = InMemoryStore()
         self._partitions: dict[int, dict[str, set[bytes]]] = {}
-        """The keys of each id at hand, by partition."""
+        """The keys of each cached id, by partition."""
         self._checked_s: dict[str, float] = {}
-        """When each id at hand was loaded or last found to be in use, oldest first."""
+        """When each cached id was loaded or last found to be in use, oldest first."""
         self._held: Counter[str] = Counter()
         self._coming: dict[str, asyncio.Future[None]] = {}
         self._loads = Gathering(background, self._load)
@@ -80,7 +80,7 @@ class RowCache:
             raise NotAtHand(f"the rows of {workflow_id!r} are not in this worker's memory")
 
     def write(self, committed: Batch) -> None:
-        """Apply the writes of the ids at hand, and ignore the others."""
+        """Apply the writes of the cached ids, and ignore the others."""
         kept = []
         for write in committed:
             key = write[0]
@@ -98,7 +98,7 @@ class RowCache:
 
     # --- loading
 
-    def at_hand(self, workflow_id: str) -> bool:
+    def is_cached(self, workflow_id: str) -> bool:
         return workflow_id in self._checked_s and workflow_id not in self._coming  # new callers must not overtake waiting ones
 
     def bring(self, workflow_id: str) -> asyncio.Future[None]:
@@ -110,8 +110,8 @@ class RowCache:
         return coming
 
     async def bring_all(self, ids: Iterable[str]) -> None:
-        """Load these ids. It does not yield to the event loop if they are all at hand."""
-        if coming := [self.bring(each) for each in ids if not self.at_hand(each)]:
+        """Load these ids. It does not yield to the event loop if they are all cached."""
+        if coming := [self.bring(each) for each in ids if not self.is_cached(each)]:
             await asyncio.wait(coming)
             for each in coming:
                 each.result()
@@ -179,7 +179,7 @@ class RowCache:
 
 
 class CachedStorage(NodeStorage):
-    """The engine's view of `RowCache`. An id whose submit is still queued is not at hand, so envelopes wait for it."""
+    """The engine's view of `RowCache`. An id whose submit is still queued is not cached, so envelopes wait for it."""
 
     def __init__(self, cache: RowCache) -> None:
         super().__init__(cache)
@@ -189,8 +189,8 @@ class CachedStorage(NodeStorage):
     def is_indexed(self, partition: int) -> bool:
         return False  # the database has its own indexes, so the rows that index by time are dropped
 
-    def at_hand(self, workflow_id: str) -> bool:
-        return self._cache.at_hand(workflow_id) and workflow_id not in self._cache.queued
+    def is_cached(self, workflow_id: str) -> bool:
+        return self._cache.is_cached(workflow_id) and workflow_id not in self._cache.queued
 
     def bring(self, workflow_id: str) -> asyncio.Future[None]:
         if workflow_id in self._cache.queued:

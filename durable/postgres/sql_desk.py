@@ -516,7 +516,7 @@ class WorkerDesk(PostgresDesk):
             return await request.of(self._local)
 
     async def _purge_here(self, partition: int, request: Purge) -> list[str]:
-        """The engine purges only ids at hand, so load the candidates and the remains of earlier purges, page by page."""
+        """The engine purges only cached ids, so load the candidates and the remains of earlier purges, page by page."""
         now_ms, purged = self._engine.now_ms(partition), dict[str, None]()
         remains = *whole_tables([partition], keys.PURGE, keys.TOMBSTONE), keys.number(max(0, now_ms - purging.FORGOTTEN_MS), 8)
         own = {text(name): request.until_ms(now_ms, name) for name in request.by_workflow}
@@ -525,7 +525,7 @@ class WorkerDesk(PostgresDesk):
             ids = [workflow_id for (workflow_id,) in found[begin : begin + AT_ONCE_MAX]]
             with self._cache.holding(ids + self._cache.ids(partition)):
                 await self._cache.bring_all(ids)
-                if not all(map(self._cache.at_hand, ids)):
+                if not all(map(self._cache.is_cached, ids)):
                     raise ClusterError(f"partition {partition} has moved during a purge")
                 purged |= dict.fromkeys(await replace(request, partitions=[partition]).of(self._local))
         return list(purged)
@@ -538,7 +538,7 @@ class WorkerDesk(PostgresDesk):
             with suppress(ClusterError):
                 row: StatusRow | None = await self.ask_locally(OutcomeOf(workflow_id, timeout_s), workflow_id)
                 return row
-        with engine.scheduler.lend(engine.calls.caller()):
+        with engine.calls.lend_slot():
             return await super().outcome(workflow_id, None if timeout_s is None else began + timeout_s - engine.loop.time())
 
     async def metadata(self, workflow_id: str) -> WorkflowMetadata:
@@ -568,7 +568,7 @@ class WorkerDesk(PostgresDesk):
         return await super()._change(request)
 
     async def _poll(self, look: Callable[[], Awaitable[A | None]], timeout_s: float | None) -> A | None:
-        with self._engine.scheduler.lend(self._engine.calls.caller()):
+        with self._engine.calls.lend_slot():
             return await super()._poll(look, timeout_s)
 
     def _now_ms(self) -> int:
@@ -577,7 +577,7 @@ class WorkerDesk(PostgresDesk):
     def _is_known(self, workflow_id: str) -> bool:
         """Whether an execution exists, as far as this worker can tell without asking the database."""
         status = keys.of(keys.partition_of(workflow_id), keys.STATUS, workflow_id)
-        return workflow_id in self._engine.live or (self._cache.at_hand(workflow_id) and self._cache.get(status) is not None)
+        return workflow_id in self._engine.live or (self._cache.is_cached(workflow_id) and self._cache.get(status) is not None)
 
     async def _with_requests(self, ids: list[str]) -> set[str]:
         return {workflow_id for (workflow_id,) in await self._connection.run(_QUEUED, [ids])}

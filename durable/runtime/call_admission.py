@@ -1,8 +1,7 @@
 """Holds back calls that may not begin yet: because of a `Limit`, or because a suspect of `durable.runtime.crash_loops` runs alone.
 
-Such a call is *held back*. It holds no slot and no thread, and its execution may be parked. The execution keeps its active row, so
-the next process asks again. When its turn comes, the call begins at once if it can, and otherwise continues as if the timer before
-a retry had fired.
+It only says "not yet" or "now", and changes no execution: `durable.runtime.calls.Calls` does that. A HELD call has no slot and no
+thread, and its execution may be parked. The execution keeps its active row, so the next process asks again.
 
 A node loads this module with its first limited call, or if `NodeConfig.max_crashes` is set.
 """
@@ -12,12 +11,9 @@ from __future__ import annotations
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
-from durable.errors import WorkflowError
-from durable.journal import failures, keys
 from durable.runtime.crash_loops import CrashLoopDetector, CrashWatch
 from durable.runtime.execution import Execution
-from durable.runtime.limit_enforcement import Limits, Route
-from durable.runtime.operations import Answer
+from durable.runtime.limiting.of_calls import Limits, Route
 from durable.runtime.state import NodeState
 from durable.workflows.operation import CallOperation
 
@@ -90,40 +86,33 @@ class Admission:
         return self._engine.config.max_crashes is not None or execution.workflow_id in self._permits
 
     def admits(self, execution: Execution, operation: CallOperation) -> bool:
-        """Return whether it is this call's turn. If not, the call is held back until it is."""
+        """Return whether it is this call's turn. If not, `Calls.continue_held` is called when it is.
+
+        Raises `WorkflowError` if the ``key`` or the ``priority`` of a limit fails.
+        """
         number = operation.sequence_number
         permits = self._permits.setdefault(execution.workflow_id, {})
         permit = permits.get(number)
         if permit is None:
             permit = permits[number] = Permit(self)
         if permit.route is None and operation.payload.limits:
-            try:
-                permit.route = self.limits.ask(operation, execution.now_ms(), self._resume_soon)
-            except WorkflowError as error:
-                self._fail(execution, number, error)
-                return False
+            permit.route = self.limits.ask(operation, execution.now_ms(), self._resume_soon)
         is_within_limits = permit.route is None or permit.route.is_admitted
         if is_within_limits and not (self.crashes.suspects and self._is_bystander(execution, number, permit)):
             return True
         permit.is_held = True
-        execution.working.pop(number, None)
-        if number not in execution.timers:
-            self._calls.put_off(execution, operation, WorkflowError("the function had to wait for its turn"))
         return False
 
     def enter(self, execution: Execution, operation: CallOperation) -> Permit | None:
-        """Return the permit of a call whose body may begin now. Otherwise the call is run again later, or has failed."""
+        """Return the permit of a call that `admits` has just let through. Return None if the blame for a crash must be written
+        first: `Calls.run` is called again after that.
+
+        Raises `FunctionFailed` if the call has killed its process too often.
+        """
         number = operation.sequence_number
-        if not self.admits(execution, operation):
-            self._engine.scheduler.settle(execution)
-            return None
         permit = self._permits[execution.workflow_id][number]
         if permit.crash_watch is None and self._engine.config.max_crashes and _may_have_crashed(operation):
-            try:
-                permit.crash_watch = self.crashes.watch(execution, number, operation.name, partial(self._run, execution, number))
-            except WorkflowError as error:
-                self._fail(execution, number, error)
-                return None
+            permit.crash_watch = self.crashes.watch(execution, number, operation.name, partial(self._run, execution, number))
         if permit.crash_watch is not None and permit.crash_watch.timer is None:
             return None
         self._take(execution.workflow_id, number)
@@ -155,11 +144,6 @@ class Admission:
         self._bystanders[execution.workflow_id, number] = None
         return True
 
-    def _fail(self, execution: Execution, number: int, error: WorkflowError) -> None:
-        self.forget(execution.workflow_id, number)
-        execution.working.pop(number, None)
-        self._engine.answer(execution, Answer(number, error=failures.record(error)))
-
     def _run(self, execution: Execution, number: int) -> None:
         if number in execution.working:
             self._calls.run(execution, execution.working[number])
@@ -180,7 +164,7 @@ class Admission:
             return
         permit = self._permits[workflow_id][number]
         permit.is_held = False
-        if not engine.storage.at_hand(workflow_id):
+        if not engine.storage.is_cached(workflow_id):
             engine.storage.bring(workflow_id).add_done_callback(lambda _: self._resume(workflow_id, number))
         elif (execution := engine.find(workflow_id)) is None:
             self.forget(workflow_id)
@@ -188,25 +172,8 @@ class Admission:
             execution.parking.effects.append((self._resume, workflow_id, number))
         elif execution.machine is None:
             engine.scheduler.wake(execution)  # the replay makes the call again
-        elif isinstance(operation := execution.machine.pending.get(number), CallOperation) and number not in execution.working:
-            self._continue(execution, operation, permit)
-
-    def _continue(self, execution: Execution, operation: CallOperation, permit: Permit) -> None:
-        """Run a call at once, unless it needs a write first, or its execution must get a turn.
-
-        One write deletes the timer row which says that the call has not begun. A call under a rate needs any write, because after a
-        crash the windows are counted from the time of the last one.
-        """
-        number, scheduler = operation.sequence_number, self._engine.scheduler
-        needs_write = number in execution.timers or (permit.route is not None and permit.route.is_timed)
-        if not needs_write and scheduler.take_slot(execution):
-            execution.working[number] = operation
-            self._calls.run_from_loop(execution, operation)
-            scheduler.settle(execution)  # another of its functions may have lent the slot
-        else:
-            timer = keys.timer(execution.partition, 0, execution.workflow_id, execution.run, number)
-            execution.due.append(execution.timers.setdefault(number, timer))
-            scheduler.wake(execution)
+        elif isinstance(operation := execution.machine.pending.get(number), CallOperation):
+            self._calls.continue_held(execution, operation, has_rate=permit.route is not None and permit.route.is_timed)
 
 
 def _may_have_crashed(operation: CallOperation) -> bool:

@@ -12,7 +12,7 @@ from collections import deque
 from msgspec.structs import replace
 
 from durable.journal import failures, keys
-from durable.journal.entries import CANCEL, Failure, Start, Status, StatusRow
+from durable.journal.entries import CANCEL, Failure, Start, Status, StatusRow, Verdict
 from durable.runtime.execution import Execution
 from durable.runtime.operations import Answer
 from durable.runtime.state import NodeState
@@ -39,8 +39,8 @@ def arm(execution: Execution, batch: PartitionBatch) -> None:
 
 def enforce(engine: NodeState, execution: Execution, at_ms: int) -> None:
     """Cancel an execution whose deadline, ``at_ms``, has passed. The cancel takes its turn by that time, however late this is."""
-    is_told = execution.cancelled or (execution.machine is not None and execution.machine.cancel_requested)
-    if not is_told:
+    is_cancelled = execution.cancelled or (execution.machine is not None and execution.machine.cancel_requested)
+    if not is_cancelled:
         engine.answer(execution, Answer(CANCEL, recorded=lambda: None, at_ms=at_ms))
         execution.inbox = deque(sorted(execution.inbox, key=lambda answer: answer.at_ms))
 
@@ -50,17 +50,22 @@ def close(execution: Execution, outcome: Outcome, batch: PartitionBatch, now_ms:
     if at_ms := of(execution.start):
         batch.writes.append((keys.timer(execution.partition, at_ms, execution.workflow_id, 0, keys.DEADLINE), None))
         if at_ms <= now_ms and outcome.status is Status.CANCELLED and outcome.error is None:  # a terminate has its own error
-            assert execution.start is not None
-            execution.status = Status.RUNNING  # it fails even if its code could not run
             return Outcome(Status.FAILED, error=_failure(execution.start))
+        if outcome.status is Status.FAILED and outcome.error is not None:
+            return Outcome(Status.FAILED, error=failures.with_verdict(outcome.error, Verdict.RAISED))
     return outcome
 
 
 def has_ended(start: Start, row: StatusRow) -> bool:
     """Whether the timeout is why a run has failed."""
-    return bool(of(start)) and row.error is not None and row.error.message == _failure(start).message
+    if not of(start) or row.error is None:
+        return False
+    if not row.error.verdict:  # a row from before version 0.3, whose wording can no longer change
+        return row.error.message.startswith("the execution timed out: its timeout is ") and row.updated_at >= of(start)
+    return row.error.verdict == Verdict.TIMED_OUT
 
 
-def _failure(start: Start) -> Failure:
-    assert start.terms is not None
-    return failures.record(TimeoutError(f"the execution timed out: its timeout is {start.terms.timeout_ms / 1000:,.10g} s"))
+def _failure(start: Start | None) -> Failure:
+    assert start is not None and start.terms is not None
+    error = TimeoutError(f"the execution timed out: its timeout is {start.terms.timeout_ms / 1000:,.10g} s")
+    return failures.with_verdict(failures.record(error), Verdict.TIMED_OUT)

@@ -12,7 +12,7 @@ START   the child's recorded parent          none; if the id is taken, its CHILD
 RESULT  the parent's completed CHILD         none
 CANCEL  nothing: a second one has no effect  none; an execution that is not the sender's child is left alone
 RETRY   the parent's count of retries        none; if the child cannot be retried, its CHILD fails with the reason
-TICKET  see `durable.runtime.limit_tickets`  none; a grant that nobody waits for is refused
+TICKET  see `limiting.tickets`               none; a grant that nobody waits for is refused
 ======  ===================================  ======================================================================
 
 These records outlive a purge (`purging.bury`), so a duplicate still gets the original answer. Four more kinds serve
@@ -31,7 +31,6 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
 
 from durable.errors import (
     DurableError,
@@ -48,13 +47,10 @@ from durable.runtime.execution import Execution
 from durable.runtime.mailbox import Mailbox, sender_row_key
 from durable.runtime.operations import RUN_AGAIN, Answer
 from durable.runtime.other_executions import DONE, OnAnswer, Unwritten, failure_of
-from durable.runtime.remote_delivery import Carrier, Courier
+from durable.runtime.remote_delivery import Carrier
 from durable.runtime.state import NodeState, Ownership
 from durable.runtime.time_slices import Slices
 from durable.world import outcome_of
-
-if TYPE_CHECKING:
-    from durable.runtime.limit_holder import StoredLimits
 
 log = logging.getLogger("durable")
 FROM_OUTSIDE = 2**32 - 1
@@ -65,7 +61,7 @@ _COMPLETED = Status.COMPLETED.value
 class PostOffice:
     """Delivers this node's envelopes, and accepts envelopes from other nodes."""
 
-    def __init__(self, engine: NodeState, courier: Courier | None) -> None:
+    def __init__(self, engine: NodeState) -> None:
         self._engine = engine
         self._routes: dict[EnvelopeKind, Callable[[Envelope, OnAnswer], Unwritten | None]] = {
             EnvelopeKind.SEND: self._send,
@@ -79,27 +75,11 @@ class PostOffice:
             EnvelopeKind.OUTCOME: partial(other_executions.outcome, engine),
             EnvelopeKind.STOP: partial(other_executions.stop, engine),
         }
-        self._courier = courier
-        self._limits: StoredLimits | None = None
-        self._carrier = Carrier(engine, courier, self.receive, self._answered)
+        self._carrier = Carrier(engine, engine.courier, self.receive, self._answered)
         self._receiving: dict[tuple[EnvelopeKind, Address, Address | str, int], asyncio.Future[Failure | None]] = {}
         self._left: dict[int, None] = {}
         self._slice: Slices | None = None
         self._later: deque[tuple[bytes, Envelope]] = deque()
-
-    @property
-    def limits(self) -> StoredLimits:
-        """The limits that are kept in the store. They carry their own envelopes."""
-        if self._limits is None:
-            from durable.runtime.limit_holder import StoredLimits
-
-            self._limits = StoredLimits(self._engine, self._courier, self.receive)
-        return self._limits
-
-    def stopped(self, execution: Execution) -> None:
-        """An execution has finished or is paused, and may have places to give back."""
-        if self._limits is not None:
-            self._limits.stopped(execution.workflow_id, is_finished=execution.status.finished)
 
     # --- the sender's side
 
@@ -118,7 +98,7 @@ class PostOffice:
     def recover(self, key: bytes, envelope: Envelope) -> None:
         """Deliver an envelope that an earlier owner has left. A cancel from outside must arrive before the execution runs."""
         if envelope.kind is EnvelopeKind.TICKET:
-            self.limits.recover(envelope)
+            self._engine.limits.recover(envelope)
         elif envelope.sender.sequence_number == FROM_OUTSIDE:
             self._deliver(key, envelope)
         else:
@@ -141,13 +121,17 @@ class PostOffice:
         partition = keys.partition_of(envelope.receiver)
         if partition in self._left:
             return  # `_deliver_again` will reach it after the earlier ones
-        if partition not in engine.ownerships or self._carrier.is_before(envelope) or not engine.storage.at_hand(envelope.receiver):
+        if (
+            partition not in engine.ownerships
+            or self._carrier.is_before(envelope)
+            or not engine.storage.is_cached(envelope.receiver)
+        ):
             self._carrier.add(ownership, key, envelope)
             return
-        told = partial(self._answered, ownership, key, envelope)
+        on_answer = partial(self._answered, ownership, key, envelope)
         engine.batches.cut(partition)
         try:
-            said = self._routes[envelope.kind](envelope, told)
+            said = self._routes[envelope.kind](envelope, on_answer)
         except Overloaded:
             self._carrier.add(ownership, key, envelope)  # which tries again after a pause
             return
@@ -157,7 +141,7 @@ class PostOffice:
         if said is not None:
             confirmed = engine.log.confirm(partition)
             if confirmed.done() and not confirmed.cancelled() and confirmed.exception() is None:
-                engine.batches.after(partition, told, said.failure)
+                engine.batches.after(partition, on_answer, said.failure)
             else:
                 self._carrier.add(ownership, key, envelope)  # it asks again, and waits for the answer
 
@@ -184,8 +168,6 @@ class PostOffice:
     def drop(self, partition: int) -> None:
         """The partition has left: stop carrying its outbox, and deliver again what others had sent to it."""
         self._carrier.drop(partition)
-        if self._limits is not None:
-            self._limits.drop(partition)
         if not self._left:
             self._engine.loop.call_soon(self._deliver_again)
         self._left[partition] = None
@@ -201,8 +183,6 @@ class PostOffice:
 
     def close(self) -> None:
         self._carrier.close()
-        if self._limits is not None:
-            self._limits.close()
 
     # --- the receiver's side
 
@@ -212,7 +192,7 @@ class PostOffice:
 
         Raises `NotOwner`, or any other error from the log. The outcome is then unknown, and the envelope must be sent again.
         """
-        while not self._engine.storage.at_hand(envelope.receiver) and self._engine.owned.runs(envelope.receiver):
+        while not self._engine.storage.is_cached(envelope.receiver) and self._engine.owned.runs(envelope.receiver):
             await outcome_of(self._engine.storage.bring(envelope.receiver))
         mark = (envelope.kind, envelope.sender, envelope.target or envelope.receiver, envelope.number)
         answer = self._receiving.get(mark)
@@ -234,7 +214,9 @@ class PostOffice:
                 confirmed.add_done_callback(partial(self._say, partition, answer, said.failure))
         return await outcome_of(answer)
 
-    def _say(self, partition: int, answer: asyncio.Future[Any], failure: Failure | None, confirmed: Any) -> None:
+    def _say(
+        self, partition: int, answer: asyncio.Future[Failure | None], failure: Failure | None, confirmed: asyncio.Future[None]
+    ) -> None:
         error = asyncio.CancelledError() if confirmed.cancelled() else confirmed.exception()
         if error is not None:
             self._engine.batches.break_promise(answer, error)
@@ -271,7 +253,7 @@ class PostOffice:
                 engine.scheduler.wake(receiver)
         return None
 
-    def _send(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+    def _send(self, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
         engine = self._engine
         receiver = engine.find(envelope.receiver)
         sender_key = sender_row_key(envelope)
@@ -297,10 +279,10 @@ class PostOffice:
             if refused is not None:
                 return Unwritten(failures.record(refused))
             engine.batch(receiver).writes.append(mailbox.heard(sender_key, envelope.number))
-        engine.batches.after(receiver.partition, told, None)
+        engine.batches.after(receiver.partition, on_answer, None)
         return None
 
-    def _start(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+    def _start(self, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
         engine = self._engine
         child_id = envelope.receiver
         existing = creation.start_of(engine, child_id)
@@ -323,7 +305,7 @@ class PostOffice:
             execution = creation.create(engine, start, child_id, is_unused=not was_purged)
             if envelope.is_cancelled:
                 engine.answer(execution, Answer(CANCEL, recorded=lambda: None))
-            engine.batches.after(execution.partition, told, None)
+            engine.batches.after(execution.partition, on_answer, None)
             return None
         taken = WorkflowAlreadyExists(
             f"the id {child_id!r} of the child is taken by an execution that somebody else started, or that was purged less "
@@ -331,7 +313,7 @@ class PostOffice:
         )
         return Unwritten(failures.record(taken))
 
-    def _result(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+    def _result(self, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
         target = envelope.target
         assert target is not None
         parent = self._engine.find(target.workflow_id)
@@ -344,27 +326,27 @@ class PostOffice:
                 return DONE  # a failure from before the retry: the child answers again when it gets the RETRY envelope
             error = failure_of(f"child {envelope.sender.workflow_id!r}", Status(envelope.name), envelope.error)
         output_json = envelope.body_json if error is None else None
-        answer = Answer(target.sequence_number, output_json, error, partial(told, None), parent.time_of(envelope.at_ms))
+        answer = Answer(target.sequence_number, output_json, error, partial(on_answer, None), parent.time_of(envelope.at_ms))
         self._engine.answer(parent, answer)
         return None
 
-    def _cancel(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+    def _cancel(self, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
         child, sender = self._engine.find(envelope.receiver), envelope.sender
         start = creation.start_of(self._engine, envelope.receiver) if child is not None else None
         is_own = child is not None and (sender.sequence_number, sender.incarnation) == (FROM_OUTSIDE, child.incarnation)
         if child is None or start is None or not (start.parent == sender or is_own):
             return DONE  # it has finished, or it is not this sender's child
-        self._engine.answer(child, Answer(CANCEL, recorded=partial(told, None), at_ms=child.time_of(envelope.at_ms)))
+        self._engine.answer(child, Answer(CANCEL, recorded=partial(on_answer, None), at_ms=child.time_of(envelope.at_ms)))
         return None
 
-    def _ticket(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+    def _ticket(self, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
         batches, partition = self._engine.batches, keys.partition_of(envelope.receiver)
-        if (refusal := self.limits.receive(envelope)) is not None or partition not in batches.opened():
+        if (refusal := self._engine.limits.receive(envelope)) is not None or partition not in batches.opened():
             return Unwritten(refusal)
-        batches.after(partition, told, None)
+        batches.after(partition, on_answer, None)
         return None
 
-    def _retry(self, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+    def _retry(self, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
         """A retried parent waits for this child again. Raises `Overloaded` while the child's last result is still on its way."""
         engine, child_id = self._engine, envelope.receiver
         start = creation.start_of(engine, child_id)
@@ -389,7 +371,7 @@ class PostOffice:
             child.start = start
             engine.accept(child, request_key)
             child.report(row, engine.batch(child))
-        engine.batches.after(keys.partition_of(child_id), told, None)
+        engine.batches.after(keys.partition_of(child_id), on_answer, None)
         return None
 
 

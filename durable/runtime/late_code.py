@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import Any
 
 from durable.journal.entries import Status
 from durable.runtime.execution import Execution
@@ -43,7 +42,7 @@ class LateCode:
         live = self._engine.live.keys()
         return sorted(name for name, ids in self._waiting.items() if name not in REGISTRY.workflows and not live.isdisjoint(ids))
 
-    def registered(self, item: Any) -> None:
+    def registered(self, item: object) -> None:
         """The registry has a new definition."""
         if isinstance(item, Workflow) and item.name in self._waiting:
             self._on_loop(self._try_again, item.name)
@@ -73,8 +72,8 @@ class LateCode:
         for workflow_id in self._waiting.pop(name, {}):
             if not engine.owned.runs(workflow_id):
                 continue  # its new owner keeps track of it
-            # On PostgreSQL, a new execution is in memory before its rows are at hand. One that is neither has ended.
-            execution = engine.find(workflow_id) if workflow_id in engine.live or engine.storage.at_hand(workflow_id) else None
+            # On PostgreSQL, a new execution is in memory before its rows are cached. One that is neither has ended.
+            execution = engine.find(workflow_id) if workflow_id in engine.live or engine.storage.is_cached(workflow_id) else None
             if execution is not None and execution.machine is None and not execution.paused:
                 if execution.status in (Status.WAITING, Status.DIVERGED):
                     execution.move(Trigger.NEW_CODE)

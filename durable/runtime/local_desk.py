@@ -162,10 +162,9 @@ class LocalDesk:
                 row = await self._ended_before(partition, workflow_id)
                 if row is not None:
                     return row
-            caller = engine.calls.caller()
-            if caller is None and timeout_s is None:
+            if timeout_s is None and engine.calls.caller() is None:
                 return await waiter
-            with engine.scheduler.lend(caller):
+            with engine.calls.lend_slot():
                 async with asyncio.timeout(timeout_s):
                     return await waiter
         except TimeoutError:
@@ -232,7 +231,7 @@ class LocalDesk:
                 if found is not None or (deadline is not None and engine.loop.time() >= deadline):
                     return found
                 try:
-                    with engine.scheduler.lend(engine.calls.caller()):
+                    with engine.calls.lend_slot():
                         async with asyncio.timeout_at(deadline):
                             await news
                 except TimeoutError:
@@ -278,7 +277,7 @@ class LocalDesk:
             execution.paused = True
             execution.move(Trigger.PAUSE)
             engine.calls.pause(execution)
-            engine.post.stopped(execution)
+            engine.leave_limits(execution)
             batch = engine.put_down(execution)
             execution.status_write(batch, execution.now_ms())
             execution.set_active(batch, True)
@@ -435,7 +434,9 @@ class LocalDesk:
         ownerships = await self._indexed(partitions)
         await self._each(ownerships, partial(time_index.count, engine))
         born, failed, parked = (sum(ownership.counts.get(table, 0) for ownership in ownerships.values()) for table in keys.BY_TIME)
-        at_work = sum(each.shelf is None and each.status in OPEN and each.partition in ownerships for each in engine.live.values())
+        at_work = sum(
+            each.index_key is None and each.status in OPEN and each.partition in ownerships for each in engine.live.values()
+        )
         await self._still_owned(ownerships)
         return Totals(born, parked + at_work, failed)
 

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from zlib import crc32
 
 from msgspec.structs import replace
@@ -29,6 +29,7 @@ from durable.journal.entries import Attempt, Mail
 from durable.runtime import operations
 from durable.runtime.operations import Answer
 from durable.workflows import questions
+from durable.workflows.operation import Operation
 
 if TYPE_CHECKING:
     from durable.runtime.execution import Execution
@@ -96,8 +97,8 @@ def deliver(execution: Execution, mail: Mail, batch: PartitionBatch, now_ms: int
     assert execution.machine is not None
     waiting, misfit = execution.receivers[mail.channel], None
     for number in waiting:
-        receive: Any = execution.machine.pending.get(number)
-        if receive is None:
+        receive = execution.machine.pending.get(number)
+        if not isinstance(receive, Operation):
             continue
         try:
             questions.check(mail.value_json, receive.result_type)

@@ -52,7 +52,7 @@ class Unwritten:
 DONE = Unwritten(None)
 
 
-def watch(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+def watch(engine: NodeState, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
     workflow_id = envelope.receiver
     if (live := engine.live.get(workflow_id)) is not None:
         live.may_be_awaited = True
@@ -60,34 +60,34 @@ def watch(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | 
         return _unknown(engine, workflow_id, "there is no result to wait for")
     partition = keys.partition_of(workflow_id)
     engine.batches.of(partition).writes.append((_waiter_key(envelope), pack(envelope)))
-    engine.batches.after(partition, _check_watched, engine, envelope, told)
+    engine.batches.after(partition, _check_watched, engine, envelope, on_answer)
     return None
 
 
-def _check_watched(engine: NodeState, envelope: Envelope, told: OnAnswer) -> None:
+def _check_watched(engine: NodeState, envelope: Envelope, on_answer: OnAnswer) -> None:
     """The waiter's row is durable, so any later end will find it. An earlier one has not, and is reported here."""
     workflow_id, partition = envelope.receiver, keys.partition_of(envelope.receiver)
     if engine.is_stopped or partition not in engine.ownerships:
         return
-    if not engine.storage.at_hand(workflow_id):
-        engine.storage.bring(workflow_id).add_done_callback(lambda _: _check_watched(engine, envelope, told))
+    if not engine.storage.is_cached(workflow_id):
+        engine.storage.bring(workflow_id).add_done_callback(lambda _: _check_watched(engine, envelope, on_answer))
         return
     live, failure = engine.live.get(workflow_id), None
     if live is not None and live.status.finished:  # its end is not durable yet
-        engine.batches.after(partition, engine.loop.call_soon, _check_watched, engine, envelope, told)
+        engine.batches.after(partition, engine.loop.call_soon, _check_watched, engine, envelope, on_answer)
         return
     if live is None and (row := engine.storage.status(workflow_id)) is None:
         failure = _unknown(engine, workflow_id, "there is no result to wait for").failure
     elif live is None and row is not None and row.status.finished:
         ended = Address(workflow_id, row.incarnation, row.run, 0)
         _post_outcome(engine, ended, row, row.updated_at, envelope, engine.batches.of(partition))
-    engine.batches.after(partition, told, failure)
+    engine.batches.after(partition, on_answer, failure)
 
 
-def unwatch(engine: NodeState, envelope: Envelope, told: OnAnswer) -> None:
+def unwatch(engine: NodeState, envelope: Envelope, on_answer: OnAnswer) -> None:
     partition = keys.partition_of(envelope.receiver)
     engine.batches.of(partition).writes.append((_waiter_key(envelope), None))
-    engine.batches.after(partition, told, None)
+    engine.batches.after(partition, on_answer, None)
 
 
 def tell_waiters(engine: NodeState, ended: Address, outcome: Outcome, now_ms: int, batch: PartitionBatch) -> None:
@@ -111,7 +111,7 @@ def _post_outcome(
     batch.effects.append((engine.deliver, key, envelope))
 
 
-def outcome(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+def outcome(engine: NodeState, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
     target = envelope.target
     assert target is not None
     waiter = engine.find(target.workflow_id)
@@ -125,11 +125,11 @@ def outcome(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten 
         return DONE  # that number may be another operation's by now
     output_json = envelope.body_json if envelope.error is None else None
     at_ms = waiter.time_of(envelope.at_ms)
-    engine.answer(waiter, Answer(target.sequence_number, output_json, envelope.error, partial(told, None), at_ms))
+    engine.answer(waiter, Answer(target.sequence_number, output_json, envelope.error, partial(on_answer, None), at_ms))
     return None
 
 
-def stop(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | None:
+def stop(engine: NodeState, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
     workflow_id, partition = envelope.receiver, keys.partition_of(envelope.receiver)
     request_key = keys.request(workflow_id, b"\0cancelled by\0" + _mark(envelope))
     if engine.has_accepted(workflow_id, request_key):
@@ -141,7 +141,7 @@ def stop(engine: NodeState, envelope: Envelope, told: OnAnswer) -> Unwritten | N
     def recorded() -> None:
         if not engine.closed and engine.ownerships.get(partition) is execution.ownership:
             engine.batches.of(partition).writes.append((request_key, b""))
-            engine.batches.after(partition, told, None)
+            engine.batches.after(partition, on_answer, None)
 
     message_acceptance.withdraw_submits(engine, execution)
     engine.answer(execution, Answer(CANCEL, recorded=recorded, at_ms=execution.time_of(envelope.at_ms)))

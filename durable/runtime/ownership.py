@@ -73,6 +73,8 @@ class PartitionLifecycle:
         self._calls.drop_partition(partition)
         node.batches.drop(partition, why)
         self._post.drop(partition)
+        if node.limits_in_use is not None:
+            node.limits_in_use.drop(partition)
 
 
 def recover(node: NodeState, post: PostOffice, partition: int) -> None:

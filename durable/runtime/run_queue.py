@@ -2,8 +2,8 @@
 
 An execution *runs* while its code or one of its functions does; then it holds one of ``max_concurrent_workflows`` slots.
 An execution that waits for a timer, a message or another workflow holds no slot, even if it is one of its functions that waits
-(`lend`). An execution that is woken without a free slot queues, first come, first served. Nothing polls: `wake` is called by
-whatever happened, and the work is done in the next turn of the event loop.
+(`Calls.lend_slot`). An execution that is woken without a free slot queues, first come, first served. Nothing polls: `wake` is
+called by whatever happened, and the work is done in the next turn of the event loop.
 
 A cancel does not queue, because the slots may be held by the very work that it is meant to stop. The execution's code runs without
 a slot, and queues only if it then calls a function.
@@ -18,8 +18,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import OrderedDict, deque
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 
 from durable.journal.entries import Status
 from durable.runtime.config import NodeConfig
@@ -151,21 +150,6 @@ class RunQueue:
             self._make_ready(following)
         else:
             self._slots += 1
-
-    @contextmanager
-    def lend(self, execution: Execution | None) -> Iterator[None]:
-        """Give up the execution's slot while one of its functions waits for another execution, which may need the slot. After that,
-        the function runs on without a slot."""
-        if execution is None:
-            yield
-            return
-        execution.lends += 1
-        if not execution.ready:  # if it is ready, its code runs now, and the slot is released after that
-            self.release(execution)
-        try:
-            yield
-        finally:
-            execution.lends -= 1
 
     def _all_wait(self, queued: int) -> str:
         return (

@@ -41,7 +41,7 @@ def install(engine: NodeState, post: PostOffice, workflow_id: str) -> None:
     """Make the store match the declaration of this schedule, if this node owns it."""
     if engine.is_stopped or not engine.owned.runs(workflow_id):
         return
-    if not engine.storage.at_hand(workflow_id):
+    if not engine.storage.is_cached(workflow_id):
         engine.storage.bring(workflow_id).add_done_callback(lambda _: install(engine, post, workflow_id))
         return
     try:

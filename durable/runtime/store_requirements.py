@@ -21,9 +21,9 @@ from durable.workflows.registry import REGISTRY
 
 log = logging.getLogger("durable")
 
-REQUIREMENTS: WeakKeyDictionary[Function[..., Any], Callable[[Any], str]] = WeakKeyDictionary()
+REQUIREMENTS: WeakKeyDictionary[Function[..., Any], Callable[[object], str]] = WeakKeyDictionary()
 """For each function that only some stores can run: takes an engine, and returns what it lacks, or ""."""
-_warned: WeakSet[Any] = WeakSet()
+_warned: WeakSet[object] = WeakSet()
 _BRANCHES = (ast.If, ast.IfExp, ast.BoolOp, ast.Match, ast.For, ast.AsyncFor, ast.While, ast.Try, ast.TryStar)
 _LATER = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
 

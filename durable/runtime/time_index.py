@@ -23,7 +23,7 @@ from durable.client.requests import Search
 from durable.errors import JournalCorrupted
 from durable.journal import keys
 from durable.journal.entries import INSTANT, OPEN, Command, EntryType, Row, StatusRow, WorkflowMetadata
-from durable.runtime.execution import shelf_of
+from durable.runtime.execution import time_index_key
 from durable.runtime.state import NodeState
 from durable.storage.queries import NodeStorage, clock_write
 
@@ -123,7 +123,7 @@ def rebuild(engine: NodeState, partition: int) -> Iterator[None]:
 def _due(engine: NodeState, partition: int, workflow_id: str) -> list[bytes]:
     """The rows that an execution should have at this moment, given the writes that are still under way."""
     if (live := engine.live.get(workflow_id)) is not None:
-        return [key for key in (keys.by_time(partition, keys.BORN, live.created_at, workflow_id), live.shelf) if key]
+        return [key for key in (keys.by_time(partition, keys.BORN, live.created_at, workflow_id), live.index_key) if key]
     with suppress(JournalCorrupted):
         if workflow_id not in engine.ownerships[partition].buried and (row := engine.storage.status(workflow_id)) is not None:
             return keys_of(workflow_id, row)
@@ -133,4 +133,4 @@ def _due(engine: NodeState, partition: int, workflow_id: str) -> list[bytes]:
 def keys_of(workflow_id: str, row: StatusRow) -> list[bytes]:
     """The keys by which an execution with this status row is found."""
     born = keys.by_time(keys.partition_of(workflow_id), keys.BORN, row.created_at, workflow_id)
-    return [key for key in (born, shelf_of(workflow_id, row)) if key]
+    return [key for key in (born, time_index_key(workflow_id, row)) if key]

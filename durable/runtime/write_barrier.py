@@ -111,7 +111,7 @@ class Batches:
         self._now_ms = now_ms
         self._open: dict[int, PartitionBatch] = {}
         self._on_the_way: dict[int, PartitionBatch] = {}
-        self._groups: dict[Any, list[PartitionBatch]] = {}
+        self._groups: dict[asyncio.Future[None], list[PartitionBatch]] = {}
         self._barriers: dict[asyncio.Future[Any], int] = {}
         self._stamped_ms: dict[int, int] = {}
         self._scheduled = False
@@ -246,7 +246,7 @@ class Batches:
             else:
                 group.append(batch)
 
-    def _append(self, batch: PartitionBatch) -> Any:
+    def _append(self, batch: PartitionBatch) -> asyncio.Future[None]:
         """Hand a batch to the log. Appends become durable in order, so the last piece's future stands for the whole batch."""
         if self._together:  # such a log would join the pieces again
             return self._log.append(batch.partition, batch.writes)

@@ -94,12 +94,12 @@ class NodeStorage:
 
     # --- one execution
 
-    def at_hand(self, workflow_id: str) -> bool:
+    def is_cached(self, workflow_id: str) -> bool:
         """Whether an execution's rows can be read now. This is always true for a local store, but not for a database."""
         return True
 
     def bring(self, workflow_id: str) -> asyncio.Future[None]:
-        """Fetch the rows of an execution that is not `at_hand`."""
+        """Fetch the rows of an execution that is not cached."""
         raise NotImplementedError
 
     def status(self, workflow_id: str) -> StatusRow | None:

@@ -135,3 +135,9 @@ class Workflow(Generic[I, O]):
 
     def encode_output(self, value: Any, bytes_max: int = VALUE_BYTES_MAX, encoding: int = ENCODING) -> bytes:
         return self.output_type.encode_checked(value, f"{self.name}: result", bytes_max, encoding)
+
+
+if TYPE_CHECKING:
+
+    class WorkflowWithDefault(Workflow[I, O]):
+        """What type checkers see if the input has a default, so that it may be left out."""

@@ -17,7 +17,7 @@ import durable
 from durable import Context, Limit, TryAgain
 from durable.cli import main
 from durable.journal import keys
-from durable.runtime.limit_tickets import limit_id
+from durable.runtime.limiting.tickets import limit_id
 
 require()
 from support import bank_app

@@ -9,7 +9,7 @@ from datetime import date
 from pathlib import Path
 
 import pytest
-from support.every_store import STORES, running
+from support.deployments import KINDS, running
 
 import durable
 
@@ -20,7 +20,7 @@ async def invoice(ctx: durable.Context, day: date = date(2026, 1, 1)) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("store", KINDS)
 def test_a_wrong_input_takes_no_id_a_missing_one_is_the_default_and_a_wrong_message_is_shown(store: str, tmp_path: Path) -> None:
     with running(store, tmp_path / "db") as where, durable.connect(where, patience=60) as client:
 
@@ -56,7 +56,7 @@ async def holds(ctx: durable.Context) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("store", KINDS)
 def test_a_client_hears_of_a_lost_question_and_cancels_without_a_slot(store: str, tmp_path: Path) -> None:
     config = durable.NodeConfig(max_concurrent_workflows=1, drain=0)
     with running(store, tmp_path / "db", config) as where, durable.connect(where, patience=60) as client:

@@ -71,7 +71,7 @@ def test_a_rolling_restart_with_a_crash_in_the_middle_does_every_order(fleet: Fl
     fleet.until_healthy()
     asyncio.run(run())
     log = fleet.log(2)
-    assert "roster 1" in log and "roster 2" not in log and "stays a voter" in log
+    assert "voter set 1" in log and "voter set 2" not in log and "stays a voter" in log
     assert all(re.match(r"\d{4}-\d\d-\d\dT[\d:.]{12}Z (INFO|WARNING|ERROR) ", line) for line in log.splitlines())
 
 

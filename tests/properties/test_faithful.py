@@ -32,8 +32,8 @@ from hypothesis import strategies as st
 
 from durable.errors import EncodingError
 from durable.journal.codec import ANY, encode_value, undeclared_type, value_type
-from durable.journal.json_forms import is_native
-from durable.journal.type_introspection import named_members
+from durable.journal.values.json_forms import is_native
+from durable.journal.values.type_introspection import named_members
 
 T = TypeVar("T")
 ZURICH = ZoneInfo("Europe/Zurich")

@@ -22,8 +22,8 @@ from pydantic.alias_generators import to_camel
 
 import durable
 from durable import EncodingError
-from durable.journal import json_forms, pydantic_values
 from durable.journal.codec import encode_value, value_type
+from durable.journal.values import json_forms, pydantic_values
 
 pytestmark = pytest.mark.filterwarnings("ignore:Pydantic serializer warnings", "ignore:The .* attribute with value")
 

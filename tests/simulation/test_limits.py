@@ -13,9 +13,9 @@ from functools import partial
 import pytest
 
 from durable import Context, Limit, function, workflow
-from durable.runtime.limit_holder import StoredLimits
-from durable.runtime.limit_owner import LimitOwner
-from durable.runtime.limit_tickets import Phase, Ticket, limit_id
+from durable.runtime.limiting.owner import LimitOwner
+from durable.runtime.limiting.requester import StoredLimits
+from durable.runtime.limiting.tickets import Phase, Ticket, limit_id
 from durable.sim.faults import FAULTS
 from durable.sim.trials.seed_runner import SCENES, play
 from durable.sim.trials.workloads import make_runner
@@ -39,7 +39,7 @@ def forgets(*phases: Phase) -> Callable[[pytest.MonkeyPatch], None]:
 
 PLANTED = {
     "a new owner forgets who has a place": (forgets(Phase.GRANTED, Phase.BEGUN), "at once"),
-    "a new holder keeps the places of the dead": (
+    "a new requester keeps the places of the dead": (
         lambda monkeypatch: monkeypatch.setattr(StoredLimits, "_end_inherited", lambda *_: None),
         "the truth in the end",
     ),

@@ -121,6 +121,24 @@ def deployed(kind: str, folder: Path, *configs: NodeConfig) -> Iterator[Deployme
             deployment.stop()
 
 
+@contextmanager
+def running(kind: str, folder: Path, config: NodeConfig | None = None) -> Iterator[str]:
+    """Run the registered workflows on one worker, which starts sooner than a `Deployment`. Yields its address."""
+    if kind != "cluster":
+        where = str(folder) if kind == "folder" else postgres_servers.Schema().url
+        with durable.open(where, config):
+            yield where
+        return
+    storage = NodeStorage.make(durable.InMemoryStore.open())
+    node = ClusterNode(ClusterConfig.lan("node-1", bind_address="127.0.0.1:0"), storage, node_config=config)
+    with start_blocking_portal() as portal:
+        try:
+            portal.call(node.bootstrap)
+            yield str(portal.call(node.start))
+        finally:
+            portal.call(node.close)
+
+
 def until(condition: Callable[[], T]) -> T:
     """Wait until ``condition()`` is true, and return it."""
     return postgres_servers.wait_for(condition, "a condition of the test", PATIENCE_S)

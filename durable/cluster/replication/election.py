@@ -53,7 +53,19 @@ class Stage(IntEnum):
 class Election:
     """One replica's state as a candidate."""
 
-    __slots__ = ("backoff", "due_at", "epoch", "give_up_at", "granted", "promises", "replica", "round", "seen", "stage", "vain")
+    __slots__ = (
+        "backoff",
+        "due_at",
+        "epoch",
+        "give_up_at",
+        "granted",
+        "promises",
+        "replica",
+        "round",
+        "seen",
+        "stage",
+        "unadopted_epochs",
+    )
 
     def __init__(self, replica: Replica) -> None:
         self.replica = replica
@@ -73,8 +85,8 @@ class Election:
         """When to start the next pre-vote, or None if none is scheduled."""
         self.give_up_at = 0.0
         """When the current stage times out."""
-        self.vain = 0
-        """How many epochs this replica has promised since it last adopted a log. All but the latest were in vain."""
+        self.unadopted_epochs = 0
+        """How many epochs this replica has promised since it last adopted a log. All but the latest have failed."""
         self.backoff = 0
         """How many times to double the waits before and after a hand-over. Reset when the preferred owner takes over."""
 
@@ -86,15 +98,17 @@ class Election:
         if replica.promised[1] == shared.me:
             return self.stage < Stage.PREPARING
         silent_s = shared.now - shared.quiet.last_heard(replica)
-        return not shared.is_live(replica.promised[1]) or silent_s > doubled(self.vain - 1) * shared.tuning.owner_timeout_s
+        return (
+            not shared.is_live(replica.promised[1]) or silent_s > doubled(self.unadopted_epochs - 1) * shared.tuning.owner_timeout_s
+        )
 
     def has_owner(self, node: NodeId) -> None:
         """Adjust the back-off, now that this replica has adopted the log of ``node``."""
         if node == self.replica.preferred():
             self.backoff = 0
         elif node == self.replica.shared.me:
-            self.backoff = max(self.backoff, self.vain - 1)
-        self.vain = 0
+            self.backoff = max(self.backoff, self.unadopted_epochs - 1)
+        self.unadopted_epochs = 0
 
     def may_campaign(self) -> bool:
         replica, shared = self.replica, self.replica.shared
@@ -146,22 +160,24 @@ class Election:
     def _fail(self) -> None:
         """Give up, and retry after a random delay so that the same candidates do not collide again."""
         replica, shared = self.replica, self.replica.shared
-        shared.quiet.stir(replica)
+        shared.quiet.mark_active(replica)
         self.stop()
         if replica.transfer is not None and replica.transfer.kind is Kind.CANDIDATE:
             replica.transfer = None
-        self.due_at = shared.now + (1 + doubled(self.vain - 1) * shared.random.random()) * shared.tuning.gossip_interval_s
+        self.due_at = (
+            shared.now + (1 + doubled(self.unadopted_epochs - 1) * shared.random.random()) * shared.tuning.gossip_interval_s
+        )
 
     def _start(self, stage: Stage) -> None:
         shared = self.replica.shared
-        shared.quiet.stir(self.replica)
+        shared.quiet.mark_active(self.replica)
         self.stage = stage
         self.due_at = None
         self.wait_on()
 
     def wait_on(self) -> None:
         """Extend the deadline. Called on any progress, so that a long log or snapshot can take as long as it needs."""
-        shared, failures = self.replica.shared, self.vain - 1 if self.stage is Stage.PREPARING else 0
+        shared, failures = self.replica.shared, self.unadopted_epochs - 1 if self.stage is Stage.PREPARING else 0
         self.give_up_at = shared.now + PATIENCE_INTERVALS * doubled(failures) * shared.tuning.gossip_interval_s
 
     # The pre-vote
@@ -258,7 +274,7 @@ class Election:
     def win(self) -> None:
         """Become the owner, and tell the others to adopt this log. It is the best one, and already belongs to the new epoch."""
         replica, epoch = self.replica, self.epoch
-        replica.shared.quiet.stir(replica)
+        replica.shared.quiet.mark_active(replica)
         self.stop()
         replica.owner = replica.owner_class(replica, epoch)
         replica.owner.begin()

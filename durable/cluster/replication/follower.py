@@ -174,13 +174,13 @@ def on_superseded(replica: Replica, sender: NodeId, news: Superseded) -> None:
     if news.generation <= max(replica.known_generation, replica.superseded) or not news.members:
         return
     replica.superseded = news.generation
-    replica.step_down(f"the partition has moved to the replica set of roster {news.generation}")
+    replica.step_down(f"the partition has moved to the replica set of voter set {news.generation}")
     if news.members.get(replica.shared.me) != replica.shared.store_id:
         watch_move(replica, news.generation, news.members)
 
 
 def watch_move(replica: Replica, generation: int, members: Members) -> None:
-    replica.shared.quiet.stir(replica)
+    replica.shared.quiet.mark_active(replica)
     replica.move = Move(replica, generation, members, 0, hand_over=False, held=False)
 
 

@@ -61,7 +61,7 @@ class Heartbeats:
     def _list(self, rows: dict[NodeId, list[HeartbeatLine]], only: NodeId | None = None) -> None:
         """Add to ``rows`` the lines that each peer does not know yet."""
         said = self._shared.quiet.said
-        for partition, replica in self._shared.quiet.restless.items():
+        for partition, replica in self._shared.quiet.active.items():
             owner = replica.owner
             if owner is None:
                 continue
@@ -97,7 +97,7 @@ class Heartbeats:
         quiet = self._shared.quiet
         lines = quiet.heard.setdefault(sender, Lines())
         for partition in [row[0] for row in heartbeat.rows if row[0] in lines.rows]:
-            quiet.stir(self._replicas[partition])
+            quiet.mark_active(self._replicas[partition])
         known = (heartbeat.quiet, heartbeat.total) == (len(lines.rows), lines.total)
         if not known:
             quiet.forget_heard(sender, self._replicas)

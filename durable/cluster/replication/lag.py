@@ -53,7 +53,7 @@ def adrift(core: Replication, now: float) -> list[int]:
 
 def being_copied(core: Replication) -> int:
     """Count the partitions that this node owns and is still copying to new members."""
-    owners = [replica.owner for replica in core.shared.quiet.restless.values() if replica.owner is not None]
+    owners = [replica.owner for replica in core.shared.quiet.active.values() if replica.owner is not None]
     return sum(bool(owner.learners) and not owner.replicas_made(owner.learners) for owner in owners)
 
 

@@ -111,7 +111,7 @@ class Transfer:
 
     def begin(self) -> None:
         """Ask for the first piece, or finish at once if there is nothing to fetch."""
-        self.replica.shared.quiet.stir(self.replica)
+        self.replica.shared.quiet.mark_active(self.replica)
         self.replica.transfer = self
         self._go_on()
 
@@ -137,7 +137,7 @@ class Transfer:
     def _has_room(self) -> bool:
         """Enforce the memory limit. Returns False if this transfer had to discard its data, or is too large even on its own."""
         shared = self.replica.shared
-        under_way = [replica.transfer for replica in shared.quiet.restless.values() if replica.transfer is not None]
+        under_way = [replica.transfer for replica in shared.quiet.active.values() if replica.transfer is not None]
         excess = sum([transfer.bytes for transfer in under_way]) - shared.tuning.snapshot_bytes_max
         if excess <= 0:
             return True

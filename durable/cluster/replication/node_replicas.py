@@ -323,7 +323,7 @@ class Replication:
             shared.quiet.forget_heard(node, self.replicas)
         for replica in self.replicas.values():
             if replica.owner is not None and node in replica.owner.peers:
-                shared.quiet.stir(replica)
+                shared.quiet.mark_active(replica)
 
     def append(self, now: float, partition: int, writes: Batch) -> int:
         """Append a batch to a partition's log and return its index. A `Committed` effect reports when it is safe.
@@ -415,13 +415,13 @@ class Replication:
         self._beats += 1
         quiet = self.shared.quiet
         self._heartbeats.miss_owners()
-        for replica in list(quiet.restless.values()):
+        for replica in list(quiet.active.values()):
             if replica.transfer is not None and replica.transfer.is_overdue():
                 self._urge(replica)
             if replica.owner is None:
                 replica.election.consider()
-            if quiet.is_calm(replica):
-                del quiet.restless[replica.partition]
+            if quiet.is_idle(replica):
+                del quiet.active[replica.partition]
 
     def _urge(self, replica: Replica) -> None:
         transfer = replica.transfer
@@ -435,7 +435,7 @@ class Replication:
 
     def _long_beat(self) -> None:
         self._heartbeats.miss_followers()
-        for replica in list(self.shared.quiet.restless.values()):
+        for replica in list(self.shared.quiet.active.values()):
             if replica.move is not None:
                 replica.move.offer()
             if replica.owner is not None:
@@ -469,7 +469,7 @@ class Replication:
         """Report replicas that stay here because no majority confirms that they can go. They are reported once, until none is
         left."""
         before = self.shared.now - UNASKED_INTERVALS * self.tuning.gossip_interval_s
-        moves = [replica.move for replica in self.shared.quiet.restless.values() if replica.move is not None]
+        moves = [replica.move for replica in self.shared.quiet.active.values() if replica.move is not None]
         kept = [move for move in moves if not move.mine and move.since < before]
         if kept and not self._keeps:
             members = dict.fromkeys(node for move in kept for node in move.members if node not in move.holders)

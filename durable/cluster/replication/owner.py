@@ -174,7 +174,7 @@ class Owner:
         if promised == self.epoch and last == replica.log.last and peer.listed == checksum(row) and self.sent == last:
             replica.shared.quiet.said.setdefault(node, Lines()).put(replica.partition, peer.listed)
 
-    def stir(self, *, was_calm: bool) -> None:
+    def mark_active(self, *, was_idle: bool) -> None:
         """Put this partition back into every peer's heartbeat, because its state is about to change."""
         replica = self.replica
         for node, peer in self.peers.items():
@@ -182,14 +182,14 @@ class Owner:
             if lines is not None and replica.partition in lines.rows:
                 peer.heard_at = max(peer.heard_at, lines.at)
                 lines.drop(replica.partition)
-        if was_calm:
+        if was_idle:
             self.quorum_at = replica.shared.now
 
     def heard(self, node: NodeId, peer: Peer) -> float:
         """When the peer was last heard from."""
         return self.replica.shared.quiet.last_answered(self.replica.partition, node, peer.heard_at)
 
-    def is_calm(self) -> bool:
+    def is_idle(self) -> bool:
         """Whether a majority is known to be up to date, and every peer that is not up to date is down."""
         replica, shared, have = self.replica, self.replica.shared, 1
         for node, peer in self.peers.items():
@@ -206,14 +206,14 @@ class Owner:
         """Note that a peer has promised a higher epoch and no longer follows us."""
         peer = self.peers.get(sender)
         if peer is not None and self.replica.believes(promised):
-            self.replica.shared.quiet.stir(self.replica)
+            self.replica.shared.quiet.mark_active(self.replica)
             peer.promised = max(peer.promised, promised)
             self.replica.election.seen = max(self.replica.election.seen, promised)
 
     def disk_changed(self, node: NodeId) -> None:
         """Forget a peer's progress, because it has come back with a different disk."""
         if node in self.peers:
-            self.replica.shared.quiet.stir(self.replica)
+            self.replica.shared.quiet.mark_active(self.replica)
             self.peers[node] = Peer(self.replica.shared.now)
 
     # Entries
@@ -264,7 +264,7 @@ class Owner:
         """At the end of a turn, send the new entries and advance the commit index."""
         replica, shared, last = self.replica, self.replica.shared, self.replica.log.last
         if self.sent < last:
-            shared.quiet.stir(replica)
+            shared.quiet.mark_active(replica)
             while self.peers and self.sent < last:
                 self._send_next()
             self.sent = last
@@ -273,7 +273,7 @@ class Owner:
             self._count()
         if replica.commit != self.commit:
             self.commit = replica.commit
-            shared.quiet.stir(replica)
+            shared.quiet.mark_active(replica)
 
     def _send_next(self) -> None:
         """Send as many unsent entries as fit in one message."""
@@ -364,7 +364,7 @@ class Owner:
 
     def hand_over(self, node: NodeId) -> None:
         """Stop appending. Once everything is committed, `report` tells ``node`` to campaign."""
-        self.replica.shared.quiet.stir(self.replica)
+        self.replica.shared.quiet.mark_active(self.replica)
         self.successor = node
         self.replica.shared.dirty[self.replica.partition] = self.replica
 
@@ -376,7 +376,7 @@ class Owner:
         learners = {node: store for node, store in goal.items() if replica.members.get(node) != store}
         if learners == self.learners:
             return
-        shared.quiet.stir(replica)
+        shared.quiet.mark_active(replica)
         shared.changes += 1
         self.learners = learners
         for node in [node for node in self.peers if node not in learners and node not in replica.members]:

@@ -12,8 +12,8 @@ side                  a line is added when          for every such line
 ``heard`` (follower)  it matches the local state    the owner's last heartbeat counts as a sign of life
 ====================  ============================  ===================================================
 
-A line is removed as soon as anything about it changes on either side (`stir`). The replica is then *restless*, and every
-beat checks it until it is *calm* again. If the sums differ, both sides forget all lines and the owner lists everything at
+A line is removed as soon as anything about it changes on either side (`mark_active`). The replica is then *active*, and every
+beat checks it until it is *idle* again. If the sums differ, both sides forget all lines and the owner lists everything at
 once.
 
 **Limits.** This affects liveness, never safety: no promise, vote or acknowledgement is ever left out. Two different sets of
@@ -40,8 +40,8 @@ class Quiet:
         """For each follower, the lines that we leave out of our heartbeats to it."""
         self.heard: dict[NodeId, Lines] = {}
         """For each owner, the lines that it may leave out of its heartbeats to us."""
-        self.restless: dict[int, Replica] = {}
-        """The replicas that are not calm, by partition. A beat checks only these."""
+        self.active: dict[int, Replica] = {}
+        """The replicas that are not idle, by partition. A beat checks only these."""
 
     def last_heard(self, replica: Replica) -> float:
         """When the replica last heard from its owner, counting heartbeats that left its line out."""
@@ -55,28 +55,28 @@ class Quiet:
         lines = self.said.get(node)
         return max(at, lines.at) if lines is not None and partition in lines.rows else at
 
-    def stir(self, replica: Replica) -> None:
-        """Mark a replica as restless. Call this before changing its state."""
+    def mark_active(self, replica: Replica) -> None:
+        """Mark a replica as active. Call this before changing its state."""
         partition = replica.partition
         lines = self.heard.get(replica.promised[1])
         if lines is not None and partition in lines.rows:
             replica.heard_at = max(replica.heard_at, lines.at)
             lines.drop(partition)
         if replica.owner is not None:
-            replica.owner.stir(was_calm=partition not in self.restless)
-        self.restless[partition] = replica
+            replica.owner.mark_active(was_idle=partition not in self.active)
+        self.active[partition] = replica
 
     def forget_heard(self, node: NodeId, replicas: dict[int, Replica]) -> None:
         """Wake the replicas that follow ``node``, which has gone silent or disagrees about the lines."""
         lines = self.heard.get(node)
         for partition in list(lines.rows) if lines is not None else ():
-            self.stir(replicas[partition])
+            self.mark_active(replicas[partition])
 
     def forget_said(self, node: NodeId, replicas: dict[int, Replica]) -> None:
         """Wake the replicas that ``node`` follows, because it has stopped answering or disagrees about the lines."""
         lines = self.said.get(node)
         for partition in list(lines.rows) if lines is not None else ():
-            self.stir(replicas[partition])
+            self.mark_active(replicas[partition])
 
     def forget(self, node: NodeId, replicas: dict[int, Replica]) -> None:
         """Forget everything about a node."""
@@ -85,12 +85,12 @@ class Quiet:
         self.heard.pop(node, None)
         self.said.pop(node, None)
 
-    def is_calm(self, replica: Replica) -> bool:
-        """Whether beats may skip the replica, because it will have nothing to do until something stirs it."""
+    def is_idle(self, replica: Replica) -> bool:
+        """Whether beats may skip the replica, because it will have nothing to do until something changes it."""
         if replica.transfer is not None or replica.move is not None or replica.election.stage:
             return False
         if replica.owner is not None:
-            return replica.owner.is_calm()
+            return replica.owner.is_idle()
         if not replica.ready and not replica.is_member(replica.shared.me):
             return True
         lines = self.heard.get(replica.promised[1])

@@ -135,7 +135,7 @@ class Replica:
         if self.closed and not self.next_generation and self.ready and applied == self.log.last:
             self.applied = self.commit = applied - 1  # the move that follows the closing entry was not recorded, so apply it again
         self._resume_move()
-        shared.quiet.stir(self)
+        shared.quiet.mark_active(self)
 
     owner_class: type[Owner] = Owner
     """Tests substitute a subclass that breaks a rule."""
@@ -229,16 +229,16 @@ class Replica:
     def promise(self, epoch: Epoch, why: str) -> None:
         """R1. Reject older epochs from now on. The promise must be on stable storage before any peer hears of it."""
         assert epoch > self.promised, "a promise never falls"
-        self.shared.quiet.stir(self)
+        self.shared.quiet.mark_active(self)
         self.step_down(why)
         self.promised = epoch
-        self.election.vain += 1
+        self.election.unadopted_epochs += 1
         self.heard_at = self.shared.now
         self.save()
 
     def step_down(self, why: str) -> None:
         """Stop being an owner or a candidate."""
-        self.shared.quiet.stir(self)
+        self.shared.quiet.mark_active(self)
         owner, self.owner = self.owner, None
         self.election.stop()
         if self.transfer is not None and not self.transfer.is_base:
@@ -261,7 +261,7 @@ class Replica:
 
     def enter(self, generation: int, members: dict[NodeId, bytes]) -> None:
         """Enter a generation whose base this replica holds."""
-        self.shared.quiet.stir(self)
+        self.shared.quiet.mark_active(self)
         if generation != self.generation:
             self.move = None
         self.generation, self.members, self.order = generation, members, tuple(members)
@@ -345,7 +345,7 @@ class Replica:
     def leave_generation(self, closing: ClosingEntry, index: int) -> None:
         """R8. Act on a committed closing entry: enter the next generation if this node is in it, and offer others the base."""
         owned, before = self.owner is not None, self.order
-        self.step_down(f"the partition moves to the replica set of roster {closing.version}")
+        self.step_down(f"the partition moves to the replica set of voter set {closing.version}")
         self.transfer = None
         if closing.members.get(self.shared.me) == self.shared.store_id:
             self.enter(closing.version, closing.members)
@@ -375,7 +375,7 @@ class Replica:
         """R8. Offer this log as the generation's base, if the replica has not adopted an owner's log yet."""
         held = self.ready and not self.next_generation and self.is_member(self.shared.me)
         if held and self.log_epoch == ZERO and self.generation and self.move is None and self.partition != VOTER_SET_PARTITION:
-            self.shared.quiet.stir(self)
+            self.shared.quiet.mark_active(self)
             self.move = Move(self, self.generation, self.members, self.log.last, hand_over=False)
 
     def _trim(self) -> None:

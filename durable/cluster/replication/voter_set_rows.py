@@ -17,7 +17,7 @@ from durable.ports import Write
 
 def begin_voter_set_generation(log: Replica, voter_set: VoterSet) -> list[Write]:
     """R8, for the voter set itself: a node enters generation v as soon as it learns that version v is decided."""
-    log.step_down(f"roster {voter_set.version} was decided")
+    log.step_down(f"voter set {voter_set.version} was decided")
     log.transfer = None
     deletes: list[Write] = [(log_key(VOTER_SET_PARTITION, index), None) for index in range(log.log.base + 1, log.log.last + 1)]
     log.enter(voter_set.version, voter_set.voters)

@@ -120,7 +120,7 @@ class Voters:
         voters, next_ones = self.voter_set.voters, self._planned.plan.voter_set.voters if self._planned is not None else {}
         away = ", ".join(node for node in voters if not self.shared.is_live(node))
         first = ", ".join(node for node in next_ones if next_ones[node] != voters.get(node))
-        return "a roster without it is not decided yet" + "".join(
+        return "a voter set without it is not decided yet" + "".join(
             [
                 f", and these voters are not there to do so: {away}" if away else "",
                 f", and before it this one is to be let in: {first}" if first else "",
@@ -198,7 +198,7 @@ class Voters:
         if known is not None and (voter_set.version <= known.version or voter_set.cluster_id != known.cluster_id):
             return
         if not is_sound(voter_set, known, shared.tuning):
-            shared.dropped["no roster"] += 1
+            shared.dropped["no voter set"] += 1
             return
         log = self.replicas.get(VOTER_SET_PARTITION)
         if log is None:

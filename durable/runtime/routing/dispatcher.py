@@ -1,8 +1,10 @@
 """`Dispatcher`: the side of the execution's owner.
 
-A call that waits for a server has not begun. It stays among its execution's ``working`` calls, so a pause or a hand-over puts it
-off like any other, and its timeout has not started. Neither then nor while it runs elsewhere does it hold a slot. Once it is
-claimed, it is an ordinary attempt of the `FunctionRunner`, whose body waits for the server's reply.
+It keeps the OFFERED calls, and tells `Calls` when one is claimed or has no server. It changes no execution itself.
+
+An offered call has not begun, so a pause or a hand-over postpones it like any other, and its timeout has not started. Neither then
+nor while it runs elsewhere does it hold a slot. Once it is claimed, it is an ordinary attempt of the `FunctionRunner`, whose body
+waits for the server's reply.
 """
 
 from __future__ import annotations
@@ -14,24 +16,23 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from durable.client.desk import Desk
 from durable.client.requests import OfferCalls, ReportCall, random_key
-from durable.errors import DurableError, Unreachable, WorkflowError
-from durable.journal import failures
-from durable.journal.entries import Attempt, Status
-from durable.runtime import operations
+from durable.errors import DurableError
 from durable.runtime.execution import Execution
-from durable.runtime.executors.runner import BodyWatcher, FunctionRunner, RunningCall
+from durable.runtime.executors.runner import BodyWatcher, RunningCall
 from durable.runtime.routing.board import Board
 from durable.runtime.state import NodeState
-from durable.runtime.transitions import Trigger
-from durable.storage.queries import ATTEMPT_ROW, attempt_write
 from durable.workflows.call_messages import BEAT_S, CallOrder, CallReply, WaitingCall, board_of
 from durable.workflows.operation import CallOperation
 from durable.world import begin_later
+
+if TYPE_CHECKING:
+    from durable.runtime.calls import Calls
 
 log = logging.getLogger("durable")
 OFFERED_MAX = 100
@@ -48,7 +49,7 @@ class _Waiting:
     operation: CallOperation
     heartbeat_json: bytes | None
     permit: BodyWatcher | None
-    is_marked: bool = False
+    is_marked: bool
     """Whether its attempt number 0 says that no worker serves it: see `JournalEntry.unserved`."""
 
 
@@ -96,23 +97,14 @@ class _Claimed:
 
 
 class Dispatcher:
-    """The routed calls of one node, and the boards that it keeps. ``put_off`` is `Calls.put_off`, and ``may_begin`` says whether a
-    function of an execution may begin now."""
+    """The routed calls of one node, and the boards that it keeps."""
 
-    def __init__(
-        self,
-        engine: NodeState,
-        runner: FunctionRunner,
-        desk: Desk | None,
-        put_off: Callable[[Execution, CallOperation, Exception], None],
-        may_begin: Callable[[Execution], bool],
-    ) -> None:
+    def __init__(self, engine: NodeState, calls: Calls) -> None:
         self._engine = engine
-        self._runner = runner
-        self._desk = desk
+        self._calls = calls
+        self._runner = calls.runner
+        self._desk = calls.desk
         """Reaches the boards. On a folder it is None until a server has come, so that nothing is offered to nobody."""
-        self._put_off = put_off
-        self._may_begin = may_begin
         self._name = random_key(engine.entropy)
         self._queues: dict[str, dict[str, _Queue]] = {}
         """By label, and then by the function's name."""
@@ -135,39 +127,34 @@ class Dispatcher:
 
     # --- waiting
 
-    def run(self, execution: Execution, operation: CallOperation, heartbeat_json: bytes | None, permit: BodyWatcher | None) -> None:
-        """Start the next attempt here, or let it wait for a server."""
-        label, waiting = str(operation.payload.on), _Waiting(execution, operation, heartbeat_json, permit)
-        waiting.is_marked = (first := self._first_attempt(waiting)) is not None and first.is_unserved
-        if label in self._engine.config.serves:
-            self._mark(waiting, is_unserved=False)
-            self._runner.start(execution, operation, heartbeat_json, permit)
-            return
+    def offer(
+        self, execution: Execution, operation: CallOperation, beat: bytes | None, permit: BodyWatcher | None, *, is_marked: bool
+    ) -> None:
+        """Let the next attempt wait for a server."""
+        label, waiting = str(operation.payload.on), _Waiting(execution, operation, beat, permit, is_marked)
         call = WaitingCall(execution.now_ms(), execution.workflow_id, operation.sequence_number, label, operation.name)
         self._waiting.setdefault(execution, {})[call.sequence_number] = call
         queue = self._queues.setdefault(label, {}).setdefault(call.name, _Queue())
         queue.calls[call] = waiting
-        self._put_off(execution, operation, _had_to_wait(label))
         if queue.is_unserved:
             self._mark(waiting, is_unserved=True)
         elif len(queue.calls) == 1:
             self._heard(queue, is_served=False)
         if len(queue.calls) <= OFFERED_MAX:
             self._changed(label)
-        execution.lends += 1
-        self._engine.scheduler.settle(execution)
 
     def is_waiting(self, execution: Execution, number: int) -> bool:
         return number in self._waiting.get(execution, ())
 
-    def withdraw(self, execution: Execution, number: int | None = None) -> None:
-        """Forget a call that waits, or all such calls of an execution."""
-        for each in [each for each in self._waiting.get(execution, ()) if number in (None, each)]:
-            waiting = self._take(self._waiting[execution][each])
-            execution.lends -= 1
+    def withdraw(self, execution: Execution, number: int | None = None) -> int:
+        """Forget a call that waits, or all such calls of an execution. Return how many there were."""
+        calls = [call for each, call in self._waiting.get(execution, {}).items() if number in (None, each)]
+        for call in calls:
+            waiting = self._take(call)
             self._mark(waiting, is_unserved=False)
             if waiting.permit is not None:
                 waiting.permit.ended()
+        return len(calls)
 
     def _take(self, call: WaitingCall) -> _Waiting:
         queues = self._queues[call.label]
@@ -210,14 +197,14 @@ class Dispatcher:
 
     def _heard(self, queue: _Queue, *, is_served: bool) -> None:
         if not is_served:
-            queue.doubt = queue.doubt or self._engine.loop.call_later(UNSERVED_S, self._tell_unserved, queue)
+            queue.doubt = queue.doubt or self._engine.loop.call_later(UNSERVED_S, self._report_unserved, queue)
         elif queue.doubt is not None:
             queue.doubt.cancel()
             queue.doubt, queue.is_unserved = None, False
             for waiting in queue.calls.values():
                 self._mark(waiting, is_unserved=False)
 
-    def _tell_unserved(self, queue: _Queue) -> None:
+    def _report_unserved(self, queue: _Queue) -> None:
         queue.is_unserved, oldest = True, next(iter(queue.calls))
         log.warning(
             "CALL %r of execution %r waits, and so will others: no worker serves %r and has that function. Start one with "
@@ -226,31 +213,10 @@ class Dispatcher:
         for waiting in queue.calls.values():
             self._mark(waiting, is_unserved=True)
 
-    def _first_attempt(self, waiting: _Waiting) -> Attempt | None:
-        """Return the call's attempt number 0, which records why it was put off."""
-        execution = waiting.execution
-        last = execution.attempts.get(waiting.operation.sequence_number)
-        if last is None or not last.attempt:
-            return last
-        key, _ = attempt_write(execution.workflow_id, execution.incarnation, execution.run, replace(last, attempt=0))
-        return None if (data := self._engine.storage.get(key)) is None else ATTEMPT_ROW.unpack(data)
-
     def _mark(self, waiting: _Waiting, *, is_unserved: bool) -> None:
-        """Record that nobody serves a call, or that this is over. The execution is WAITING meanwhile, unless it has other work."""
-        execution, number, label = waiting.execution, waiting.operation.sequence_number, str(waiting.operation.payload.on)
-        engine = self._engine
-        if not engine.still_runs(execution.ownership) or not (is_unserved or waiting.is_marked):
-            return
-        waiting.is_marked, batch, last = is_unserved, engine.batch(execution), execution.attempts.get(number)
-        reason = Unreachable(f"no worker serves {label!r} and has this function") if is_unserved else _had_to_wait(label)
-        first = self._first_attempt(waiting) or operations.not_begun(execution, number, reason)
-        execution.record_attempt(replace(first, error=failures.record(reason)), batch)
-        if last is not None and last.attempt:
-            execution.attempts[number] = last
-        if execution.status in (Status.RUNNING, Status.WAITING) and execution.machine is not None:
-            is_idle = execution.working.keys() <= self._waiting.get(execution, {}).keys()
-            execution.move(Trigger.WAIT if is_unserved and is_idle else Trigger.STEP)
-            execution.status_write(batch, execution.now_ms())
+        if is_unserved or waiting.is_marked:
+            waiting.is_marked = is_unserved
+            self._calls.record_wait(waiting.execution, waiting.operation, is_unserved=is_unserved)
 
     # --- running elsewhere
 
@@ -258,28 +224,23 @@ class Dispatcher:
         """See `ClaimCall`. The answer may leave once the partition's writes are durable."""
         queue = self._queues.get(call.label, {}).get(call.name)
         waiting = None if queue is None else queue.calls.get(call)
-        if token not in self._claimed and waiting is not None and self._may_begin(waiting.execution):
-            machine = waiting.execution.machine
-            if machine is not None and isinstance(operation := machine.pending.get(call.sequence_number), CallOperation):
-                self._begin(self._take(call), operation, token)
+        operation = None if waiting is None else self._calls.claimable(waiting.execution, call.sequence_number)
+        if token not in self._claimed and operation is not None:
+            self._begin(self._take(call), operation, token)
         return self._claimed[token].order if token in self._claimed else None
 
     def _begin(self, waiting: _Waiting, operation: CallOperation, token: str) -> None:
-        execution, number = waiting.execution, operation.sequence_number
-        execution.working[number] = operation
+        execution = waiting.execution
         self._mark(waiting, is_unserved=False)
-        if (timer := execution.timers.pop(number, None)) is not None:  # it has proved that a call with ``once`` had not begun
-            self._engine.batch(execution).writes.append((timer, None))
 
         def ended() -> None:
-            execution.lends -= 1
+            self._calls.end_loan(execution)
             if claimed.permit is None or claimed.is_over:
                 self._forget(token)
 
         claimed = self._claimed[token] = _Claimed(waiting.permit, ended)
         claimed.watchdog = begin_later(self._watch(token, claimed, execution.partition))
-        self._runner.start(execution, operation, waiting.heartbeat_json, claimed, claimed.body)
-        claimed.running = execution.calls[number]
+        claimed.running = self._calls.claimed(execution, operation, waiting.heartbeat_json, claimed, claimed.body)
         claimed.order = replace(self._runner.order_of(claimed.running), module=operation.function.module)
 
     def report(self, report: ReportCall) -> bool | None:
@@ -345,7 +306,3 @@ class Dispatcher:
             if claimed.running.call is not None:
                 self._runner.drop(claimed.running)
             self._forget(token)
-
-
-def _had_to_wait(label: str) -> WorkflowError:
-    return WorkflowError(f"the function had to wait for a worker that serves {label!r}")

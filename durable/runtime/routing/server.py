@@ -6,17 +6,14 @@ import asyncio
 import contextvars
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
-from typing import Any, TypeVar
-
-from msgspec import Struct
+from typing import Any, TypeVar, cast
 
 from durable.client.desk import Desk
 from durable.client.requests import ClaimCall, ReportCall, Request, TakeCalls, random_key
 from durable.errors import DurableError
-from durable.journal.codec import ValueType
-from durable.journal.entries import Attempt, Failure, Start
+from durable.journal.entries import Attempt, EntryType, Failure, Start
 from durable.journal.retry import NO_RETRY
 from durable.ports import Entropy
 from durable.runtime.config import NodeConfig
@@ -24,35 +21,15 @@ from durable.runtime.executors.emit_channel import OVERHEAD_BYTES, WINDOW_BYTES,
 from durable.runtime.executors.runner import CLEAN_UP_S, FunctionRunner, RunningCall
 from durable.workflows.call_context import Call
 from durable.workflows.call_messages import BEAT_S, CallOrder, CallReply, Progress, WaitingCall, board_of
-from durable.workflows.function_definition import Function
-from durable.workflows.operation import CallWork
+from durable.workflows.operation import CallOperation, CallWork
 from durable.workflows.registry import REGISTRY
 
 log = logging.getLogger("durable")
 A = TypeVar("A")
 WAIT_S = 5.0
 """How long one request waits at the board."""
-TOLD_FAILURES = 4
+FAILURES_BEFORE_WARNING = 4
 """The log warns when one request has failed this often."""
-
-
-class _Operation(Struct):
-    """The parts of an operation that the runner needs. The retry policy and the timeout stay with the owner."""
-
-    sequence_number: int
-    name: str
-    input_json: bytes
-    payload: CallWork
-    result_type: ValueType[Any]
-    checked: Any = None
-
-    @property
-    def function(self) -> Function[..., Any]:
-        return self.payload.function
-
-    @property
-    def is_once(self) -> bool:
-        return self.function.once
 
 
 class _Job:
@@ -128,7 +105,7 @@ class CallServer:
         self._has_room = asyncio.Event()
         self._takers = [self._start(self._take(label, ready)) for label in config.serves]
 
-    def _start(self, work: Any) -> asyncio.Task[None]:
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         return asyncio.Task(work, loop=self._loop, name="durable-serving", context=contextvars.Context())
 
     async def _insist(self, request: Request[A]) -> A:
@@ -139,7 +116,7 @@ class CallServer:
                 return await self._desk.ask(request)
             except DurableError as error:
                 failures += 1
-                level = logging.WARNING if failures == TOLD_FAILURES else logging.DEBUG
+                level = logging.WARNING if failures == FAILURES_BEFORE_WARNING else logging.DEBUG
                 log.log(level, "this process cannot serve %s now, and keeps trying: %s", ", ".join(self._config.serves), error)
                 await asyncio.sleep(BEAT_S / 2)
 
@@ -167,8 +144,10 @@ class CallServer:
         if (order := await self._insist(ClaimCall(call.workflow_id, call, token))) is None:
             return
         job, function = _Job(order), REGISTRY.function(order.name, order.module)
-        work = CallWork(function, NO_RETRY, None)
-        operation: Any = _Operation(call.sequence_number, order.name, order.arguments_json, work, function.result_type)
+        operation = CallOperation(loop=self._loop)  # it has no machine: the retry policy and the timeout stay with the owner
+        operation.sequence_number, operation.name, operation.input_json = call.sequence_number, order.name, order.arguments_json
+        operation.entry_type, operation.result_type = EntryType.CALL, function.result_type
+        operation.payload = CallWork(function, NO_RETRY, None)
         self._jobs[job] = None
         try:
             self._runner.start(job, operation, order.last_heartbeat_json, job)
@@ -199,7 +178,7 @@ class CallServer:
     # --- what the runner reports
 
     def _answered(self, running: RunningCall, output_json: bytes | None, _: Failure | None = None) -> None:
-        job: Any = running.execution
+        job = cast(_Job, running.execution)
         error, running.error = running.error, None
         if error is None:
             job.reply = CallReply(output_json)

@@ -194,7 +194,7 @@ class Journals(Law):
         owners: dict[int, str] = {}
         for process, host in hosts:
             if host.core.voter_set is None:
-                return f"{process.name} knows no roster"
+                return f"{process.name} knows no voter set"
             for partition in host.owned_now:
                 if owners.setdefault(partition, process.name) != process.name:
                     return f"{process.name} and {owners[partition]} believe that they own partition {partition}"

@@ -15,8 +15,9 @@ from support.memory_nodes import in_virtual_time, open_node
 
 import durable
 from durable import Context, EncodingError, Limit, ValueTooLarge, WorkflowError, WorkflowFailed, function, workflow
-from durable.journal import bounds, codec
+from durable.journal import codec
 from durable.journal.codec import encode_value
+from durable.journal.values import bounds
 from durable.storage import InMemoryStore
 
 TEXT = st.text('[]{}"\\a', max_size=5)

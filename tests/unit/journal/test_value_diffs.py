@@ -1,4 +1,4 @@
-"""`durable.journal.value_diffs`: what was changed in one value can be repeated in its twin."""
+"""`durable.journal.values.value_diffs`: what was changed in one value can be repeated in its twin."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import pydantic
 import pytest
 
 from durable.errors import EncodingError
-from durable.journal.value_diffs import Contents, apply
+from durable.journal.values.value_diffs import Contents, apply
 
 
 @dataclass(slots=True)

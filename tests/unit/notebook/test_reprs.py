@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import durable
-from durable import Context, EntryType, JournalEntry, NodeConfig, RetryPolicy
+from durable import Context, EntryType, JournalEntry, NodeConfig, RetryPolicy, Status
 from durable.formatting import duration, label
 from durable.journal.entries import Attempt, Failure
 from durable.journal.journal import Journal
@@ -185,7 +185,9 @@ def test_the_replay_table_has_every_decision_of_the_code() -> None:
 
 def test_the_status_diagram_has_every_transition_of_the_code() -> None:
     lines = str(status_diagram()).splitlines()
-    assert lines == [f"{state.name} --{event.name}--> {to.name}" for (state, event), to in TRANSITIONS.items()]
+    unfinished = [status.name for status in Status if not status.finished]
+    spelled_out = {line.replace("any unfinished", name) for line in lines for name in unfinished}
+    assert spelled_out == {f"{state.name} --{event.name}--> {to.name}" for (state, event), to in TRANSITIONS.items()}
 
 
 def test_importing_durable_brings_no_notebook_in() -> None:

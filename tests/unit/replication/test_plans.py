@@ -108,7 +108,7 @@ def test_a_newcomer_that_cannot_be_filled_holds_a_leave_up_for_a_while_and_the_l
     cluster.run(3)
     leave(cluster, "a")
     cluster.run(3)
-    assert cluster.core("a").leaving == "a roster without it is not decided yet, and before it this one is to be let in: c"
+    assert cluster.core("a").leaving == "a voter set without it is not decided yet, and before it this one is to be let in: c"
     cluster.run(3 * PATIENCE_S, until=lambda: cluster.core("a").may_leave)
     cluster.kill("a")
     cluster.run(5, until=cluster.all_owned)

@@ -20,9 +20,9 @@ def idle_cluster(partitions: int = 32) -> Cluster:
     return cluster
 
 
-def restless(host: Host) -> list[int]:
+def active(host: Host) -> list[int]:
     assert host.core is not None
-    return sorted(host.core.shared.quiet.restless)
+    return sorted(host.core.shared.quiet.active)
 
 
 def listen(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> list[Any]:
@@ -40,7 +40,7 @@ def listen(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> list[Any]:
 
 def test_an_idle_cluster_lists_no_partition_and_looks_at_none(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = idle_cluster()
-    assert [restless(host) for host in cluster.hosts.values()] == [[]] * 5
+    assert [active(host) for host in cluster.hosts.values()] == [[]] * 5
     said = listen(cluster, monkeypatch)
     owners = cluster.owners()
     cluster.run(60)
@@ -58,7 +58,7 @@ def test_after_an_append_one_line_is_said_until_it_is_answered(monkeypatch: pyte
     cluster.run(4)
     rows = [row for message in said if isinstance(message, Heartbeat) for row in message.rows]
     assert [row[0] for row in rows] == [7, 7] and {row[3:] for row in rows} == {(1, 1)}
-    assert [restless(host) for host in cluster.hosts.values()] == [[]] * 5
+    assert [active(host) for host in cluster.hosts.values()] == [[]] * 5
 
 
 def test_a_replica_that_was_said_to_be_alike_hears_of_a_commit_that_came_later() -> None:
@@ -114,4 +114,4 @@ def test_lines_that_differ_are_said_again_at_once(monkeypatch: pytest.MonkeyPatc
     assert len(refused) == 4 <= len(listed)
     cluster.run(20, until=cluster.all_owned)
     cluster.run(12)
-    assert [restless(host) for host in cluster.hosts.values()] == [[]] * 5
+    assert [active(host) for host in cluster.hosts.values()] == [[]] * 5

@@ -178,7 +178,7 @@ def test_who_leaves_says_what_it_waits_for() -> None:
     cluster["a"].turn()
     cluster.run(60)
     assert not core.may_leave, "of a voter set of two, one would be there"
-    assert core.leaving == "a roster without it is not decided yet, and these voters are not there to do so: c"
+    assert core.leaving == "a voter set without it is not decided yet, and these voters are not there to do so: c"
     cluster.start("c")
     cluster.run(20, until=lambda: core.may_leave)
 

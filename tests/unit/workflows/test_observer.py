@@ -11,7 +11,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import get_current_span
 from support.child_processes import child
-from support.every_store import STORES, running
+from support.deployments import KINDS, running
 from support.memory_nodes import asynchronous, until
 
 import durable
@@ -64,7 +64,7 @@ async def seen_twice(ctx: Context, again: bool) -> None:
     raise KeyError("revenue")
 
 
-@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("store", KINDS)
 def test_a_trace_leads_from_a_clients_request_into_every_body(store: str, tmp_path: Path) -> None:
     spans = Spans()
     with running(store, tmp_path, NodeConfig(observer=spans.tracing)) as where, spans.inside("request"):

@@ -1,8 +1,8 @@
 """The first encoding of values, for executions that began with it.
 
 Replay compares the encoded arguments of each operation byte for byte, so a journal keeps the encoding that it began with:
-`durable.journal.entries.Start` holds its number. This is number 0. It has two faults that `durable.journal.json_forms` does not
-have: in a value that contains a set, it also sorts the keys of mappings, and it loses whatever pydantic leaves out.
+`durable.journal.entries.Start` holds its number. This is number 0. It has two faults that `durable.journal.values.json_forms` does
+not have: in a value that contains a set, it also sorts the keys of mappings, and it loses whatever pydantic leaves out.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""The holder's side of `durable.runtime.limit_tickets`, and the way from each side to the other.
+"""The requester's side of `durable.runtime.limiting.tickets`, and the way from each side to the other.
 
 A node loads this module with the first ticket that it needs, receives or finds in its store.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
 from itertools import count
 
@@ -13,16 +13,16 @@ from durable.errors import JournalCorrupted, Overloaded, WorkflowError
 from durable.journal import failures, keys
 from durable.journal.codec import pack
 from durable.journal.entries import Envelope, Failure
-from durable.runtime.limit_owner import LimitOwner
-from durable.runtime.limit_tickets import TICKET_ROW, Phase, Ticket, digest, key_of
-from durable.runtime.remote_delivery import Carrier, Courier
+from durable.runtime.limiting.owner import LimitOwner
+from durable.runtime.limiting.tickets import TICKET_ROW, Phase, Ticket, digest, key_of
+from durable.runtime.remote_delivery import Carrier
 from durable.runtime.state import NodeState, Ownership
 from durable.workflows.limit import Limit
 from durable.workflows.registry import REGISTRY
 
 
-class Claim:
-    """A ticket at its holder. Implements `durable.runtime.limit_enforcement.Place`."""
+class StoredPlace:
+    """A ticket at its requester. Implements `durable.runtime.limiting.of_calls.Place`."""
 
     __slots__ = ("_limits", "is_inherited", "on_grant", "ownership", "ticket")
 
@@ -33,54 +33,54 @@ class Claim:
         self.on_grant: Callable[[], object] = lambda: None
         """Called once the row says GRANTED."""
         self.is_inherited = False
-        """Whether it was for an attempt of an earlier holder."""
+        """Whether it was for an attempt of an earlier requester."""
 
     def is_timed(self) -> bool:
         return bool(self.ticket.windows)
 
     def ask(self, on_grant: Callable[[], object]) -> None:
         self.on_grant = on_grant
-        self._limits.tell(self, Phase.WAITING)
+        self._limits.report(self, Phase.WAITING)
 
     def prepare(self) -> bool:
         self.ticket.may_begin, self.on_grant = True, lambda: None
-        self._limits.tell(self, Phase.GRANTED)
+        self._limits.report(self, Phase.GRANTED)
         return True
 
     def began(self) -> None:
         if self.ticket.windows or not self.ticket.is_call:
-            self._limits.tell(self, Phase.BEGUN)
+            self._limits.report(self, Phase.BEGUN)
 
     def hold_off(self, for_s: float) -> None:
         self.ticket.hold_off_s = for_s
 
     def leave(self, *, has_begun: bool) -> None:
-        self._limits.tell(self, Phase.ENDED if has_begun else Phase.WITHDRAWN)
+        self._limits.report(self, Phase.ENDED if has_begun else Phase.WITHDRAWN)
 
 
 class StoredLimits:
-    """The tickets that one node holds, and the limits that it owns. ``here(envelope)`` receives on this node."""
+    """The tickets that one node has asked for, and the limits that it owns."""
 
-    def __init__(self, engine: NodeState, courier: Courier | None, here: Callable[[Envelope], Awaitable[Failure | None]]) -> None:
+    def __init__(self, engine: NodeState) -> None:
         self._engine = engine
-        self._carrier = Carrier(engine, courier, here, self._answered)
-        self._one_clock = courier is None
+        self._carrier = Carrier(engine, engine.courier, engine.post.receive, self._answered)
+        self._one_clock = engine.courier is None
         self._owners: dict[str, LimitOwner] = {}
         """By `Ticket.limit_id`."""
-        self._claims: dict[str, dict[int, Claim]] = {}
-        """The claims that have a row, by workflow id and token."""
+        self._places: dict[str, dict[int, StoredPlace]] = {}
+        """The places that have a row, by workflow id and token."""
         self._made = count()
         self._latest: dict[tuple[bool, str], Limit] = {}
         """The last definition of each limit that was asked for, by `Ticket.is_call` and name."""
 
     # --- for calls and executions
 
-    def claim(self, workflow_id: str, limit: Limit, key: bytes, rank: tuple[float, ...], *, is_call: bool) -> Claim:
-        """Return a new claim. Nothing happens before `Claim.ask`."""
+    def new_place(self, workflow_id: str, limit: Limit, key: bytes, rank: tuple[float, ...], *, is_call: bool) -> StoredPlace:
+        """Return a new place. Nothing happens before `StoredPlace.ask`."""
         ownership, limit = self._engine.ownerships[keys.partition_of(workflow_id)], self.latest(limit, is_call=is_call)
         unique = self._engine.entropy.random_bytes(8), ownership.now_ms(), next(self._made)  # a test's entropy may be constant
         token, numbers = int.from_bytes(digest(pack(unique))[:8]) >> 1, (*numbers_of(limit), ownership.now_ms())
-        return Claim(self, ownership, Ticket(token, workflow_id, is_call, str(limit.name), digest(key), rank, *numbers))
+        return StoredPlace(self, ownership, Ticket(token, workflow_id, is_call, str(limit.name), digest(key), rank, *numbers))
 
     def latest(self, limit: Limit, *, is_call: bool) -> Limit:
         """Return the definition whose numbers apply to this limit."""
@@ -89,33 +89,33 @@ class StoredLimits:
             self._latest[name] = limit
         return self._latest[name]
 
-    def of_execution(self, workflow_id: str) -> list[Claim]:
-        """Return the claims that an execution has for itself, and has not given up."""
-        claims = self._claims.get(workflow_id, {}).values()
-        return [claim for claim in claims if not claim.ticket.is_call and claim.ticket.phase < Phase.ENDED]
+    def of_execution(self, workflow_id: str) -> list[StoredPlace]:
+        """Return the places that an execution has for itself, and has not given up."""
+        places = self._places.get(workflow_id, {}).values()
+        return [place for place in places if not place.ticket.is_call and place.ticket.phase < Phase.ENDED]
 
-    def tell(self, claim: Claim, phase: Phase) -> None:
+    def report(self, place: StoredPlace, phase: Phase) -> None:
         """Record the next phase of a ticket, and then tell the owner. If this node has stopped running it, the next one does."""
-        engine, ticket = self._engine, claim.ticket
-        if not self._engine.still_runs(claim.ownership) or ticket.phase >= Phase.ENDED:
+        engine, ticket = self._engine, place.ticket
+        if not self._engine.still_runs(place.ownership) or ticket.phase >= Phase.ENDED:
             return
         ticket.phase = phase
-        self._claims.setdefault(ticket.holder, {})[ticket.token] = claim
-        batch, envelope = engine.batches.of(claim.ownership.partition), ticket.envelope(to_holder=False)
+        self._places.setdefault(ticket.holder, {})[ticket.token] = place
+        batch, envelope = engine.batches.of(place.ownership.partition), ticket.envelope(to_requester=False)
         batch.writes.append((key_of(envelope), pack(envelope)))
-        batch.effects.append((self._granted, claim) if phase is Phase.GRANTED else (self._send, claim.ownership, envelope))
+        batch.effects.append((self._granted, place) if phase is Phase.GRANTED else (self._send, place.ownership, envelope))
 
-    def _granted(self, claim: Claim) -> None:
-        if claim.ticket.phase is Phase.GRANTED:
-            claim.on_grant()
+    def _granted(self, place: StoredPlace) -> None:
+        if place.ticket.phase is Phase.GRANTED:
+            place.on_grant()
 
     def stopped(self, workflow_id: str, *, is_finished: bool) -> None:
         """An execution has finished, or is paused. A paused one keeps its places if it has begun, and leaves the queue if not."""
         self._end_inherited(workflow_id)
-        for claim in self.of_execution(workflow_id):
-            has_begun = claim.ticket.phase is Phase.BEGUN
+        for place in self.of_execution(workflow_id):
+            has_begun = place.ticket.phase is Phase.BEGUN
             if is_finished or not has_begun:
-                claim.leave(has_begun=has_begun)
+                place.leave(has_begun=has_begun)
 
     # --- messages
 
@@ -125,15 +125,15 @@ class StoredLimits:
 
     def receive(self, envelope: Envelope) -> Failure | None:
         """Accept a ticket from the other side, or return the reason for refusing it. Raises `Overloaded` if it must come again."""
-        told = TICKET_ROW.unpack(envelope.body_json)
-        if envelope.receiver != told.holder:
-            self._owner(told).hear(told)
-        elif (claim := self._claims.get(told.holder, {}).get(told.token)) is None:
-            return failures.record(WorkflowError(f"{told.holder!r} no longer waits for the limit {told.limit!r}"))
-        elif claim.ticket.phase >= Phase.ENDED:  # an accepted grant must be followed by an end, and this one may have passed it
-            raise Overloaded(f"{told.holder!r} is leaving the limit {told.limit!r}")
-        elif claim.ticket.phase is Phase.WAITING and not claim.is_inherited:
-            self.tell(claim, Phase.GRANTED)
+        reported = TICKET_ROW.unpack(envelope.body_json)
+        if envelope.receiver != reported.holder:
+            self._owner(reported).hear(reported)
+        elif (place := self._places.get(reported.holder, {}).get(reported.token)) is None:
+            return failures.record(WorkflowError(f"{reported.holder!r} no longer waits for the limit {reported.limit!r}"))
+        elif place.ticket.phase >= Phase.ENDED:  # an accepted grant must be followed by an end, and this one may have passed it
+            raise Overloaded(f"{reported.holder!r} is leaving the limit {reported.limit!r}")
+        elif place.ticket.phase is Phase.WAITING and not place.is_inherited:
+            self.report(place, Phase.GRANTED)
         return None
 
     def _answered(self, ownership: Ownership, _: bytes, envelope: Envelope, refusal: Failure | None) -> None:
@@ -144,10 +144,10 @@ class StoredLimits:
             ticket.phase = Phase.WITHDRAWN
             self._owner(ticket).hear(ticket)
         elif ticket.phase >= Phase.ENDED:
-            claims = self._claims[ticket.holder]
-            del claims[ticket.token]
-            if not claims:
-                del self._claims[ticket.holder]
+            places = self._places[ticket.holder]
+            del places[ticket.token]
+            if not places:
+                del self._places[ticket.holder]
             self._engine.batches.of(ownership.partition).writes.append((key_of(envelope), None))
 
     def _owner(self, ticket: Ticket) -> LimitOwner:
@@ -165,17 +165,17 @@ class StoredLimits:
             self._owner(ticket).restore(ticket)
             return
         workflow_id = ticket.holder
-        claim = Claim(self, engine.ownerships[keys.partition_of(workflow_id)], ticket)
-        self._claims.setdefault(workflow_id, {})[ticket.token] = claim
+        place = StoredPlace(self, engine.ownerships[keys.partition_of(workflow_id)], ticket)
+        self._places.setdefault(workflow_id, {})[ticket.token] = place
         if ticket.phase >= Phase.ENDED:
-            self._send(claim.ownership, envelope)
+            self._send(place.ownership, envelope)
         elif ticket.is_call and workflow_id in engine.recovering:  # its replay asks again first, so that no call overtakes it
-            claim.is_inherited = True
+            place.is_inherited = True
             engine.after_replay[workflow_id] = partial(self._end_inherited, workflow_id)
         elif ticket.is_call or not self._is_wanted(ticket):
-            claim.leave(has_begun=_may_have_begun(ticket))
+            place.leave(has_begun=_may_have_begun(ticket))
         else:
-            self._send(claim.ownership, envelope)
+            self._send(place.ownership, envelope)
 
     def _is_wanted(self, ticket: Ticket) -> bool:
         """Whether an execution still needs its ticket. It may have been stopped while the folder had no host, or lost its limit."""
@@ -188,16 +188,16 @@ class StoredLimits:
         return ticket.phase is Phase.BEGUN or (not row.paused and row.workflow in REGISTRY.limited)
 
     def _end_inherited(self, workflow_id: str) -> None:
-        for claim in self._claims.get(workflow_id, {}).values():
-            if claim.is_inherited:
-                claim.leave(has_begun=_may_have_begun(claim.ticket))
+        for place in self._places.get(workflow_id, {}).values():
+            if place.is_inherited:
+                place.leave(has_begun=_may_have_begun(place.ticket))
 
     def drop(self, partition: int) -> None:
         self._carrier.drop(partition)
         for limit_id in [limit_id for limit_id, owner in self._owners.items() if owner.ownership.partition == partition]:
             self._owners.pop(limit_id).close()
-        for workflow_id in [each for each in self._claims if keys.partition_of(each) == partition]:
-            del self._claims[workflow_id]
+        for workflow_id in [each for each in self._places if keys.partition_of(each) == partition]:
+            del self._places[workflow_id]
 
     def close(self) -> None:
         self._carrier.close()

@@ -35,7 +35,7 @@ import msgspec
 from durable.errors import EncodingError
 from durable.journal import exception_attributes
 from durable.journal.failures import is_library
-from durable.journal.type_introspection import fields
+from durable.journal.values.type_introspection import fields
 
 DEPTH_MAX = 100
 """Anything that is nested more deeply counts as a service."""

@@ -5,7 +5,7 @@ a `ModelPlan` turns pydantic's schema into one small writer for each field. The 
 declared type, because a model's fields can be changed after it is validated. A value that passes comes back unchanged, unless the
 schema also has validators, constraints or aliases.
 
-A plan writes the same JSON as pydantic, or nothing: `durable.journal.pydantic_values` then takes its slower ways.
+A plan writes the same JSON as pydantic, or nothing: `durable.journal.values.pydantic_values` then takes its slower ways.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """`Ticket`: what a limit and the users of that limit tell each other, if the limit is kept in the store.
 
-Each limit has one *owner*: the node that runs the partition of `limit_id`. A *holder* is the node that runs an execution which
+Each limit has one *owner*: the node that runs the partition of `limit_id`. A *requester* is the node that runs an execution which
 needs a place, for itself or for one attempt of a call. Each side keeps one row for each ticket, and writes it before it acts:
 
 ========= ============================================= ==================================================
-phase     the holder                                    the owner
+phase     the requester                                 the owner
 ========= ============================================= ==================================================
 WAITING   asks                                          queues the ticket by its rank
 GRANTED   may begin                                     reserves a place, also in every window, and says so
@@ -14,15 +14,15 @@ WITHDRAWN the same, for work that has never begun       frees the place, and the
 ========= ============================================= ==================================================
 
 **No limit is exceeded.** Work begins only after both rows say GRANTED, and a node that has lost its partition can write neither.
-Only the holder's word frees a place: no timeout does. A window counts from the moment at which the owner *hears* of a beginning,
+Only the requester's word frees a place: no timeout does. A window counts from the moment at which the owner *hears* of a beginning,
 which is never too early. A new owner reads the same rows, so it continues exactly there.
 
-**No place is leaked.** The rows are in the outbox, so whoever adopts a partition finds them. A new holder keeps the tickets of
+**No place is leaked.** The rows are in the outbox, so whoever adopts a partition finds them. A new requester keeps the tickets of
 unfinished executions, and ends those of calls, which run again with new tickets. A message that arrives twice changes nothing,
-except that a late WAITING may revive a ticket that has ended. Its holder then refuses the grant, which frees the place.
+except that a late WAITING may revive a ticket that has ended. Its requester then refuses the grant, which frees the place.
 
 **A zombie is not counted.** A node that was replaced without knowing it can take no new place. But it may still run, or begin, a
-body for which it had a place, after the new holder has ended that ticket.
+body for which it had a place, after the new requester has ended that ticket.
 """
 
 from __future__ import annotations
@@ -71,10 +71,10 @@ class Ticket(msgspec.Struct, array_like=True):
     windows: tuple[tuple[float, int], ...]
     """As in `Limit`. The numbers travel with each ticket, because the owner may not have the code."""
     asked_ms: int
-    """When the holder read those numbers. The newest ones apply."""
+    """When the requester read those numbers. The newest ones apply."""
     phase: Phase = Phase.WAITING
     may_begin: bool = True
-    """False while the call has yet to pass further limits. The next holder then knows that it has not used up any rate."""
+    """False while the call has yet to pass further limits. The next requester then knows that it has not used up any rate."""
     hold_off_s: float = 0.0
     """For how long the body has closed its lane, by raising `TryAgain`."""
     arrival: int = 0
@@ -86,9 +86,9 @@ class Ticket(msgspec.Struct, array_like=True):
     def limit_id(self) -> str:
         return limit_id(self.limit, is_call=self.is_call)
 
-    def envelope(self, *, to_holder: bool, at_ms: int = 0) -> Envelope:
+    def envelope(self, *, to_requester: bool, at_ms: int = 0) -> Envelope:
         """Return the ticket as a message. Its sender's address is unique to this phase, so that only a duplicate looks like one."""
-        sender, receiver = (self.limit_id, self.holder) if to_holder else (self.holder, self.limit_id)
+        sender, receiver = (self.limit_id, self.holder) if to_requester else (self.holder, self.limit_id)
         address = Address(sender, b"", self.token, self.phase.value)
         return Envelope(EnvelopeKind.TICKET, address, receiver, self.phase.value, self.limit, body_json=pack(self), at_ms=at_ms)
 

@@ -9,7 +9,7 @@ from itertools import accumulate
 from typing import Any
 
 from durable.errors import ValueTooLarge
-from durable.journal.type_introspection import PLAIN, fields
+from durable.journal.values.type_introspection import PLAIN, fields
 
 DEPTH_MAX = 200
 """How many lists and objects may lie inside each other. Reading a value takes several of Python's 1,000 frames for each."""

@@ -16,10 +16,11 @@ from durable.journal import keys
 from durable.journal.entries import Start, Status
 from durable.runtime import creation
 from durable.runtime.execution import Execution
-from durable.runtime.limit_enforcement import key_and_priority
-from durable.runtime.limit_holder import Claim, StoredLimits, numbers_of
-from durable.runtime.limit_tickets import Phase
+from durable.runtime.limiting.of_calls import key_and_priority
+from durable.runtime.limiting.requester import StoredPlace, numbers_of
+from durable.runtime.limiting.tickets import Phase
 from durable.runtime.state import NodeState
+from durable.runtime.transitions import Trigger
 from durable.workflows.limit import Limit
 from durable.workflows.registry import REGISTRY
 from durable.workflows.workflow_definition import Workflow
@@ -45,20 +46,20 @@ def admits(engine: NodeState, execution: Execution) -> bool:
     workflow = REGISTRY.workflow(start.workflow, start.module, start.version)
     if execution.cancelled and workflow.limits:
         return False
-    claims = _take_places(engine, execution, start, workflow)
+    places = _take_places(engine, execution, start, workflow)
     batch = engine.batch(execution)
-    if claims is None:
+    if places is None:
         if execution.status is not Status.PENDING:
-            execution.status = Status.PENDING
+            execution.move(Trigger.QUEUE)
             execution.status_write(batch, execution.now_ms())
         execution.set_active(batch, True)
         return False
     execution.write_request(_admitted_key(execution), _attempt(start), batch)
-    for claim in claims:
-        if claim.ticket.at_once is None:  # a rate needs no place while the execution runs
-            claim.leave(has_begun=True)
+    for place in places:
+        if place.ticket.at_once is None:  # a rate needs no place while the execution runs
+            place.leave(has_begun=True)
         else:
-            claim.began()
+            place.began()
     return True
 
 
@@ -73,28 +74,27 @@ def queues_after_delay(engine: NodeState, execution: Execution) -> bool:
     return True
 
 
-def _take_places(engine: NodeState, execution: Execution, start: Start, workflow: Workflow[Any, Any]) -> list[Claim] | None:
-    """Ask for the first place that is missing, and return None. If none is missing, return all claims."""
-    limits: StoredLimits = engine.post.limits
-    workflow_id = execution.workflow_id
-    claims = {claim.ticket.limit: claim for claim in limits.of_execution(workflow_id)}
-    for name in sorted(claims.keys() - {str(limit.name) for limit in workflow.limits}):  # a deploy has removed it
-        claims.pop(name).leave(has_begun=False)
+def _take_places(engine: NodeState, execution: Execution, start: Start, workflow: Workflow[Any, Any]) -> list[StoredPlace] | None:
+    """Ask for the first place that is missing, and return None. If none is missing, return all places."""
+    limits, workflow_id = engine.limits, execution.workflow_id
+    places = {place.ticket.limit: place for place in limits.of_execution(workflow_id)}
+    for name in sorted(places.keys() - {str(limit.name) for limit in workflow.limits}):  # a deploy has removed it
+        places.pop(name).leave(has_begun=False)
     wake = partial(engine.scheduler.wake, execution)
     for limit in workflow.limits:
-        claim = claims.get(str(limit.name))
-        if claim is None:
+        place = places.get(str(limit.name))
+        if place is None:
             key, priority = _key_and_priority(limit, workflow, start)
             rank = -priority, max(start.timestamp, start.begins_at)
-            limits.claim(workflow_id, limit, key, rank, is_call=False).ask(wake)
+            limits.new_place(workflow_id, limit, key, rank, is_call=False).ask(wake)
             return None
-        if (ticket := claim.ticket).phase is Phase.WAITING:
-            claim.on_grant, numbers = wake, numbers_of(limits.latest(limit, is_call=False))
+        if (ticket := place.ticket).phase is Phase.WAITING:
+            place.on_grant, numbers = wake, numbers_of(limits.latest(limit, is_call=False))
             if (ticket.at_once, ticket.windows) != numbers:  # a deploy has changed it
                 ticket.at_once, ticket.windows, ticket.asked_ms = *numbers, execution.now_ms()
-                claim.ask(wake)
+                place.ask(wake)
             return None
-    return list(claims.values())
+    return list(places.values())
 
 
 def _key_and_priority(limit: Limit, workflow: Workflow[Any, Any], start: Start) -> tuple[bytes, float]:

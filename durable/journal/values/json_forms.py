@@ -6,12 +6,12 @@ msgspec writes and reads most values by itself, and fast. This module is for the
 value                                           in JSON
 =============================================== ====================================================================
 a set                                           a sorted list: the same bytes in every process
-a date or time with a zone                      its text, followed by the name of its zone (`durable.journal.datetimes`)
+a date or time with a zone                      its text, followed by the name of its zone (`durable.journal.values.datetimes`)
 ``Path``, ``IPv4Address``, ``Fraction``, …      text
 ``Counter``, ``deque``, …                       an object, a list
 a mapping whose keys are not text or numbers    an object whose keys are the JSON of the keys
 one of ``Approved | Declined``                  ``{"Approved": {…}}``, if JSON alone would not show which one it is
-a value of a type that pydantic knows           pydantic's JSON, if the value comes back from it (`durable.journal.pydantic_values`)
+a value of a type that pydantic knows           pydantic's JSON, if the value comes back from it (`pydantic_values`)
 =============================================== ====================================================================
 
 `form` is for writing: it turns a value into one that msgspec writes as described. `readable` is for reading: in a declared type, it
@@ -37,8 +37,8 @@ from typing import Any
 
 import msgspec
 
-from durable.journal import datetimes, pydantic_values
-from durable.journal.type_introspection import (
+from durable.journal.values import datetimes, pydantic_values
+from durable.journal.values.type_introspection import (
     PLAIN,
     bare,
     class_of,

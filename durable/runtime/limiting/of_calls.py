@@ -1,6 +1,6 @@
 """Leads each call of a limited function through its limits, one after another.
 
-Where several processes run functions, a limit is kept in the store: see `durable.runtime.limit_tickets`. So is a limit with an
+Where several processes run functions, a limit is kept in the store: see `durable.runtime.limiting.tickets`. So is a limit with an
 hourly rate, because an hour is too long to wait after a crash. The rest of this text is about the other limits of a folder, which
 cost no write per call.
 
@@ -36,11 +36,11 @@ from msgspec.structs import replace
 from durable.errors import WorkflowError
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, RowType, encode_value, pack
-from durable.runtime.limit_tickets import EVERY_KEY, SHORT_WINDOW_S, Phase, Ticket, digest
-from durable.runtime.limiter import Limiter
+from durable.runtime.limiting.limiter import Limiter
+from durable.runtime.limiting.tickets import EVERY_KEY, SHORT_WINDOW_S, Phase, Ticket, digest
 from durable.runtime.state import NodeState
 from durable.workflows.limit import Limit
-from durable.workflows.operation import Operation
+from durable.workflows.operation import CallOperation
 
 log = logging.getLogger("durable")
 _AFTER_THE_SAVED = 1 << 32
@@ -154,7 +154,7 @@ class Limits:
 
     # --- one attempt
 
-    def ask(self, operation: Operation[Any], now_ms: int, resume: Callable[[tuple[str, int]], object]) -> Route:
+    def ask(self, operation: CallOperation, now_ms: int, resume: Callable[[tuple[str, int]], object]) -> Route:
         """Queue a call. Unless it is admitted at once, ``resume`` is called when it is. Raises `WorkflowError` if a ``key`` or a
         ``priority`` fails."""
         number, recorded = operation.sequence_number, operation.machine.cursor.recorded
@@ -169,8 +169,9 @@ class Limits:
             if self._is_alone and limit.per_hour is None:
                 route.places.append(_PlaceInMemory(self, self._limiter(limit), key, (-priority, *order), route))
             else:
-                route.places.append(claim := self._engine.post.limits.claim(call[0], limit, key, (-priority, *order), is_call=True))
-                claim.ticket.may_begin = limit is route.limits[-1]
+                stored = self._engine.limits.new_place(call[0], limit, key, (-priority, *order), is_call=True)
+                stored.ticket.may_begin = limit is route.limits[-1]
+                route.places.append(stored)
         self._advance(route, 0)
         route.resume = resume
         return route
@@ -303,12 +304,12 @@ def as_tickets(name: str, row: bytes, last_ms: int, now_ms: int) -> Iterator[Tic
                 yield replace(ended, token=token, key=digest(key), hold_off_s=closed_until - last_ms / 1000)
 
 
-def _of_call(limit: Limit, operation: Operation[Any]) -> tuple[bytes, float]:
+def _of_call(limit: Limit, operation: CallOperation) -> tuple[bytes, float]:
     if limit.key is None and limit.priority is None:
         return b"", 0
 
     def arguments() -> tuple[Sequence[Any], Mapping[str, Any]]:
-        given = operation.payload.function.bind(operation.input_json)
+        given = operation.function.bind(operation.input_json)
         return given.args, given.kwargs
 
     return key_and_priority(limit, operation.name, arguments, "the same arguments as the function, without a method's self")

@@ -1,4 +1,4 @@
-"""The owner's side of `durable.runtime.limit_tickets`: a `Limiter` whose every ticket is also a row.
+"""The owner's side of `durable.runtime.limiting.tickets`: a `Limiter` whose every ticket is also a row.
 
 An owner measures windows on its event loop's clock. The rows tell the next owner when bodies began, but by a wall clock that may
 differ from its own. So on another machine, a window of up to a minute begins afresh with the bodies that were in it. An hour would
@@ -14,15 +14,15 @@ from math import inf
 
 from durable.journal.codec import pack
 from durable.journal.entries import Envelope
-from durable.runtime.limit_tickets import EVERY_KEY, SHORT_WINDOW_S, Phase, Ticket, key_of
-from durable.runtime.limiter import Limiter
+from durable.runtime.limiting.limiter import Limiter
+from durable.runtime.limiting.tickets import EVERY_KEY, SHORT_WINDOW_S, Phase, Ticket, key_of
 from durable.runtime.state import NodeState, Ownership
 
 CLOCK_SLACK_S = 2.0
 
 
 class LimitOwner:
-    """One limit, for as long as this node runs its partition. ``send(ownership, envelope)`` carries a grant to its holder.
+    """One limit, for as long as this node runs its partition. ``send(ownership, envelope)`` carries a grant to its requester.
     ``one_clock`` says that all owners run on one machine."""
 
     def __init__(
@@ -46,29 +46,29 @@ class LimitOwner:
         self._expiries: dict[int, asyncio.TimerHandle] = {}
         """The deletion of each ended ticket."""
 
-    def hear(self, told: Ticket) -> None:
-        """Take note of a holder's word. It may be a repetition, or out of date."""
-        known = self._tickets.get(told.token)
-        if told.phase is Phase.WAITING:
-            self._queue(told, known)
+    def hear(self, reported: Ticket) -> None:
+        """Take note of a requester's word. It may be a repetition, or out of date."""
+        known = self._tickets.get(reported.token)
+        if reported.phase is Phase.WAITING:
+            self._queue(reported, known)
         elif known is None or known.phase is Phase.ENDED:
             return
-        elif told.phase is Phase.BEGUN and known.phase is Phase.GRANTED:
+        elif reported.phase is Phase.BEGUN and known.phase is Phase.GRANTED:
             self._begin(known)
             self._write(known)
-        elif told.phase >= Phase.ENDED:
-            self._end(known, told)
-        self._look(told.key)
+        elif reported.phase >= Phase.ENDED:
+            self._end(known, reported)
+        self._look(reported.key)
 
-    def _queue(self, told: Ticket, known: Ticket | None) -> None:
-        self._use_numbers(told)
+    def _queue(self, reported: Ticket, known: Ticket | None) -> None:
+        self._use_numbers(reported)
         if known is None:
-            told.arrival = self._arrivals = self._arrivals + 1
-            self._tickets[told.token] = told
-            self._limiter.ask(told.key, told.token, (*told.rank, told.arrival))
-            self._write(told)
-        elif told.asked_ms > known.asked_ms:  # a deploy has changed the numbers
-            known.at_once, known.windows, known.asked_ms = told.at_once, told.windows, told.asked_ms
+            reported.arrival = self._arrivals = self._arrivals + 1
+            self._tickets[reported.token] = reported
+            self._limiter.ask(reported.key, reported.token, (*reported.rank, reported.arrival))
+            self._write(reported)
+        elif reported.asked_ms > known.asked_ms:  # a deploy has changed the numbers
+            known.at_once, known.windows, known.asked_ms = reported.at_once, reported.windows, reported.asked_ms
             self._write(known)
 
     def _use_numbers(self, ticket: Ticket) -> None:
@@ -85,14 +85,14 @@ class LimitOwner:
         ticket.phase, ticket.began_ms = Phase.BEGUN, self.ownership.now_ms()
         self._limiter.began(ticket.key, ticket.token, self._now())
 
-    def _end(self, ticket: Ticket, told: Ticket) -> None:
-        if ticket.phase is Phase.GRANTED and told.phase is Phase.ENDED:
+    def _end(self, ticket: Ticket, reported: Ticket) -> None:
+        if ticket.phase is Phase.GRANTED and reported.phase is Phase.ENDED:
             self._begin(ticket)
         self._limiter.leave(ticket.key, ticket.token)
-        if told.hold_off_s:
-            self._limiter.close(ticket.key, self._now() + told.hold_off_s)
-        if ticket.phase is Phase.BEGUN and (needed_s := max(self._limiter.longest_s, told.hold_off_s)):
-            ticket.phase, ticket.ended_ms, ticket.hold_off_s = Phase.ENDED, self.ownership.now_ms(), told.hold_off_s
+        if reported.hold_off_s:
+            self._limiter.close(ticket.key, self._now() + reported.hold_off_s)
+        if ticket.phase is Phase.BEGUN and (needed_s := max(self._limiter.longest_s, reported.hold_off_s)):
+            ticket.phase, ticket.ended_ms, ticket.hold_off_s = Phase.ENDED, self.ownership.now_ms(), reported.hold_off_s
             self._write(ticket)
             self._delete_at(ticket, self._now() + needed_s)
         else:
@@ -103,7 +103,7 @@ class LimitOwner:
     def _write(self, ticket: Ticket, *, present: bool = True) -> None:
         batch = self._engine.batches.of(self.ownership.partition)
         batch.cut()
-        envelope = ticket.envelope(to_holder=True)
+        envelope = ticket.envelope(to_requester=True)
         batch.writes.append((key_of(envelope), pack(envelope) if present else None))
 
     def _delete(self, ticket: Ticket) -> None:
@@ -140,13 +140,13 @@ class LimitOwner:
             self._delete_at(ticket, max(began + longest_s, reopens))
         else:
             (lane.admitted if ticket.phase is Phase.GRANTED else lane.running).add(ticket.token)
-            self._grant(ticket)  # the holder may not have heard
+            self._grant(ticket)  # the requester may not have heard
         self._look_at(ticket.key, self._now())
 
     # --- lanes
 
     def _grant(self, ticket: Ticket) -> None:
-        envelope = ticket.envelope(to_holder=True, at_ms=self.ownership.now_ms())
+        envelope = ticket.envelope(to_requester=True, at_ms=self.ownership.now_ms())
         self._engine.batches.after(self.ownership.partition, self._send, self.ownership, envelope)
 
     def _look(self, key: bytes, due_at: float = -inf) -> None:

@@ -3,7 +3,7 @@
 pydantic writes JSON for others to read, and omits or masks what they must not see, but a journal needs all of it. So every
 value is read back as soon as it is written, and refused if it has changed: a `SecretStr` comes back as asterisks, and a
 field with ``exclude=True`` is missing. The error names the field. Only a value that is sure to come back skips this
-(`durable.journal.pydantic_plans`).
+(`durable.journal.values.pydantic_plans`).
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from typing import Any
 
 import msgspec
 
-from durable.journal import datetimes
-from durable.journal.bounds import holds_nan
-from durable.journal.pydantic_plans import ModelPlan, Sort
-from durable.journal.type_introspection import bare, kept
+from durable.journal.values import datetimes
+from durable.journal.values.bounds import holds_nan
+from durable.journal.values.pydantic_plans import ModelPlan, Sort
+from durable.journal.values.type_introspection import bare, kept
 
 _encode = msgspec.json.Encoder().encode
 ReadPart = Callable[[Any, Any, bool], Any]
