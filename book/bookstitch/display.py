@@ -9,8 +9,11 @@ from __future__ import annotations
 import re
 import sys
 from base64 import b64encode
+from collections.abc import Callable
+from contextlib import redirect_stdout
 from dataclasses import dataclass
-from io import BytesIO
+from html import unescape
+from io import BytesIO, StringIO
 from pkgutil import get_data
 from typing import Any, NamedTuple
 
@@ -29,6 +32,7 @@ METHODS = {
     "application/json": "_repr_json_",
     "application/javascript": "_repr_javascript_",
 }
+TYPESET = "math mathjax_process"  # the classes of an element whose formulas MathJax draws
 PIXEL_RATIO = 2  # of a plot, so that it is sharp on a phone and on paper
 
 
@@ -61,9 +65,32 @@ def outputs(value: object) -> list[Output]:
         return [_plotted(figure)]
     found = _offered(value)
     if found.data.keys() <= {TEXT} and _method(value, "_ipython_display_"):
-        return _captured(value)
-    found.data.setdefault(TEXT, _text(value))
-    return [found]
+        displayed, printed = _captured(_method(value, "_ipython_display_"))
+        return printed + displayed
+    found.data.setdefault(TEXT, _text(value, found.data))
+    return [_readable(found)]
+
+
+def outputs_of_call(function: Callable[[], object]) -> list[Output]:
+    """Return the outputs of a cell that calls a function: what it displays, its value, and the plots that it leaves open.
+
+    Its printed text counts only if there is nothing else. A plot replaces a plain value, such as the arrays that `hist` returns.
+    """
+    values: list[object] = []
+    if "IPython" in sys.modules:
+        displayed, printed = _captured(lambda: values.append(function()))
+    else:
+        with redirect_stdout(StringIO()) as text:
+            values.append(function())
+        displayed, printed = [], [Output({TEXT: text.getvalue()}, {})] if text.getvalue() else []
+        if printed and "IPython" in sys.modules:  # it imported `display` only now, which prints if nothing captures it
+            if pyplot := sys.modules.get("matplotlib.pyplot"):
+                pyplot.close("all")
+            return outputs_of_call(function)
+    returned = outputs(values[0])
+    if (pyplot := sys.modules.get("matplotlib.pyplot")) and all(each.data.keys() == {TEXT} for each in returned):
+        returned = [_plotted(pyplot.figure(number)) for number in pyplot.get_fignums()] or returned
+    return displayed + returned or printed
 
 
 def _method(value: object, name: str) -> Any:
@@ -96,12 +123,22 @@ def _stored(form: str, content: object) -> object:
     return content.decode() if form == SVG or form.startswith("text/") else b64encode(content).decode()
 
 
-def _text(value: object) -> str:
+def _text(value: object, forms: dict[str, Any]) -> str:
     if not isinstance(value, str) and _method(value, "_repr_pretty_"):
         from IPython.lib.pretty import pretty
 
         return str(pretty(value))  # type: ignore[no-untyped-call]
-    return str(value) if isinstance(value, str) or type(value).__repr__ is object.__repr__ else repr(value)
+    return str(value) if forms or isinstance(value, str) or type(value).__repr__ is object.__repr__ else repr(value)
+
+
+def _readable(output: Output) -> Output:
+    """Replace a text such as `<HTML object>` by the words of the markup, for the builders that can show nothing but text."""
+    data, text = output.data, output.data.get(TEXT, "")
+    if data.keys() <= {TEXT} or not (text == data.get(HTML) or re.fullmatch(r"(<[\w.<>]+ object( at 0x\w+)?>)?", text)):
+        return output
+    markup = re.sub(r"(?s)<(script|style)\b.*?</\1>", "", data.get(HTML) or data.get(SVG) or "")
+    words = " ".join(unescape(re.sub("<[^>]*>", " ", markup)).split())
+    return Output({**data, TEXT: words or "(a figure)"}, output.metadata)
 
 
 def _matplotlib_figure(value: object) -> Any:
@@ -126,7 +163,8 @@ def _plotted(figure: Any) -> Output:
     return Output({PNG: b64encode(picture.getvalue()).decode(), TEXT: repr(figure)}, {PNG: {"width": width}})
 
 
-def _captured(value: Any) -> list[Output]:
+def _captured(function: Callable[[], object]) -> tuple[list[Output], list[Output]]:
+    """Call a function, and return what it passes to `display`, and what it prints."""
     from IPython.core.interactiveshell import InteractiveShell
     from IPython.utils.capture import capture_output
     from traitlets.config import Config
@@ -136,10 +174,10 @@ def _captured(value: Any) -> list[Output]:
         InteractiveShell.instance(config=Config(HistoryManager={"enabled": False}))
         sys.modules["__main__"] = main
     with capture_output(stderr=False) as captured:
-        value._ipython_display_()
+        function()
     printed = [Output({TEXT: captured.stdout}, {})] if captured.stdout else []
     shown = [Output({form: _stored(form, one) for form, one in each.data.items()}, each.metadata) for each in captured.outputs]
-    return printed + shown
+    return list(map(_readable, shown)), printed
 
 
 def as_html(output: Output) -> Markup:
@@ -151,7 +189,7 @@ def as_html(output: Output) -> Markup:
         return markdown(data[MARKDOWN])
     if LATEX in data:
         formulas = re.sub(r"(?s)(?<!\\)\$(.+?)(?<!\\)\$", r"\\(\1\\)", re.sub(r"(?s)\$\$(.+?)\$\$", r"\\[\1\\]", data[LATEX]))
-        return tag("div", formulas, class_="math mathjax_process")
+        return tag("div", formulas, class_=TYPESET)
     if SVG in data:
         return Markup(re.sub(r"(?s)^.*?(?=<svg)", "", data[SVG], count=1))
     if form := next((form for form in BITMAPS if form in data), None):

@@ -6,7 +6,12 @@ together. Each problem is one line that gives its location (`file:line`, or note
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+
+DEPENDENCIES = {"sphinx", "docutils", "myst_nb", "myst_parser", "markdown_it", "mdit_py_plugins", "yaml", "tqdm", "filelock"}
+DEPENDENCIES |= {"nbformat", "nbclient", "papermill", "jupytext", "jupyter_client", "ipykernel", "traitlets"}
+"""What `durable-book` leaves out unless it is installed with the extra `book`."""
 
 
 class BookError(Exception):
@@ -31,3 +36,14 @@ class BuildStopped(SystemExit):
     def __init__(self, error: BookError) -> None:
         self.error = error
         super().__init__(f"\n{error.report}")
+
+
+@contextmanager
+def needing_dependencies() -> Iterator[None]:
+    """Raise `BookError`, with what to install, if the block lacks one of the generator's own dependencies."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        if (name := (error.name or "").partition(".")[0]) not in DEPENDENCIES:
+            raise
+        raise BookError([f"bookstitch needs {name}, which is not installed: pip install 'durable-book[book]'"]) from error

@@ -115,7 +115,7 @@ def pack_library(root: Path, folder: Path) -> None:
     """Write as much of a wheel as Pyodide needs. The real one would ask for RocksDB."""
     number = version("durable-book")
     with zipfile.ZipFile(folder / f"durable_book-{number}-py3-none-any.whl", "w", zipfile.ZIP_DEFLATED) as wheel:
-        for package in (root / "durable", workspace.HERE):
+        for package in (root / "durable", workspace.HERE, root / "book" / "bookstitch"):
             for path in files(package):
                 wheel.write(path, path.relative_to(package.parent))
         metadata = f"Metadata-Version: 2.1\nName: durable-book\nVersion: {number}\n"

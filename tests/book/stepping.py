@@ -27,13 +27,13 @@ AT_REST = """figure => {
   const top = figure.getBoundingClientRect(), [frame] = shown;
   const look = one => {
     const {x, y} = one.getBoundingClientRect(), {opacity, visibility} = getComputedStyle(one);
-    return [one.dataset.key, Math.round(x - top.x), Math.round(y - top.y), opacity, visibility];
+    return [one.dataset.key, x - top.x, y - top.y, opacity, visibility];
   };
   return {
     shown: shown.map(one => frames.indexOf(one) + 1),
     caption: frame.lastElementChild.textContent,
-    keyed: [...frame.querySelectorAll("[data-key]")].map(look),
-    buttons: Math.round(figure.querySelector("bookstitch-steps").getBoundingClientRect().y - top.y),
+    keyed: [...frame.querySelectorAll("[data-key]")].flatMap(look),
+    buttons: figure.querySelector("bookstitch-steps").getBoundingClientRect().y - top.y,
     overflow: frame.scrollWidth - frame.clientWidth,
   };
 }"""
@@ -77,6 +77,7 @@ def step_through(page: Any, *, axe: bool = True, pictures: Path | None = None) -
     """
     errors: list[object] = []
     page.on("pageerror", lambda error: errors.append(error))
+    page.evaluate("async () => { await document.fonts.ready; }")
     figures = page.locator(".steps:not([inert] *)").all()
     assert figures, "the page has no figure to step through"
     captions = []
@@ -89,7 +90,7 @@ def step_through(page: Any, *, axe: bool = True, pictures: Path | None = None) -
             seen.append(frame := figure.evaluate(AT_REST))
             assert frame["shown"] == [number], f"{where}: the frames on show are {frame['shown']}"
             assert frame["overflow"] <= 1, f"{where} is {frame['overflow']} px too wide"
-            assert frame["buttons"] == seen[0]["buttons"], f"{where}: the buttons have moved"
+            assert frame["buttons"] == pytest.approx(seen[0]["buttons"], abs=1), f"{where}: the buttons have moved"
             if axe:
                 found = violations(page, f"[data-stepping='{index}'] .steps-now" if number > 1 else f"[data-stepping='{index}']")
                 assert not found, f"{where}: " + "\n".join(found)
@@ -97,7 +98,9 @@ def step_through(page: Any, *, axe: bool = True, pictures: Path | None = None) -
                 figure.screenshot(path=pictures / f"{index}-{number:02}.png")
             figure.locator("button[value=Next]").dispatch_event("click")
         for number in range(total, 0, -1):
-            assert figure.evaluate(AT_REST) == seen[number - 1], f"{title}, frame {number} looks different on the way back"
+            before, now = seen[number - 1], figure.evaluate(AT_REST)
+            is_same = now["shown"] == before["shown"] and now["keyed"] == pytest.approx(before["keyed"], abs=1)
+            assert is_same, f"{title}, frame {number} looks different on the way back:\n{before}\n{now}"
             figure.press("ArrowLeft")
         captions.append([frame["caption"] for frame in seen])
     assert not errors

@@ -272,3 +272,27 @@ def test_the_manual_s_book_works_as_written(tmp_path: Path) -> None:
     book.built()
     page = "".join(shown(book.tree()))
     assert page.count("7 ■■■■■■") == 2 and re.search(r"Figure\s1 peaks in the middle", page)
+
+
+def test_directives_that_need_sphinx_stop_the_build(mine: MystBook) -> None:
+    mine.saved("01-a", markdown("# A"), markdown("```{quiz}\nQ\n```"))
+    blocks = ["```{drawn} a.b\n```", "```{exercise} exercises.double\n```", "```{exercise} MyST's own\nAdd.\n```", "{play}`a`"]
+    mine.page("index", "\n\n".join(["# Page", *blocks, "````{note}\n```{terminal}\n$ ls\n```\n````", marker(1)]))
+    assert [re.match(r"(.*): bookstitch's \{(\w+)\} works only in Sphinx", fault).groups() for fault in mine.faults()] == [
+        ("demos/01-a.ipynb: cell 2", "quiz"),
+        ("index.md:3", "drawn"),
+        ("index.md:6", "exercise"),
+        ("index.md:13", "play"),
+        ("index.md:16", "terminal"),
+    ]
+
+
+def test_a_stepped_figure_a_quiz_and_options_in_comments_reach_the_page(mine: MystBook) -> None:
+    figure = "#| tags: [remove-input]\n#| caption: Counting\nfrom bookstitch.steps import steps\nsteps([(1, 'One.'), (2, 'Two.')])"
+    question = "from bookstitch.quiz import quiz\nquiz('Q\\n- [x] a\\n- [ ] b\\n\\n  No.')"
+    mine.notebook("01-a", markdown("# A"), code(figure), code(question, "remove-input"))
+    mine.page("index", f"# Page\n\n{marker(1)}")
+    mine.built()
+    page = "".join(shown(mine.tree()))
+    assert 'customElements.define("bookstitch-steps"' in page and 'customElements.define("bookstitch-quiz"' in page
+    assert "Counting" in page and "import steps" not in page

@@ -18,7 +18,7 @@ pytest.importorskip("jupyter_book", reason="the extra `book` is not installed")
 import pygments
 from bookmaker import Book
 from bookstitch.directives import terminal
-from bookstitch.directives.programs import shown
+from bookstitch.directives.programs import drawn
 from bookstitch.directives.terminal import Command, TerminalError, parse, session
 from bookstitch.sphinx_engine.line_wrapping import on_page, wrapped
 from pygments.formatters import HtmlFormatter
@@ -185,9 +185,9 @@ def test_what_draws_may_import_its_neighbours_and_leaves_nothing_imported(tmp_pa
         "def figure():\n    return Figure(colours.INK)\n"
     )
     before, path = dict(sys.modules), list(sys.path)
-    assert shown("own.figure", tmp_path) == ("black", "Figure(ink='black')")
+    assert drawn("own.figure", tmp_path)[0].data == {"text/html": "black", "text/plain": "Figure(ink='black')"}
     (tmp_path / "colours.py").write_text("INK = 'dark blue'\n")
-    assert shown("own.figure", tmp_path)[0] == "dark blue"
+    assert drawn("own.figure", tmp_path)[0].data["text/html"] == "dark blue"
     assert (sys.modules.get("json"), "colours" in sys.modules, "own" in sys.modules) == (before.get("json"), False, False)
     assert sys.path == path
 

@@ -32,6 +32,8 @@ from bookstitch.problems import BookError
 HERE = Path(__file__).parent
 PACKAGE = HERE.parent
 STATIC = PACKAGE / "static" / "live"
+PORTABLE = ["cell.py", "markup.py", "stage.py"]  # the files of this package that code in a browser may use
+PORTABLE += ["steps.py", "display.py", "stitching/__init__.py", "stitching/raw_html.py", "static/steps.css", "static/steps.js"]
 PACK_TIMEOUT_S = 600
 EDITION_CHARS = 8
 PACKED = ("pyodide.asm.wasm", "python_stdlib.zip", "code.zip")
@@ -71,7 +73,7 @@ def prepare(settings: Settings, live: Path) -> Path:
 def packages(settings: Settings, live: Path) -> dict[str, bytes]:
     """The figures, the library, and the part of this package that they use, by their paths as modules."""
     found = {path: live for path in files(live) if path.suffix == ".py"}
-    found |= {PACKAGE / f"{name}.py": PACKAGE.parent for name in ("cell", "markup", "stage")}
+    found |= {PACKAGE / name: PACKAGE.parent for name in PORTABLE}
     for source in settings.sources:
         if root := importable_from(source):
             found |= {path: root for path in files(source)}

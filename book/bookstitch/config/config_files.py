@@ -7,8 +7,6 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from bookstitch.problems import BookError
 
 TEMPLATE = Path(__file__).parents[1] / "template"
@@ -42,6 +40,8 @@ def configuration_file(root: Path) -> str:
 
 def read_yaml(path: Path) -> dict[str, Any]:
     """Read a mapping from a file; an empty file gives an empty mapping. Raises `BookError` with the file's name."""
+    import yaml  # here, so that `new` needs nothing but Python
+
     try:
         content = yaml.safe_load(path.read_text("utf8"))
     except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:

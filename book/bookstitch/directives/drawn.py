@@ -4,10 +4,10 @@
     The statuses of an order, from the table that decides.
     ```
 
-imports the module, calls the function without arguments and shows what it returns as a notebook would show it:
-`_repr_html_`, or plain text in other builders. The content is the caption. A figure that is drawn from a table therefore
-cannot disagree with it. With `:folder: ../examples`, the module is a file in that folder, so the page can quote the code
-beside the figure that it draws. Such a module may import its neighbours.
+imports the module, calls the function without arguments and shows what a cell would show: HTML, a plot, a formula, text. Each
+builder takes the best form that it can use. The content is the caption. A figure that is drawn from a table therefore cannot
+disagree with it. With `:folder: ../examples`, the module is a file in that folder, so the page can quote the code beside the
+figure that it draws. Such a module may import its neighbours. `:alt:` describes a plot to those who cannot see it.
 
     ```{doctable} shop.orders
     ```
@@ -21,10 +21,10 @@ own, and its result is kept until the library, the folder or another file that i
 from __future__ import annotations
 
 import inspect
-import os
 from pathlib import Path
 from typing import Any, ClassVar
 
+import nbformat
 from docutils import nodes
 from docutils.core import publish_doctree
 from docutils.parsers.rst import directives
@@ -32,8 +32,10 @@ from sphinx.util.docutils import SphinxDirective
 
 from bookstitch.caching.directive_cache import Failed, cached_call, depend_on
 from bookstitch.directives import programs
-from bookstitch.notebooks.leaks import find_leak
-from bookstitch.stitching.build_state import Watched, build_of, page_of
+from bookstitch.display import Output
+from bookstitch.notebooks.leaks import notebook_leaks
+from bookstitch.sphinx_engine.render import render_outputs
+from bookstitch.stitching.build_state import Watched, build_of, page_of, place
 
 
 class FromCode(SphinxDirective):
@@ -49,9 +51,8 @@ class FromCode(SphinxDirective):
             return self.checked() if build_of(self.env).dry else self.made()
         except Exception as error:
             said = str(error) if isinstance(error, Failed) else f"{type(error).__name__}: {error}"
-            page = page_of(self.env)
-            where = Path(os.path.relpath(self.get_source_info()[0], self.env.srcdir)).as_posix()
-            page.problems.append(f"{where}:{self.lineno}: {self.arguments[0]}: {said}")
+            where = place(build_of(self.env).settings, self.get_source_info()[0], self.lineno)
+            page_of(self.env).problems.append(f"{where}: {self.arguments[0]}: {said}")
             return []
 
     def made(self) -> list[nodes.Node]:
@@ -68,22 +69,36 @@ class Drawn(FromCode):
     """The `drawn` directive."""
 
     has_content = True
-    option_spec: ClassVar[dict[str, Any] | None] = {"class": directives.class_option, "folder": directives.unchanged_required}
+    option_spec: ClassVar[dict[str, Any] | None] = {
+        "class": directives.class_option,
+        "folder": directives.unchanged_required,
+        "alt": directives.unchanged,
+    }
 
     def made(self) -> list[nodes.Node]:
         folder = (Path(self.get_source_info()[0]).parent / self.options["folder"]).resolve() if "folder" in self.options else None
-        html, text = cached_call(self, "drawing", f"{programs.__name__}.shown", self.arguments[0], folder=folder)
+        stored = cached_call(self, "drawing", f"{programs.__name__}.drawn", self.arguments[0], folder=folder)
+        shown = [Output(*each) for each in stored]
         settings = build_of(self.env).settings
-        if leak := find_leak(html, settings.root, settings.leaks):
+        for _, leak in notebook_leaks(notebook := notebook_of(shown), settings.root, settings.leaks):
             raise ValueError(f"it shows {leak}")
         figure = nodes.container(classes=["book-figure", "drawn", *self.options.get("class", [])])
-        figure += nodes.raw("", html, format="html")
-        figure += nodes.raw("", text, format="text")
+        figure += render_outputs(self.state.document, figure, Path(self.get_source_info()[0]), notebook)
+        for image in figure.findall(nodes.image):
+            image["alt"] = self.options.get("alt", "A figure")
         if self.content:
             caption = nodes.container(classes=["book-caption"])
             self.state.nested_parse(self.content, self.content_offset, caption)
             figure += caption
         return [figure]
+
+
+def notebook_of(shown: list[Output]) -> Any:
+    """Return a notebook whose only cell has these outputs."""
+    outputs = [{"output_type": "display_data", **output._asdict()} for output in shown]
+    hidden = {"source": "...", "metadata": {"tags": ["remove-input"]}}  # MyST-NB would skip a cell without a source
+    cell = {"cell_type": "code", "outputs": outputs, "execution_count": None, **hidden}
+    return nbformat.from_dict({"cells": [cell], "metadata": {"language_info": {"name": "python"}}})
 
 
 class DocTable(FromCode):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import importlib
 import importlib.util
+import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,14 +17,20 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from bookstitch.cell import Verdict
+    from bookstitch.display import Output
 
 
-def shown(dotted: str, folder: str | Path | None = None) -> tuple[str, str]:
-    """Return the named function's result as HTML and as text. The function is in an installed module or a file in ``folder``."""
+def drawn(dotted: str, folder: str | Path | None = None) -> list[Output]:
+    """Return what a cell that calls the named function would show. It is in an installed module, or a file in ``folder``."""
+    from bookstitch.display import outputs_of_call
+
+    os.environ.update(MPLBACKEND="agg", PLOTLY_RENDERER="plotly_mimetype")  # `show()` must not open a window
     module, _, name = dotted.rpartition(".")
     with installed(module) if folder is None else beside(module, Path(folder).resolve()) as found:
-        made = getattr(found, name)()
-        return str(made._repr_html_()), str(made)
+        shown = outputs_of_call(getattr(found, name))
+    if not shown:
+        raise ValueError("it shows nothing; does the function return its figure?")
+    return shown
 
 
 def docstring(module: str) -> str:

@@ -6,7 +6,8 @@ notebooks as it does for Sphinx, changes the trees, and reports the problems of 
 A plugin cannot parse a notebook's prose. So the notebooks are hidden pages of the book, which MyST parses and Python fills with
 outputs and labels. A marker becomes an `embed` of such a label, and MyST copies the cells in.
 
-Reading order: `commands`, `tree`, `cells`, `notebook`, `page`, `__main__`, `commands`. None of them imports Sphinx.
+Reading order: `project`, `tree`, `cells`, `unsupported`, `notebook`, `page`, `__main__`, `commands`.
+None of them imports Sphinx.
 """
 
 from pathlib import Path

@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from bookstitch.mystmd import cells, notebook
 from bookstitch.mystmd.tree import Node, embed, raw_html, text, walk, wrapped
+from bookstitch.mystmd.unsupported import refusal
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.runner import NUMBER, Result, prepared, with_outputs
 from bookstitch.problems import BookError
@@ -56,6 +57,8 @@ class Stitcher:
     def replacement(self, node: Node, where: str, inside: str) -> list[Node] | None:
         """Return the nodes that take a node's place, or None if it stays."""
         rules = self.settings.lookalikes
+        if message := refusal(node):
+            raise BookError([f"{where}: {message}"])
         if "request" in node:
             return self.directive(node, where)
         if (number := parse_comment(raw_html(node), rules)) is not None:
@@ -78,7 +81,8 @@ class Stitcher:
 
     def locate(self, node: Node) -> str:
         """Return `file:line` of a node. MyST drops the position of raw HTML, so that is looked up in the file."""
-        line = self.line = node.get("position", {}).get("start", {}).get("line", self.line)
+        placed = next((each for each in walk(node) if "position" in each), node) if node["type"] == "exercise" else node
+        line = self.line = placed.get("position", {}).get("start", {}).get("line", self.line)
         if self.file.suffix == ".ipynb":  # its lines count from the start of each cell
             return self.settings.name(self.file)
         if wanted := raw_html(node).strip().partition("\n")[0]:

@@ -43,13 +43,23 @@ def is_readable(demo: Demo) -> bool:
 
 def chapters(root: Path) -> Iterator[Path]:
     """Yield the pages of the book that are not demos. As in Sphinx, a notebook that is listed by name is a chapter."""
-    project = read_yaml(root / MYST).get("project")
-    toc = project.get("toc") if isinstance(project, dict) else None
+    toc = table_of_contents(root / MYST)
     for entry in visible(toc or [{"pattern": "[!_.]*/*.md"}, {"pattern": "*.md"}]):  # without a list, MyST takes every file
         if name := str(entry.get("file", "")):
             yield from [path for suffix in ("", ".md", ".ipynb") if (path := root / f"{name}{suffix}").is_file()][:1]
         for pattern in alternatives(str(entry.get("pattern", "")).lstrip("/")):
             yield from (path for path in sorted(root.glob(pattern)) if not is_numbered_notebook(path))
+
+
+def table_of_contents(path: Path, including: tuple[Path, ...] = ()) -> Any:
+    """Return the `toc` of a configuration file, or else that of the last file that it `extends` and that has one."""
+    config = read_yaml(path)
+    if isinstance(project := config.get("project"), dict) and project.get("toc"):
+        return project["toc"]
+    names = config.get("extends") or config.get("extend") or []
+    bases = [(path.parent / str(name)).resolve() for name in (names if isinstance(names, list) else [names])]
+    found = (table_of_contents(base, (*including, base)) for base in reversed(bases) if base.is_file() and base not in including)
+    return next(filter(None, found), None)
 
 
 def visible(entries: Any) -> Iterator[dict[str, Any]]:

@@ -18,6 +18,7 @@ from typing import Any
 from bookstitch.config.options import is_number
 from bookstitch.config.settings import Settings
 from bookstitch.files import files
+from bookstitch.notebooks.cell_options import take_options
 from bookstitch.problems import BookError
 
 FILE_NAME = re.compile(r"([0-9]+)(?:[-_ .].*)?\.\w+", re.DOTALL)
@@ -149,6 +150,11 @@ def load(path: Path) -> dict[str, Any]:
             cell["outputs"] = [cell["outputs"]] if cell["outputs"] else []
         if path.suffix != ".ipynb" and "load" in cell["metadata"]:  # a MyST-NB option of {code-cell}
             cell["source"] = (path.parent / str(cell["metadata"]["load"])).read_text("utf8")
+        try:
+            if cell["cell_type"] == "code":
+                take_options(cell)
+        except ValueError as error:
+            raise ValueError(f"cell {number}: {error}") from error
     return content
 
 

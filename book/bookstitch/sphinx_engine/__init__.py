@@ -1,7 +1,8 @@
 """Builds a book with Sphinx or Jupyter Book 1.
 
 `extension` lists the events of a build in order, and `page_discovery` tells pages from notebooks. `stitch` replaces the markers
-with what `render` makes of a notebook, helped by `mime_types`, `links` and `gallery`. `line_wrapping` wraps long listings.
+with what `render` makes of a notebook, helped by `mime_types`, `links`, `headings` and `gallery`. `line_wrapping` wraps long
+listings.
 
 `incremental` decides what a second build must redo, `parallel` and `sidebar` make it quick, and `report` says where it is.
 `commands` and `preview` serve `python -m bookstitch`.

@@ -43,12 +43,13 @@ from bookstitch.directives.edition import Edition, day
 from bookstitch.directives.exercise import Exercise
 from bookstitch.directives.live import Live, Play
 from bookstitch.directives.live import on_page as on_live_page
+from bookstitch.directives.quiz import CollectKeys, Quiz
 from bookstitch.directives.terminal import Terminal
 from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks.discovery import discover
 from bookstitch.notebooks.scheduler import execute, results
 from bookstitch.problems import BookError, BuildStopped
-from bookstitch.sphinx_engine import incremental, links, page_discovery, parallel, sidebar
+from bookstitch.sphinx_engine import headings, incremental, links, page_discovery, parallel, sidebar
 from bookstitch.sphinx_engine.line_wrapping import on_page
 from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
 from bookstitch.sphinx_engine.report import Report
@@ -84,6 +85,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
             app.add_config_value(f"bookstitch_{name}", default, "env", [list, tuple, str] if isinstance(default, list) else [])
     app.setup_extension("myst_nb")
     app.add_transform(StitchDemos)
+    app.add_transform(CollectKeys)
     app.add_directive("edition", Edition)
     app.add_directive("terminal", Terminal)
     app.add_directive("drawn", Drawn)
@@ -97,13 +99,14 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("env-merge-info", on_merge)
     app.connect("env-updated", on_updated)
     app.connect("doctree-resolved", links.on_resolved)
+    app.connect("doctree-resolved", headings.on_resolved)
     app.connect("html-page-context", links.on_page)
     app.connect("html-page-context", on_page)
     app.connect("html-page-context", on_live_page)
     app.connect("html-page-context", sidebar.before_theme, priority=400)
     app.connect("html-page-context", sidebar.on_page, priority=800)  # after the theme has put its function there
     app.connect("build-finished", on_finished, priority=990)
-    return {"version": "1", "env_version": 8, "parallel_read_safe": True, "parallel_write_safe": True}
+    return {"version": "1", "env_version": 9, "parallel_read_safe": True, "parallel_write_safe": True}
 
 
 @stopping()
@@ -116,7 +119,7 @@ def on_config(app: Sphinx, config: Config) -> None:
     own = [str(folder) for folder in settings.python_path]  # so that directives can import whatever notebooks can
     sys.path[:] = [*own, *(entry for entry in sys.path if entry not in own)]
     app.add_role("play", Play())
-    for name, directive in (("demo", Excerpt), ("live", Live), ("exercise", Exercise)):
+    for name, directive in (("demo", Excerpt), ("live", Live), ("exercise", Exercise), ("quiz", Quiz)):
         if not is_directive_registered(name):  # for example, sphinx-exercise keeps its own `exercise`
             app.add_directive(name, directive)
         app.add_directive(f"bookstitch-{name}", directive)

@@ -74,6 +74,7 @@ class Links:
     def as_source(self) -> Iterator[None]:
         """Within the block, directives read their files from the notebook's folder, and messages name the notebook."""
         document, resolve = self.document, self.env.relfn2path
+        outer = {"relfn2path": resolve} if "relfn2path" in vars(self.env) else {}  # a `drawn` in a demo
         before = document["source"], document.current_source, document.reporter.source, document.current_line
         document["source"] = document.current_source = document.reporter.source = str(self.demo.path)
         self.env.relfn2path = lambda name, docname=None: resolve(self.rooted(str(name)), docname)
@@ -81,6 +82,7 @@ class Links:
             yield
         finally:
             del self.env.relfn2path
+            vars(self.env).update(outer)
             document["source"], document.current_source, document.reporter.source, document.current_line = before
 
     def unpack_attachments(self, cell: Any, folder: Path) -> None:

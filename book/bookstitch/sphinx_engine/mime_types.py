@@ -13,6 +13,7 @@ from docutils import nodes
 from myst_nb.core.render import MimeData, NbElementRenderer, get_mime_priority, load_renderer
 from myst_nb.sphinx_ import NbMetadataCollector
 
+from bookstitch.display import TYPESET
 from bookstitch.markup import tag
 from bookstitch.stitching import ansi
 from bookstitch.stitching.build_state import build_of
@@ -108,7 +109,8 @@ class Elements(NbElementRenderer):  # type: ignore[misc]
         return [styled(data.string, block) for block in super().render_text_plain(replace(data, content=ansi.plain(data.string)))]
 
     def render_text_html(self, data: MimeData) -> list[nodes.Element]:
-        return list(super().render_text_html(replace(data, content=contained(data.string))))
+        found = list(super().render_text_html(replace(data, content=contained(data.string))))
+        return [*found, nodes.math("", "")] if TYPESET in data.string else found  # only a page with a formula loads MathJax
 
     def render_markdown(self, data: MimeData) -> list[nodes.Element]:
         """Unless the author has chosen a dialect, it is Jupyter's."""

@@ -1,8 +1,8 @@
 """From an executed notebook to the nodes of a page.
 
 A whole notebook becomes a box with a header: number, title, and a link to its source. MyST-NB renders the cells, so cell tags
-and widgets behave as on a page of its own. The notebook's first heading becomes the title. Deeper headings become rubrics, which
-stay out of the page's table of contents.
+and widgets behave as on a page of its own. The notebook's first heading becomes the title. Deeper headings become rubrics (see
+`headings`).
 """
 
 from __future__ import annotations
@@ -18,23 +18,31 @@ from mdit_py_plugins.footnote.index import footnote_ref
 from myst_nb.core.execute.base import NotebookClientBase
 from myst_nb.core.loggers import SphinxDocLogger
 from myst_nb.core.nb_to_tokens import nb_node_to_dict, notebook_to_tokens
+from myst_nb.core.render import create_figure_context
 from myst_nb.sphinx_ import SphinxNbRenderer
 from myst_parser.parsers.mdit import create_md_parser
 from sphinx import addnodes
 from sphinx.util.logging import getLogger
 
 from bookstitch.files import modified
+from bookstitch.notebooks.cell_options import OPTIONS
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.runner import NUMBER
 from bookstitch.sphinx_engine import mime_types
+from bookstitch.sphinx_engine.headings import keep_levels
 from bookstitch.sphinx_engine.links import Links, ancestors
 from bookstitch.stitching import outputs
-from bookstitch.stitching.build_state import build_of
+from bookstitch.stitching.build_state import LINES_PER_CELL, build_of
 from bookstitch.stitching.cell_selection import BadRequest, take_title
 
-LINES_PER_CELL = 10_000  # MyST-NB's convention: line 30002 of a notebook is in its third cell
 WHOLE_PAGE_TOKENS = ("nb_initialise", "nb_finalise")  # they set the metadata of a page that is a notebook itself
 HIDING_RULES = ["front_matter", "myst_line_comment", "myst_block_break", "myst_target"]  # lines like `% of total` would vanish
+RAW_CELLS = {
+    "text/html": "{raw} html",
+    "text/latex": "{raw} latex",
+    "text/restructuredtext": "{eval-rst}",
+    "text/x-rst": "{eval-rst}",
+}
 REWRITING_EXTENSIONS = {"replacements", "smartquotes", "substitution"}
 
 
@@ -81,6 +89,8 @@ def fill(box: nodes.Element, title: nodes.Element | None, links: Links, place: n
     outputs.prepare(links.build.settings, links.demo, notebook, mime_types.showable(links.env))
     for cell in notebook.cells:
         cell.metadata.get("mystnb", {}).pop("merge_streams", None)
+        if cell.cell_type == "raw":
+            as_markdown(cell)
         links.unpack_attachments(cell, Path(config.output_folder))
         for output in cell.get("outputs", []):
             if "data" in output:
@@ -98,6 +108,29 @@ def fill(box: nodes.Element, title: nodes.Element | None, links: Links, place: n
             renderer.render_into(title, take_title(tokens))
         renderer.render_into(box, tokens)
     links.adopt(box, title)
+    keep_levels(box, place)
+
+
+def as_markdown(cell: Any) -> None:
+    """Rewrite a raw cell that says what it holds. MyST-NB reads only its `format`, which Jupyter does not write."""
+    form = cell.metadata.get("raw_mimetype")
+    if form in RAW_CELLS and cell.source.strip():
+        fence = max(["``", *re.findall("`+", cell.source)], key=len) + "`"
+        cell.update(cell_type="markdown", source=f"{fence}{RAW_CELLS[form]}\n\n{cell.source}\n{fence}")
+    elif form == "text/markdown":
+        cell.cell_type = "markdown"
+
+
+def render_outputs(document: nodes.document, place: nodes.Element, source: Path, notebook: Any) -> list[nodes.Node]:
+    """Return only the outputs of a notebook that has no file. Their addresses are relative to the file ``source``."""
+    for output in (output for cell in notebook.cells for output in cell.outputs):
+        outputs.ranked(output.data, mime_types.showable(document.settings.env), ())  # `fill` would blame a cell
+    box, renderer = nodes.container(), document.get("nb_renderer")  # the page may be a notebook itself
+    fill(box, None, Links(document, Demo(0, source, notebook)), place, notebook)
+    document["nb_renderer"] = renderer
+    for raw in box.findall(nodes.raw):
+        raw["classes"] = [name for name in raw["classes"] if name not in ("output", "text_html")]  # or it gets a <div> around it
+    return [node for each in box.findall(nodes.container) if "cell_output" in each["classes"] for node in each.children]
 
 
 def configurations(env: Any, notebook: Any) -> tuple[Any, Any]:
@@ -165,6 +198,17 @@ class Renderer(SphinxNbRenderer):  # type: ignore[misc]
         for block in box.findall(nodes.TextElement):
             block["support_smartquotes"] = False
         return box.children
+
+    def render_nb_cell_code(self, token: SyntaxTreeNode) -> None:
+        """A caption makes one figure of all the outputs."""
+        start, options = len(self.current_node), token.meta["metadata"].get(OPTIONS, {})
+        super().render_nb_cell_code(token)
+        made = [each for node in self.current_node[start:] for each in node.findall(nodes.container)]
+        for box in (each for each in made if options.get("caption") and "cell_output" in each["classes"]):
+            shown, box[:] = box.children[:], []
+            figure = {"caption": options["caption"], "name": options.get("label"), "classes": "bookstitch-excerpt"}
+            with self.current_node_context(box), create_figure_context(self, figure, box.line):
+                self.current_node.extend(shown)
 
     def render_s(self, token: SyntaxTreeNode) -> None:
         """MyST would warn that only HTML can strike text out."""

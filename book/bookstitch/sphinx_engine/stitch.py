@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any
 
 from docutils import nodes
@@ -21,9 +20,10 @@ from bookstitch.notebooks.leaks import WIDGET_STATE, widget_models
 from bookstitch.notebooks.runner import Result, prepared, with_outputs
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine.gallery import own_pages, render_card
+from bookstitch.sphinx_engine.headings import make_sections
 from bookstitch.sphinx_engine.links import ancestors, is_output
-from bookstitch.sphinx_engine.render import LINES_PER_CELL, render_cell, render_notebook
-from bookstitch.stitching.build_state import build_of, page_of
+from bookstitch.sphinx_engine.render import render_cell, render_notebook
+from bookstitch.stitching.build_state import build_of, page_of, place
 from bookstitch.stitching.cell_selection import NESTED, BadRequest, keep_one_cell, look_up, misplaced
 from bookstitch.stitching.markers import MARKER, MalformedMarker, check_text, numbers_in, parse_comment
 from bookstitch.stitching.outputs import WIDGET_VIEW
@@ -39,6 +39,7 @@ class StitchDemos(SphinxTransform):
     def apply(self, **_: Any) -> None:
         self.page, self.build = page_of(self.env), build_of(self.env)
         self.widgets: dict[str, Any] = {}
+        self.boxes: dict[nodes.Element, int] = {}  # each whole notebook on the page, with its number
         rules = self.build.settings.lookalikes
         for node in list(self.document.findall(nodes.Element)):
             with self.noting(node):
@@ -49,6 +50,9 @@ class StitchDemos(SphinxTransform):
                         self.stitch(node, str(number), {})
                 elif isinstance(node, nodes.TextElement) and not isinstance(node.parent, nodes.TextElement):
                     check_text(prose(node), rules, rst=str(node.source).endswith(".rst"))
+        for box in self.boxes:
+            if self.is_own_page(box):
+                make_sections(self.document, box)
         if self.widgets:
             self.share_widgets()
         self.document.attributes.pop("nb_renderer", None)
@@ -68,8 +72,8 @@ class StitchDemos(SphinxTransform):
         """Replace one node by a notebook, by its card, or by the cell that the options name."""
         settings, results = self.build.settings, self.build.results
         if isinstance(node.parent, nodes.TextElement):
-            place = {"title": "heading", "entry": "table"}
-            raise misplaced(next((place[each.tagname] for each in ancestors(node) if each.tagname in place), "paragraph"))
+            words = {"title": "heading", "entry": "table"}
+            raise misplaced(next((words[each.tagname] for each in ancestors(node) if each.tagname in words), "paragraph"))
         if "problem" in node:
             raise BadRequest(node["problem"])
         result = look_up(settings, results, number, options)
@@ -84,6 +88,7 @@ class StitchDemos(SphinxTransform):
                 return
             self.page.markers.append((int(number), self.where(node)))
             made = render_notebook(self.document, node, result.demo, notebook)
+            self.boxes[made] = int(number)
         for inner in made.findall(nodes.Element):
             with self.noting(inner):
                 if isinstance(inner, Request) or (is_marker(inner) and not is_output(inner)):
@@ -91,6 +96,11 @@ class StitchDemos(SphinxTransform):
         if any(WIDGET_VIEW in output.get("data", ()) for cell in notebook.cells for output in cell.get("outputs", ())):
             self.widgets |= widget_models(notebook)
         node.replace_self(made)
+
+    def is_own_page(self, box: nodes.Element) -> bool:
+        """Whether the gallery gives this page to a demo, or the page has one demo and no heading but its title."""
+        is_alone = len(self.boxes) == len(list(self.document.findall(nodes.section))) == 1
+        return box.parent is not None and (is_alone or self.page.own_pages[self.boxes[box]] == self.env.docname)
 
     def one_cell(self, node: nodes.Element, result: Result, notebook: Any, options: dict[str, Any]) -> nodes.Element:
         """Render an excerpt."""
@@ -103,8 +113,7 @@ class StitchDemos(SphinxTransform):
     def where(self, node: nodes.Element) -> str:
         """Return `file:line` of a node, or `file: cell N` in a notebook."""
         placed = next((each for each in ancestors(node) if each.line), node)
-        name, line = self.build.settings.name(Path(placed.source or self.document["source"])), placed.line or 1
-        return f"{name}: cell {line // LINES_PER_CELL}" if line > LINES_PER_CELL else f"{name}:{line}"
+        return place(self.build.settings, placed.source or self.document["source"], placed.line or 1)
 
     def share_widgets(self) -> None:
         """Give the page one widget state, which includes its own widgets if it is a notebook itself."""

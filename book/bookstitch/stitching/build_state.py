@@ -13,6 +13,7 @@ from weakref import WeakKeyDictionary
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks.runner import Result
 
+LINES_PER_CELL = 10_000  # MyST-NB's convention: line 30002 of a notebook is in its third cell
 DRY = "bookstitch_dry"  # the tag of a Sphinx that reads pages, but executes and downloads nothing
 
 
@@ -61,6 +62,12 @@ class Page:
     results: dict[str, int] = field(default_factory=dict)  # the file of each directive's result, and its modification time
     work: list[Work] = field(default_factory=list)
     doctree_time: int = 0  # the modification time of the tree that Sphinx saved for it
+
+
+def place(settings: Settings, source: str, line: int) -> str:
+    """Return `file:line`, or `file: cell N` in a notebook."""
+    name = settings.name(Path(source))
+    return f"{name}: cell {line // LINES_PER_CELL}" if line > LINES_PER_CELL else f"{name}:{line}"
 
 
 def book_problems(pages: dict[str, Page], build: Build) -> list[str]:

@@ -12,11 +12,12 @@ from typing import Any
 from markdown_it.token import Token
 
 from bookstitch.config.settings import Settings
+from bookstitch.notebooks.cell_options import OPTIONS as CELL_OPTIONS
 from bookstitch.notebooks.discovery import unknown_demo
 from bookstitch.notebooks.leaks import notebook_leaks
 from bookstitch.notebooks.runner import NUMBER, Result
 from bookstitch.stitching.markers import FORM
-from bookstitch.stitching.outputs import TEXT, in_order
+from bookstitch.stitching.outputs import TEXT, in_order, with_loaders
 
 OPTIONS = ("cell", "show", "output", "name", "alt", "width", "class")
 VALUES = {
@@ -60,7 +61,10 @@ def look_up(settings: Settings, results: Mapping[int, Result], number: str, opti
 
 def keep_one_cell(settings: Settings, notebook: Any, options: Mapping[str, Any], *, executed: bool) -> None:
     """Reduce a notebook to an excerpt. That may reveal a cell that the notebook hides, which nothing has checked for leaks yet."""
-    notebook.cells = [cut(notebook.cells, options, executed=executed)]
+    before = notebook.cells[: notebook.cells.index(find(notebook.cells, options["cell"]))]
+    notebook.cells = [cell := cut(notebook.cells, options, executed=executed)]
+    if cell.cell_type == "code":
+        cell.outputs = with_loaders(cell.outputs, [output for each in before for output in each.get("outputs", [])])
     for _, leak in notebook_leaks(notebook, settings.root, settings.leaks):
         raise BadRequest(f"cell {options['cell']}: output shows {leak}")
 
@@ -74,6 +78,7 @@ def cut(cells: list[Any], options: Mapping[str, Any], *, executed: bool) -> Any:
     cell.metadata.tags = [tag for tag in cell.metadata.tags if not HIDING.fullmatch(tag)] + TAGS_TO_SHOW[show]
     cell.metadata["mystnb"] = {**cell.metadata.get("mystnb", {}), "remove_code_source": False, "remove_code_outputs": False}
     cell.metadata["mystnb"].pop("figure", None)  # its name would be defined twice
+    cell.metadata.pop(CELL_OPTIONS, None)
     if cell.cell_type != "code" or show == "code" or not executed:
         return cell
     cell.outputs = in_order(cell)
@@ -89,12 +94,13 @@ def cut(cells: list[Any], options: Mapping[str, Any], *, executed: bool) -> Any:
 
 
 def find(cells: list[Any], wanted: str) -> Any:
-    """Return the one cell with this tag, or else this position, or else this id."""
+    """Return the one cell with this tag, or else this position, or else this id or label."""
     cells = [cell for cell in cells if NUMBER in cell.metadata]
     found = (
         [cell for cell in cells if wanted in cell.metadata.tags]
         or [cell for cell in cells if wanted == str(cell.metadata[NUMBER])]
         or [cell for cell in cells if wanted in (cell.get("id"), cell.metadata.get("id"))]
+        or [cell for cell in cells if wanted == cell.metadata.get(CELL_OPTIONS, {}).get("label")]
     )
     if not found:
         tags = ", ".join(sorted({tag for cell in cells for tag in cell.metadata.tags})) or "none"

@@ -8,6 +8,7 @@ prefers. If a page cannot show that one, or a picture in its place, the build st
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Collection
 from itertools import groupby
 from typing import Any
@@ -39,6 +40,23 @@ REMEDIES = {
     WIDGET_VIEW: "save the notebook with the state of its widgets",
 }
 FOR_EDITORS = ("application/vnd.google.colaboratory", "application/vnd.microsoft.datawrangler")  # no page needs them
+LOADERS = ("application/vnd.bokehjs_load.v0+json", "application/vnd.holoviews_load.v0+json")
+ONLY_LOADS = re.compile(r"(?:\s*(?><(script|style)\b.*?</\1>|<link\b[^>]*>))+\s*", re.DOTALL)
+
+
+def with_loaders(shown: list[Any], hidden: list[Any]) -> list[Any]:
+    """Return a cell's outputs after those earlier, hidden ones that load a library for its scripts.
+
+    Bokeh, HoloViews and Plotly load their script in one cell, and use it in the others.
+    """
+
+    def html(output: Any) -> str:
+        return str(output.get("data", {}).get("text/html", ""))
+
+    if not any(output.get("data", {}).keys() & {*SCRIPTS} or "<script" in html(output) for output in shown):
+        return shown
+    loaders = [each for each in hidden if each.get("data", {}).keys() & {*LOADERS} or ONLY_LOADS.fullmatch(html(each))]
+    return [nbformat.from_dict({**each, "data": {**each.data, TEXT: ""}}) for each in loaders] + shown  # nothing in LaTeX
 
 
 def has_tag(cell: Any, *names: str) -> bool:
@@ -80,8 +98,13 @@ def prepare(settings: Settings, demo: Demo, notebook: Any, forms: Collection[str
     ``mime_types`` are those that the page can show. Raises `BookError` with every output that has none of them.
     """
     problems, widgets = [], widget_models(notebook)
+    hidden: list[Any] = []  # the outputs so far that a tag has removed, unless the page has their loaders already
     for cell in (cell for cell in notebook.cells if cell.cell_type == "code"):
-        cell.outputs = [] if has_tag(cell, "remove-cell", "remove-output") else in_order(cell)
+        if has_tag(cell, "remove-cell", "remove-output"):
+            hidden, cell.outputs = hidden + in_order(cell), []
+        else:
+            cell.outputs = with_loaders(own := in_order(cell), hidden)
+            hidden = hidden if len(cell.outputs) == len(own) else []
         for output in (output for output in cell.outputs if "data" in output):
             try:
                 output.data = ranked(output.data, forms, widgets)

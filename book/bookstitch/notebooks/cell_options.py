@@ -1,0 +1,43 @@
+"""Options in the comments that open a code cell, as MyST and Quarto write them: `#| tags: [hide-input]`.
+
+`tags` are added to the cell's tags. `caption` makes its output a figure, and `label` names it. Any other line stays a comment.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+OPTIONS = "bookstitch_options"  # in a cell's metadata: its caption and its label
+HEAD = re.compile(r"\s*(?:# ?\|.*\n?)+")
+OPTION = re.compile(r"^# ?\| ?(tags|caption|fig-cap|label):(.*\n?(?:# ?\|(?:  | ?- ).*\n?)*)", re.MULTILINE)
+
+
+def take_options(cell: dict[str, Any]) -> None:
+    """Move the options from a cell's source into its metadata. Raises `ValueError`."""
+    head = HEAD.match(cell["source"])
+    if not head or not (found := OPTION.findall(head[0])):
+        return
+    metadata = cell.setdefault("metadata", {})
+    for name, written in found:
+        value = parsed(re.sub(r"(?m)^# ?\| ?", "", written))
+        if name == "tags":
+            tags = value if isinstance(value, list) else re.split(r"[,\s]+", value)
+            if not all(isinstance(tag, str) and re.fullmatch(r"[^\s,\[\]]+", tag) for tag in tags):
+                raise ValueError(f"`#| tags:` takes a list such as [hide-input, plot], not {written.strip()!r}")
+            metadata["tags"] = list(dict.fromkeys([*metadata.get("tags", []), *tags]))
+        else:
+            text = value if isinstance(value, str) else written.strip()
+            metadata.setdefault(OPTIONS, {})["label" if name == "label" else "caption"] = text
+    cell["source"] = (OPTION.sub("", head[0]) + cell["source"][head.end() :]).lstrip("\n")
+
+
+def parsed(written: str) -> str | list[Any]:
+    """Read YAML, but take anything other than a string or a list as it was written: a caption may well have a colon in it."""
+    import yaml
+
+    try:
+        value = yaml.load(written, yaml.BaseLoader)
+    except yaml.YAMLError:
+        value = None
+    return value if isinstance(value, str | list) else " ".join(written.split())
