@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Generator
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
 
 from durable.errors import NotAllowedHere
+
+
+class Channel(Protocol):
+    """Carries the values that a body emits. `durable.runtime.executors.emit_channel.EmitChannel` implements it."""
+
+    @property
+    def is_full(self) -> bool: ...
+    def put(self, value_json: bytes) -> Awaitable[None]: ...
+    def restart(self) -> None: ...
+    def close(self) -> None: ...
+    def wait_blocking(self) -> None: ...
+    async def wait(self) -> None: ...
+    def __await__(self) -> Generator[Any, None, None]: ...
 
 
 class Call(msgspec.Struct, eq=False):
@@ -31,8 +44,8 @@ class Call(msgspec.Struct, eq=False):
     cancelled: bool = False
     """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
     _emit: Callable[[Call, Any], Awaitable[None]] | None = None
-    _channel: Any = None
-    """Its `durable.runtime.executors.emit_channel.EmitChannel`, from the first value that it emits."""
+    _channel: Channel | None = None
+    """Made for the first value that it emits."""
     _heard_s: float | None = None
     """When the body last showed that it is alive, by the event loop's clock. None until it has begun."""
 

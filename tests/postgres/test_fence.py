@@ -225,3 +225,13 @@ async def test_a_worker_closes_while_the_database_is_away(db: Schema, monkeypatc
         db.server.start()
     async with durable.open(db.url) as heir:
         assert await heir.handle("w") == 190
+
+
+@asynchronous
+async def test_a_worker_releases_partitions_only_when_its_writes_have_committed(db: Schema) -> None:
+    async with durable.open(db.url) as worker:
+        key, session = keys.of(7, keys.REQUEST, "last"), worker._log.session
+        worker._engine.batches.of(7).writes.append((key, b"words"))
+        await worker._assignment._release(session, keys.PARTITIONS)
+        await worker._log.drained()
+        assert (db.rows().get(key), worker._log.session) == (b"words", session)

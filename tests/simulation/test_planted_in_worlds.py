@@ -28,6 +28,7 @@ FOUND: dict[str, tuple[str, int, tuple[str, ...]]] = {
     "envelopes early": (STORM, 4, ("sent after committed",)),
     "bodies early": (STORM, 1, ("executed after committed",)),
     "reads unconfirmed": ("stale owner", 12, ("the story adds up",)),
+    "any epoch confirmed": ("owner wakes", 8, ("the story adds up",)),
     "one replica is enough": (STORM, 1, ("answered means committed", "sent after committed")),
     "on a log of another epoch": ("old tail", 20, (*LOST, "a prefix of its owner's")),
     "an owner of the past": ("overlap", 3, LOST),

@@ -27,6 +27,8 @@ close alone   a node joins; the owner of a partition that moves is cut off      
               from its replicas just before it closes                              closing entry is committed
 stale owner   the owner is cut off; another is elected, and accepts a workflow     R10: an answer is given when a majority
               that the first one is asked for then                                 has confirmed the epoch
+owner wakes   the same, but the owner was frozen, and is asked as it wakes; it     R10: a follower confirms no epoch below
+              then reaches one follower, which has promised the new owner          the one that it has promised
 decide alone  a node joins; its admission is written, and the writer is cut off,   R8: a voter set is decided by a majority of
               the node dies, and another joins                                     the one before
 ============  ===================================================================  ===========================================
@@ -432,6 +434,25 @@ def stale_owner(aim: Aim) -> Course:
     yield lambda: any((one.client, one.target) == (owner, workflow_id) for one in clients.operations), ELECTION_S
 
 
+def owner_wakes(aim: Aim) -> Course:
+    owner, before = aim.owner, aim.promised(aim.owner)
+    wake = aim.pause(owner)
+    mend = {name: aim.part(owner, name) for name in aim.world.machines if name != owner}
+    if not (yield lambda: any(aim.owns(other, before) for other in aim.others), ELECTION_S):
+        return
+    clients = next(watcher for watcher in aim.world.watchers if isinstance(watcher, Clients))
+    another, follower = sorted(aim.others, key=lambda other: not aim.owns(other, before))
+    clients.submit(another, workflow_id := aim.new_id())
+    if not (yield lambda: workflow_id in clients.accepted, WORK_S):
+        return
+    yield lambda: False, 0.1  # who asks later must hear of it
+    wake()
+    clients.ask(owner, workflow_id)
+    mend[follower]()
+    aim.played_out()
+    yield lambda: any((one.client, one.target) == (owner, workflow_id) for one in clients.operations), ELECTION_S
+
+
 # --- as faults
 
 
@@ -462,6 +483,7 @@ PLOTS: dict[str, Plot] = {
     "empty voter": empty_voter,
     "close alone": close_alone,
     "stale owner": stale_owner,
+    "owner wakes": owner_wakes,
     "decide alone": decide_alone,
 }
 AIMED = {name: Fault(2, aimed(name, plot), LASTS_S, LASTS_S) for name, plot in PLOTS.items()}

@@ -22,12 +22,14 @@ import pytest
 
 from durable.cluster import partition_host
 from durable.cluster.identity import STORE_ID_BYTES
+from durable.cluster.membership.member import NodeId
 from durable.cluster.replicated_log import ReplicatedLog
 from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION, ReplicaState, encode_row, state_key
 from durable.cluster.replication.effects import Owned
-from durable.cluster.replication.messages import ZERO
+from durable.cluster.replication.messages import ZERO, Confirm
 from durable.cluster.replication.node_replicas import Replication
 from durable.cluster.replication.owner import Owner
+from durable.cluster.replication.reads import Reads
 from durable.cluster.replication.replica import Replica
 from durable.cluster.stale_disk import Stamps
 from durable.ports import Batch, Write
@@ -114,6 +116,18 @@ def reads_unconfirmed(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ReplicatedLog, "confirm", confirm)
 
 
+def any_epoch_confirmed(patch: pytest.MonkeyPatch) -> None:
+    """A follower confirms a read although it has promised a later epoch. It still refuses that owner's entries."""
+    answer = Reads.answer
+
+    def careless(self: Reads, sender: NodeId, confirm: Confirm) -> None:
+        with pytest.MonkeyPatch.context() as meanwhile:
+            meanwhile.setattr(Replica, "accepts", lambda *_: True)
+            answer(self, sender, confirm)
+
+    patch.setattr(Reads, "answer", careless)
+
+
 def promises_forgotten(patch: pytest.MonkeyPatch) -> None:
     """A promise is kept in memory only, until the log is of its epoch."""
 
@@ -171,6 +185,7 @@ PLANTED: dict[str, Callable[[pytest.MonkeyPatch], None]] = {
     "envelopes early": early(is_envelope),
     "bodies early": early(is_later_call),
     "reads unconfirmed": reads_unconfirmed,
+    "any epoch confirmed": any_epoch_confirmed,
     "one replica is enough": break_core_rule("oneack"),
     "appended to a closed log": break_core_rule("neverclosed"),
     "the own log wins": break_core_rule("norecover"),

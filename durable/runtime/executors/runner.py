@@ -209,7 +209,7 @@ class FunctionRunner:
             running.observed = ObservedCall(*run, operation.name, number, attempt, type(work) is SideEffectWork)
             context.run(self.observers.tell, "began", running.observed)
         try:
-            if isinstance(work, SideEffectWork):
+            if type(work) is SideEffectWork:
                 self._start_side_effect(running, work, context)
                 return
             function = work.function
@@ -527,16 +527,15 @@ class FunctionRunner:
         else:
             self._loop.call_soon_threadsafe(self._beat, call, data)
 
-    def _emit(self, call: Call, value: Any) -> EmitChannel:
+    def _emit(self, call: Call, value: Any) -> Awaitable[None]:
         return self._put(call, encode_value(value, "emit", self._value_bytes_max))
 
-    def _put(self, call: Call, value_json: bytes) -> EmitChannel:
+    def _put(self, call: Call, value_json: bytes) -> Awaitable[None]:
         call._heard_s = self._loop.time()
         if call._channel is None:
             with self._making_channel:  # a body may emit from several threads
                 call._channel = call._channel or EmitChannel(call, self._loop, self._emitted)
-        channel: EmitChannel = call._channel
-        return channel.put(value_json)
+        return call._channel.put(value_json)
 
     def hear(self, call: Call, progress: Progress) -> None:
         """Handle the progress of a body in another process."""

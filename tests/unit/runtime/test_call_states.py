@@ -143,6 +143,7 @@ def reworded(monkeypatch):
 @pytest.mark.parametrize("ending", ["timeout", "restart"])
 @in_virtual_time
 async def test_an_unknown_outcome_needs_force_whatever_its_wording(reworded, ending):
+    RUNS.clear()
     node = await open_node()
     await node.submit(calling, "once", "pay")
     if ending == "restart":
@@ -153,6 +154,7 @@ async def test_an_unknown_outcome_needs_force_whatever_its_wording(reworded, end
         await asyncio.sleep(5)
         with pytest.raises(WorkflowError, match="may have happened"):
             await node.handle("pay").retry()
+    assert RUNS["pay"] == 1
 
 
 @in_virtual_time

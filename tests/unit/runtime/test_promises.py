@@ -1,0 +1,198 @@
+"""What a node has acknowledged or counted holds after a power cut, a restart, a new run or a repeated request."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from support.memory_nodes import held, in_virtual_time, open_node
+
+from durable import Context, InMemoryStore, Limit, NodeConfig, NodeStorage, RetryPolicy, Status, current_call, function, workflow
+from durable.client.requests import ReportCall
+from durable.journal.entries import Address, Envelope, EnvelopeKind
+from durable.runtime.routing.server import CallServer
+from durable.storage.log import LocalLog
+from durable.storage.syncer import Syncer
+
+
+class SlowSyncer(Syncer):
+    """Each fsync takes a tenth of a second, during which the node goes on."""
+
+    def start(self, done) -> None:
+        def finish() -> None:
+            self._store.sync()
+            self.busy = False
+            done(None)
+
+        self.busy = True
+        asyncio.get_running_loop().call_later(0.1, finish)
+
+
+def with_power_cuts(monkeypatch: pytest.MonkeyPatch):
+    """Return a store, and a function that returns what a power cut would leave of it."""
+    store, written, synced = InMemoryStore.open(), [], []
+    write = store.write
+    monkeypatch.setattr(store, "write", lambda batch: (written.extend(batch), write(batch)))
+    monkeypatch.setattr(store, "sync", lambda: synced.extend(written[len(synced) :]))
+
+    def cut() -> InMemoryStore:
+        left = InMemoryStore.open()
+        left.write(synced)
+        return left
+
+    return store, cut
+
+
+@workflow("across-letters")
+async def letters(ctx: Context) -> list[str]:
+    return [await ctx.receive("letters", str), await ctx.receive("letters", str)]
+
+
+@pytest.mark.parametrize("request_", ["submit", "send", "result"])
+@in_virtual_time
+async def test_submit_send_and_result_wait_for_the_fsync(request_: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    store, cut = with_power_cuts(monkeypatch)
+    async with await open_node(log=LocalLog(store, syncer=SlowSyncer(store)), store=store) as node:
+        handle = await node.submit(letters, workflow_id="letters")
+        left = {"submit": cut()}
+        await handle.send("letters", "a")
+        left["send"] = cut()
+        sent = asyncio.create_task(handle.send("letters", "b"))
+        await handle
+        left["result"] = cut()
+        await sent
+    if request_ == "result":  # no code runs, so the result must come from the store
+        assert NodeStorage.make(left["result"]).status("letters").output_json == b'["a","b"]'
+        return
+    async with await open_node(left[request_]) as node:
+        for letter in "xy" if request_ == "submit" else "y":
+            await node.handle("letters").send("letters", letter)
+        assert await node.handle("letters").result(5) == ["x" if request_ == "submit" else "a", "y"]
+
+
+@in_virtual_time
+async def test_a_received_message_is_not_received_again_after_a_restart() -> None:
+    store = InMemoryStore.open()
+    async with await open_node(store) as node:
+        await (await node.submit(letters, workflow_id="letters")).send("letters", "a")
+        await asyncio.sleep(1)
+    async with await open_node(store) as node:
+        await node.handle("letters").send("letters", "b")
+        assert await node.handle("letters").result(5) == ["a", "b"]
+
+
+@in_virtual_time
+async def test_an_envelope_that_arrives_again_is_received_once() -> None:
+    def letter(number: int, text: bytes) -> Envelope:
+        return Envelope(EnvelopeKind.SEND, Address("writer", b"12345678", 0, number), "letters", number, "letters", body_json=text)
+
+    async with await open_node() as node:
+        handle = await node.submit(letters, workflow_id="letters")
+        for envelope in (letter(1, b'"a"'), letter(1, b'"a"'), letter(2, b'"b"')):
+            assert await node._desk.post(envelope) is None
+        assert await handle == ["a", "b"]
+
+
+@in_virtual_time
+async def test_a_child_is_not_created_before_its_parents_step_is_durable() -> None:
+    @workflow("across-parent")
+    async def parent(ctx: Context) -> None:
+        await ctx.start(letters, workflow_id="child")
+
+    log = held()
+    async with await open_node(log=log) as node:
+        log.hold()
+        submitted = asyncio.create_task(node.submit(parent, workflow_id="parent"))
+        await asyncio.sleep(1)
+        while_held = set(node._engine.live)
+        log.release()
+        await submitted
+        await asyncio.sleep(0.1)
+        assert (while_held, await node.handle("child").status()) == ({"parent"}, Status.WAITING)
+
+
+@in_virtual_time
+async def test_a_report_that_arrives_twice_is_applied_once() -> None:
+    @function("across-speak", on="gpu")
+    async def speak() -> None:
+        for word in ("one", "two"):
+            current_call().emit(word)
+            await asyncio.sleep(0.1)
+
+    @workflow("across-speech")
+    async def speech(ctx: Context) -> None:
+        await ctx.call(speak)
+
+    class Stammering:
+        async def ask(self, request):
+            if isinstance(request, ReportCall):  # as if the first answer had been lost
+                await node._desk.ask(request)
+            return await node._desk.ask(request)
+
+    async with await open_node() as node:
+        server = CallServer(Stammering(), NodeConfig(serves=["gpu"]), node._entropy)
+        handle = await node.submit(speech)
+        assert [item.value async for item in handle.stream()] == ["one", "two"]
+        await server.close()
+
+
+@in_virtual_time
+async def test_a_resume_holds_after_a_crash() -> None:
+    @function("across-slow")
+    async def slow() -> None:
+        await asyncio.sleep(60)
+
+    @workflow("across-resumed")
+    async def resumed(ctx: Context) -> None:
+        await ctx.call(slow)
+
+    log = held()
+    async with await open_node(log=log) as node:
+        handle = await node.submit(resumed, workflow_id="resumed")
+        await handle.pause()
+        await handle.resume()
+        left = log.survivors()
+    async with await open_node(left) as node:
+        assert await node.handle("resumed").status() is not Status.PAUSED
+        await node.handle("resumed").result(600)
+
+
+@in_virtual_time
+async def test_each_run_counts_its_attempts_from_one() -> None:
+    seen: list[int] = []
+
+    @function("across-flaky", retry=RetryPolicy(max_attempts=2))
+    async def flaky() -> None:
+        seen.append(current_call().attempt)
+        if len(seen) % 2:
+            raise OSError("not yet")
+
+    @workflow("across-runs")
+    async def runs(ctx: Context, left: int) -> None:
+        await ctx.call(flaky)
+        if left:
+            ctx.continue_as_new(left - 1)
+
+    async with await open_node() as node:
+        await (await node.submit(runs, 1)).result(600)
+    assert seen == [1, 2, 1, 2]
+
+
+@in_virtual_time
+async def test_a_crash_in_the_first_line_of_a_body_uses_up_the_rate_of_an_earlier_limit() -> None:
+    times, log, left = list[int](), held(), []
+
+    @function("across-hourly", limit=[Limit(per_hour=1), Limit(at_once=1)])
+    async def hourly() -> None:
+        times.append(round(asyncio.get_running_loop().time()))
+        left.append(log.survivors())
+
+    @workflow("across-limited")
+    async def limited(ctx: Context) -> None:
+        await ctx.call(hourly)
+
+    async with await open_node(log=log) as node:
+        await (await node.submit(limited, workflow_id="limited")).result(600)
+    async with await open_node(left[0]) as node:
+        await node.handle("limited").result(7200)
+    assert times[1] - times[0] >= 3600
