@@ -145,8 +145,6 @@ def _matplotlib_figure(value: object) -> Any:
     """Return the figure that a value is or belongs to, as axes and Seaborn's grids do, or None."""
     if (module := sys.modules.get("matplotlib.figure")) is None or _method(value, "_repr_png_"):
         return None
-    if type(value).__module__.startswith("matplotlib.animation"):
-        return None
     if isinstance(value, list | tuple) and value:  # as `plot` returns
         value = value[0]
     figure = value if isinstance(value, module.Figure) else getattr(value, "figure", None)

@@ -242,7 +242,7 @@ def test_help_is_shown_under_its_cell(mine: Project) -> None:
 
 def test_several_main_headings_after_a_paragraph_are_parts_and_no_title(mine: Project) -> None:
     mine.saved("01-a", markdown("An opening.\n\n# Part one\n\n# Part two"))
-    assert "Demo 1 saved output 01-a.ipynb An opening. Part one Part two" in words(mine.built())
+    assert "Demo 1 saved output 01-a.ipynb An opening. Part one¶ Part two¶" in words(mine.built())
 
 
 def test_every_output_that_cannot_be_shown_is_named_with_a_remedy(mine: Project, monkeypatch: pytest.MonkeyPatch) -> None:

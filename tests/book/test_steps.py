@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+import zipfile
 from xml.etree import ElementTree
 
 import pytest
@@ -84,6 +85,17 @@ def test_it_loads_neither_sphinx_nor_ipython_nor_durable():
     program = "import sys; from bookstitch.steps import steps; steps([(1, 'One.')]); print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
     assert "bookstitch.steps" in loaded and not {"sphinx", "docutils", "IPython", "durable"} & set(loaded)
+
+
+def test_it_works_from_the_files_that_a_browser_gets(tmp_path):
+    bundle = pytest.importorskip("bookstitch.browser.bundle")
+    with zipfile.ZipFile(tmp_path / "code.zip", "w") as packed:
+        packed.writestr("bookstitch/__init__.py", "")
+        for name in bundle.PORTABLE:
+            packed.write(bundle.PACKAGE / name, f"bookstitch/{name}")
+    program = "import sys; sys.path.append('code.zip'); from bookstitch.steps import steps; print(steps([(1, 'One.')]).html)"
+    done = subprocess.run([sys.executable, "-IS", "-c", program], cwd=tmp_path, capture_output=True, text=True)
+    assert done.stdout.strip() == steps([(1, "One.")]).html, done.stderr
 
 
 def test_the_librarys_figures_are_pictures_and_their_style_is_sent_once():

@@ -30,6 +30,7 @@ from sphinx.util.docutils import SphinxDirective
 
 from bookstitch import quiz
 from bookstitch.caching.directive_cache import Failed, cached_call
+from bookstitch.caching.fingerprints import digest
 from bookstitch.display import asset
 from bookstitch.quiz import BadQuiz, Passage, Run
 from bookstitch.stitching.build_state import build_of, page_of, place
@@ -113,11 +114,11 @@ class CollectKeys(SphinxTransform):
         for number, box in enumerate(boxes, 1):
             title = f"Question {number}" if boxes[1:] else "Question"
             key: Any = box.pop()
-            key["ids"] = [f"quiz-answer-{number}"]
+            key["ids"] = [f"answer-{digest(self.env.docname)[:6]}-{number}"]  # some builders join all pages into one
             self.document.ids[key["ids"][0]] = key
             key[0].insert(0, nodes.strong("", f"{title}."))
             key[0].insert(1, nodes.Text(" "))
-            link = nodes.reference("", "The answer is after the last section.", refid=key["ids"][0])
+            link = nodes.reference("", "See the answers at the end.", refid=key["ids"][0])
             box.insert(0, nodes.paragraph("", title, classes=["quiz-title"]))
             box += nodes.paragraph("", "", link, classes=["quiz-pointer"])
             keys += [html(f"<details><summary>{title}</summary>"), key, html("</details>")]
