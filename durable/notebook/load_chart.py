@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from durable.cluster.routing.ring import HashRing
 from durable.notebook.figure import Figure, esc, html_table, nothing, tag, text_table
-from durable.notebook.rings import shares
+from durable.notebook.ring_arcs import shares
 from durable.notebook.styles import colours, in_order, short_names, swatch
 
 WIDTH, HEIGHT = 130, 16

@@ -24,13 +24,14 @@ from durable.notebook import (
     packet_exchange,
     partition_map,
     ring_changes,
+    ring_steps,
     rumour,
     rumour_graph,
 )
 from durable.notebook.figure import Figure
 from durable.notebook.membership_history import mark_rows, stretches
 from durable.notebook.partition_owners import owners_of
-from durable.notebook.rings import CIRCLE, arcs, changed_hands, moved, shares
+from durable.notebook.ring_arcs import CIRCLE, arcs, changed_hands, moved, shares
 from durable.notebook.styles import colours, in_order, prefix_of, short_names
 from durable.sim.experiments.swim_at_scale import Swarm
 from durable.sim.records import Sent
@@ -175,27 +176,78 @@ def test_what_changed_hands_is_where_keys_move_and_nowhere_else() -> None:
     assert changed_hands(before, ring(nodes(3))) == []
 
 
-def test_the_rings_say_how_many_keys_move_and_to_whom_and_rim_exactly_those() -> None:
-    before, after = ring(nodes(3)), ring(nodes(4))
-    figure = ring_changes({"before": before, "after": after}, KEYS)
-    gone = moved(before, after, KEYS)
-    assert f"{len(gone)} of {len(KEYS)} keys move, all to node-4" in str(figure)
-    rimmed = re.findall(r'style="stroke:currentColor;stroke-width:2.2"><title>([\w-]+): ([\w-]+)', figure.html)
-    assert sorted(rimmed) == sorted((key, "node-4") for key in gone)
+def classed(root: ET.Element, *names: str) -> list[ET.Element]:
+    return [one for one in root.iter() if set(names) <= set(one.get("class", "").split())]
 
 
-def test_a_key_is_drawn_in_the_colour_of_its_owner_and_no_dot_lies_on_another() -> None:
-    made = ring(nodes(3))
-    palette = colours(nodes(3))
-    root = ET.fromstring(hash_ring(made, KEYS[:12]).html)
-    dots = [dot for dot in root.iter("circle") if dot.find("title") is not None]
-    assert len(dots) == 12
-    for dot in dots:
-        title = dot.findtext("title") or ""
-        assert dot.get("fill") == palette[made.get_node(title.partition(":")[0])]
-    places = [(float(dot.get("cx", 0)), float(dot.get("cy", 0))) for dot in dots]
-    apart = [(a - c) ** 2 + (b - d) ** 2 for n, (a, b) in enumerate(places) for c, d in places[:n]]
-    assert min(apart) >= 16**2
+def shelves(picture: ET.Element, *look: str) -> dict[str, list[str]]:
+    """Each node's chips of this look."""
+    rows = classed(picture, "ring-shelf")
+    return {row.findtext(".//b") or "": [chip.text or "" for chip in classed(row, "ring-chip", *look)] for row in rows}
+
+
+def pictures(figure: Figure) -> list[ET.Element]:
+    return classed(ET.fromstring(re.sub(r"<(script|style)\b.*?</\1>", "", figure.html, flags=re.S)), "ring")
+
+
+def test_the_rings_say_how_many_keys_move_and_to_whom_and_colour_exactly_those() -> None:
+    before, after, keys = ring(nodes(3)), ring(nodes(4)), KEYS[:16]
+    figure = ring_changes({"before": before, "after": after}, keys)
+    gone = moved(before, after, keys)
+    assert f"{len(gone)} of 16 keys move, all to node-4" in str(figure)
+    assert shelves(pictures(figure)[1], "ring-marked") == {"node-1": [], "node-2": [], "node-3": [], "node-4": gone}
+    assert str(ring_changes({})) == ""
+
+
+def test_a_key_lies_on_its_owners_shelf_and_only_one_nodes_keys_are_coloured() -> None:
+    made, keys = ring(nodes(3)), KEYS[:12]
+    owned = {node: [key for key in keys if made.get_node(key) == node] for node in nodes(3)}
+    [picture] = pictures(hash_ring(made, keys, "node-2"))
+    assert shelves(picture) == owned
+    assert shelves(picture, "ring-marked") == {"node-1": [], "node-2": owned["node-2"], "node-3": []}
+    with pytest.raises(ValueError, match="'node-9' is not on the ring; it has node-1, node-2, node-3"):
+        hash_ring(made, keys, "node-9")
+
+
+@given(st.lists(st.text(min_size=1), max_size=16, unique=True))
+@settings(max_examples=30, deadline=None)
+def test_no_label_of_a_key_lies_on_another_or_outside_the_picture(keys: list[str]) -> None:
+    [picture] = pictures(hash_ring(ring(nodes(3)), keys))
+    for side in ("start", "end"):
+        heights = sorted(float(one.get("y", 0)) for one in classed(picture, "ring-name") if one.get("text-anchor") == side)
+        assert all(below - above >= 27 for above, below in pairwise(heights))
+        assert all(-130 <= y <= 125 for y in heights)
+
+
+def test_a_node_that_dies_keeps_its_shelf_and_gets_its_keys_back() -> None:
+    whole, keys = ring(nodes(5), 150), KEYS[-12:]
+    without = ring([name for name in nodes(5) if name != "node-2"], 150)
+    its = [key for key in keys if whole.get_node(key) == "node-2"]
+    figure = ring_steps([whole, without, whole], keys, "orders")
+    first, orphaned, inherited, _, back = frames = pictures(figure)
+    assert all(list(shelves(frame)) == nodes(5) for frame in frames)
+    assert shelves(first)["node-2"] == shelves(orphaned)["node-2"] == shelves(back)["node-2"] == its != []
+    assert shelves(inherited)["node-2"] == [] and shelves(orphaned, "ring-next") == shelves(inherited, "ring-marked")
+    assert [len(classed(frame, "ring-shelf", "ring-gone")) for frame in frames] == [0, 1, 1, 0, 0]
+    assert "node-2 is gone" in str(figure) and "node-2 returns" in str(figure) and f"{len(its)} of 12 orders move" in str(figure)
+    assert [row["keys"] for row in figure.records if row["node"] == "node-2"] == [len(its)] * 2
+
+
+@pytest.mark.parametrize("keys", [[], [NASTY, "`a`"], [f"k{number}" for number in range(500)]], ids=len)
+@pytest.mark.parametrize(
+    "series",
+    [([], ["a"]), (["a"], []), ([], []), (["a"], ["a"]), (["a", NASTY], ["`b`", "a"]), (nodes(30), nodes(20), nodes(40))],
+)
+def test_any_change_of_a_ring_can_be_stepped_through(series: tuple[list[str], ...], keys: list[str]) -> None:
+    figure = ring_steps([ring(names) for names in series], keys, NASTY, NASTY)
+    assert len(pictures(figure)) == 2 * len(series) - 1
+    assert "<script>alert" not in figure.html and "<code>" not in figure.html
+
+
+@pytest.mark.parametrize("rings", [[], [HashRing()], HashRing(), {"before": HashRing(), "after": HashRing()}])
+def test_stepping_needs_a_list_of_rings(rings: list[HashRing]) -> None:
+    with pytest.raises(ValueError, match="two or more rings"):
+        ring_steps(rings)
 
 
 # --- partitions
