@@ -10,8 +10,8 @@ from statistics import median
 from typing import Any
 
 from durable.cluster.membership.member import NodeId
-from durable.cluster.replication.effects import Committed, Lost, Owned, ReadConfirmed
-from durable.cluster.replication.messages import Append, Confirm, Confirmed, Heartbeat, Piece, Prepare, PreVote, Promise, Refused
+from durable.cluster.replication.effects import Committed, Lost, Owned
+from durable.cluster.replication.messages import Append, Heartbeat, Piece, Prepare, PreVote, Promise, Refused
 from durable.notebook import Figure, table
 from durable.notebook.sequence import BAD, GOOD, Arrow, Event, Note, Row, sequence
 from durable.sim.experiments.replica_transcripts import effect_words, is_shown, message_words
@@ -173,21 +173,6 @@ def a_move() -> Figure:
     return recorded(happen, only(Piece, Append, Lost, Owned))
 
 
-def two_reads() -> Figure:
-    def happen(replicas: Replicas) -> Iterator[str]:
-        yield "a read arrives at node-2"
-        replicas.confirm(NODE_2)
-        replicas.run(0.02)
-        yield "node-2 is cut off"
-        cut_off(replicas)
-        replicas.run(4.0)
-        yield "another read arrives at node-2"
-        replicas.confirm(NODE_2)
-        replicas.run(0.02)
-
-    return recorded(happen, only(Confirm, Confirmed, ReadConfirmed, Owned))
-
-
 def how_long() -> Figure:
     """The two kills of the measures: medians, in seconds after the SIGKILL."""
     runs = json.loads((Path(__file__).resolve().parents[1] / "measures/bench.json").read_text("utf8"))["runs"]
@@ -219,6 +204,6 @@ def the_mutations() -> Figure:
 
 
 if __name__ == "__main__":
-    runs = (two_live_sides, the_same_three, shut_out, an_election, a_commit, a_zombie, a_move, a_silence, two_reads)
+    runs = (two_live_sides, the_same_three, shut_out, an_election, a_commit, a_zombie, a_move, a_silence)
     for figure in (*runs, how_long, the_mutations):
         print(figure(), end="\n\n")

@@ -8,7 +8,11 @@ from durable.cluster import ClusterClient, LocalCluster
 
 async def order(addresses: list[str], key: str) -> None:
     async with ClusterClient(addresses, secret_key=key) as cluster:
-        handle = await cluster.submit("process_order", "order-7", workflow_id="order-7")
+        handle = await cluster.submit(
+            "process_order",
+            "order-7",
+            workflow_id="order-7",
+        )
         await handle.send("approval", "the clerk")
         print(await handle.result())
 

@@ -7,12 +7,13 @@ from durable.cluster import LocalCluster, MemberStatus
 
 def show(cluster: LocalCluster) -> None:
     for name in cluster.running:
-        seen = cluster.members()[name].values()
-        print(name, "sees", ", ".join(f"{one.node_id} {one.status.name}" for one in seen))
+        members = cluster.members()[name].values()
+        seen = (f"{one.node_id} {one.status.name}" for one in members)
+        print(name, "sees", ", ".join(seen))
 
 
 async def main() -> None:
-    async with LocalCluster(3) as cluster:  # three processes that have found each other
+    async with LocalCluster(3) as cluster:  # three real processes
         show(cluster)
         await cluster.kill("node-3")  # SIGKILL
         print("node-3 is killed")

@@ -6,7 +6,7 @@ from durable.cluster import ClusterConfig, ClusterNode, LocalCluster, MemberStat
 
 
 async def main() -> None:
-    async with LocalCluster(2) as cluster:  # node-1 and node-2, to have somebody to join
+    async with LocalCluster(2) as cluster:  # somebody to join
         config = ClusterConfig(
             node_id="node-3",
             bind_address="127.0.0.1:0",  # on a port that is free
@@ -15,7 +15,7 @@ async def main() -> None:
         )
         async with ClusterNode(config) as node:  # joins; at the end, leaves
             changes = node.events()
-            print("node-3 sees", ", ".join(member.node_id for member in node.members()))
+            print("node-3 sees", *(one.node_id for one in node.members()))
             await cluster.leave("node-2")
             async for change in changes:
                 print(change.member.node_id, change.member.status.name)

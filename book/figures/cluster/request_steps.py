@@ -1,0 +1,323 @@
+"""Chapter 5: requests that go astray, go unanswered or come twice, recorded from real nodes and clients in the simulator."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from unittest import mock
+
+from bookstitch.markup import Markup
+from diagram import LEFT, MIDDLE, RIGHT, Arrow, Card, Chip, Diagram, diamond, figure
+from recording import Recording, Said
+from shop import ORDER, PARTITION, order, paid_order, warehouse
+
+from durable.client.requests import Metadata, Post, SendMessage, Submit
+from durable.cluster.replicated_log import ReplicatedLog
+from durable.cluster.replication.messages import Confirm, Confirmed
+from durable.errors import NotOwner
+from durable.journal import keys
+from durable.net.rpc.wire import Response, error_of
+from durable.notebook import Figure
+
+Frames = Iterator[tuple[Markup, str]]
+CLIENT, N1, N2, N3, N5 = "client", "node-1", "node-2", "node-3", "node-5"
+
+
+def role(run: Recording, name: str, chips: list[Chip], partition: int = PARTITION) -> Card:
+    """A node's card, with the role that the node itself believes it has."""
+    if not run.machine(name).running:
+        return Card("dead", chips, "dead")
+    epoch = run.node(name).owned().get(partition)
+    return Card(f"owner, epoch {epoch}", chips, "owner") if epoch else Card("follower", chips)
+
+
+def fault(answer: Said) -> str:
+    return answer.message.fault.kind if answer.message.fault else ""
+
+
+# --- a wrong guess
+
+
+def wrong_guess() -> Figure:
+    with Recording(5, workflows=True) as run:
+        return figure("The client asks the wrong node. Is the approval lost?", _wrong_guess(run))
+
+
+def _wrong_guess(run: Recording) -> Frames:
+    diagram = Diagram({CLIENT: (MIDDLE, 0), N1: (LEFT, 1), N5: (RIGHT, 1)})
+
+    def draw(guess: Card, *arrows: Arrow, approved: bool = False) -> Markup:
+        assert PARTITION in run.node(N5).owned()
+        chips = [Chip("approved", "good") if approved else Chip(ORDER)]
+        return diagram.draw({CLIENT: guess, N1: Card("just restarted"), N5: role(run, N5, chips)}, arrows)
+
+    run.call(N2, run.node(N2).submit(order, workflow_id=ORDER))
+    handle = run.client().handle(ORDER)
+    run.crash(N1)
+    run.until(lambda: PARTITION in run.node(N5).owned())
+    run.run(1.0)
+    run.start(N1)
+    run.until(lambda: run.node(N1).owner(ORDER) == N5)
+    guess, hint = Card("the ring says", [Chip(N1, "doubt")]), Card("its hint says", [Chip(N5, "good")])
+    yield draw(guess), "Node-5 took over order-7 while node-1 was down, but the client knows only the ring."
+    run.forget()
+    sent = run.spawn(CLIENT, handle.send("approval", "the clerk"))
+    yield draw(guess, run.sends(CLIENT, SendMessage, N1).arrow("Approve order-7.")), "So the client sends the approval to node-1."
+    refusal = run.sends(N1, Response, CLIENT)
+    error = error_of(refusal.message.fault)
+    assert isinstance(error, NotOwner) and error.owner == N5
+    yield draw(guess, refusal.arrow("NotOwner: ask node-5.")), "Node-1 does nothing with it, and says whom it takes for the owner."
+    again = run.sends(CLIENT, SendMessage, N5)
+    yield draw(hint, again.arrow("Approve order-7.")), "The client keeps that as a hint, and sends the same request to node-5."
+    done = run.sends(N5, Response, CLIENT)
+    run.until(sent.done)
+    assert not fault(done)
+    yield draw(hint, done.arrow("Done."), approved=True), "Node-5 commits the approval, so the wrong guess cost one round trip."
+    run.spawn(CLIENT, handle.metadata())
+    asked = run.sends(CLIENT, Metadata)
+    assert asked.target == N5
+    yield draw(hint, asked.arrow("How is order-7?"), approved=True), "The next request follows the hint, and goes straight there."
+
+
+# --- no answer
+
+CLUSTER = "cluster"
+PAIR = Diagram({CLIENT: (LEFT, 0), CLUSTER: (RIGHT, 0)}, lines=2)
+
+
+def to_cluster(said: Said, words: str) -> Arrow:
+    source, target = (CLIENT, CLUSTER) if said.source == CLIENT else (CLUSTER, CLIENT)
+    return Arrow(source, target, words, lost=not said.arrives)
+
+
+def executions(run: Recording, node: str = N2) -> list[str]:
+    return [name for partition in range(keys.PARTITIONS) for name, _ in run.storages[node].executions(partition)]
+
+
+def silences() -> Figure:
+    return figure("No answer. Was it done?", _silences())
+
+
+def _silences() -> Frames:
+    diagram = Diagram({CLIENT: (LEFT, 0), N1: (RIGHT, 0)}, lines=2)
+    for accident, caption in [
+        ("request", "In the first run the request is lost, so nothing is done, and the client hears nothing."),
+        ("answer", "In the second the order is accepted, but the answer is lost, and the client hears nothing."),
+        ("owner", "In the third the owner copies the order to the others and dies, and again the client hears nothing."),
+    ]:
+        with Recording(3, workflows=True) as run:
+            client = run.client()
+            run.call(CLIENT, client.owner(ORDER))  # so that the connection is open
+            run.forget()
+            if accident != "owner":
+                run.cut(*((CLIENT, N1) if accident == "request" else (N1, CLIENT)))
+            submitted = run.spawn(CLIENT, client.submit(order, workflow_id=ORDER))
+            arrow = run.sends(CLIENT, Submit, N1).arrow("Submit order-7.")
+            if accident == "answer":
+                arrow = run.sends(N1, Response, CLIENT).arrow("Done.")
+            elif accident == "owner":
+                run.until(lambda run=run: run.node(N2).copy(ORDER).last)
+                run.crash(N1, power=True)
+            run.run(1.0)
+            written = run.node(N2).copy(ORDER).last > 0
+            assert not submitted.done() and written == (accident != "request")
+            owner = role(run, N1, [Chip("has order-7", "good") if written else Chip("has nothing", "none")])
+            owner = owner._replace(note=owner.note.partition(",")[0])
+            yield diagram.draw({CLIENT: Card("sees", [Chip("no answer", "doubt")]), N1: owner}, [arrow]), caption
+
+
+def asking_twice() -> Figure:
+    return figure("The answer is lost, and the client asks again", (*_asking_twice(None), *_asking_twice(ORDER)))
+
+
+def _asking_twice(workflow_id: str | None) -> Frames:
+    words = f"Submit, as {workflow_id}." if workflow_id else "Submit an order."
+    note = "chooses the id" if workflow_id else "chooses no id"
+
+    def draw(arrow: Arrow) -> Markup:
+        chips = [Chip(workflow_id or "an order", "good"), Chip("and another", "bad")][: len(executions(run))]
+        return PAIR.draw({CLIENT: Card(note), CLUSTER: Card("runs", chips or [Chip("nothing", "none")])}, [arrow])
+
+    with Recording(3, workflows=True) as run:
+        client = run.client()
+        run.call(CLIENT, client.owner(ORDER))  # so that the connections are open
+        first = run.spawn(CLIENT, client.submit(order, workflow_id=workflow_id))
+        request = run.sends(CLIENT, Submit)
+        run.forget()
+        run.cut(request.target, CLIENT)
+        opening = "Second run: the caller chooses the id itself." if workflow_id else "First run: the caller submits without an id."
+        yield draw(to_cluster(request, words)), opening
+        answer = run.sends(request.target, Response, CLIENT)
+        run.run(1.0)
+        assert len(executions(run)) == 1 and not first.done()
+        yield draw(to_cluster(answer, "Done.")), "The cluster starts the order, but its answer is lost."
+        run.crash(CLIENT)
+        run.heal()
+        client = run.client()
+        run.forget()
+        run.call(CLIENT, client.submit(order, workflow_id=workflow_id))
+        run.run(1.0)
+        assert len(executions(run)) == (1 if workflow_id else 2)
+        ending = "the cluster knows the id, so there is still one order" if workflow_id else "the customer gets two parcels"
+        yield draw(to_cluster(run.sends(CLIENT, Submit), words)), f"The caller gives up and submits again, and {ending}."
+
+
+# --- a stale read
+
+
+def stale_read() -> Figure:
+    def at_once(log: ReplicatedLog, partition: int) -> asyncio.Future[None]:
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        done.set_result(None)
+        return done
+
+    with mock.patch.object(ReplicatedLog, "confirm", at_once), Recording(3, workflows=True) as run:
+        return figure("Without the rule: an owner answers from its own disk", _stale_read(Replaced(run)))
+
+
+def confirmed_read() -> Figure:
+    with Recording(3, workflows=True) as run:
+        return figure("With the rule: an owner first asks a majority", _confirmed_read(Replaced(run)))
+
+
+class Replaced:
+    """Order-7 runs on node-1, which is about to freeze, and to be cut off from the other nodes, though not from the client."""
+
+    def __init__(self, run: Recording) -> None:
+        self.run = run
+        self._diagram = Diagram(diamond(CLIENT, N1, N2, N3))
+        self._cut_off = self._frozen = False
+        run.call(N3, run.node(N3).submit(order, workflow_id=ORDER))
+        self.handle = run.client().handle(ORDER)
+        run.run(1.0)
+        run.until(lambda: all(self.status(name) == "WAITING" for name in run.names))
+
+    def cut_off(self) -> None:
+        self._cut_off = self._frozen = True
+        self.run.pause(N1)
+        self.run.partition([[N1], [N2, N3]])
+        self.run.until(lambda: PARTITION in self.run.node(N2).owned())
+
+    def cancel(self) -> None:
+        run = self.run
+        run.call(N2, run.node(N2).handle(ORDER).cancel())
+        run.until(lambda: self.status(N2) == self.status(N3) == "CANCELLED")
+        assert PARTITION in run.node(N1).owned() and self.status(N1) == "WAITING"
+        run.forget()
+
+    def wake(self) -> None:
+        self._frozen = False
+        self.run.resume(N1)
+
+    def status(self, name: str) -> str:
+        row = self.run.storages[name].status(ORDER)
+        assert row is not None
+        return row.status.name
+
+    def draw(self, *arrows: Arrow, shown: Chip | None = None) -> Markup:
+        cards = {CLIENT: Card("is told", [shown]) if shown else Card()}
+        for name in (N1, N2, N3):
+            cards[name] = role(self.run, name, [Chip(status := self.status(name), "good" if status == "CANCELLED" else "")])
+        if self._cut_off:
+            assert PARTITION in self.run.node(N1).owned()
+            cards[N1] = cards[N1]._replace(note="frozen, cut off" if self._frozen else "thinks it is owner", look="sick")
+        return self._diagram.draw(cards, arrows)
+
+
+def _stale_read(story: Replaced) -> Frames:
+    run = story.run
+    yield story.draw(), "Node-1 owns order-7, and all three replicas say that it is waiting."
+    story.cut_off()
+    yield story.draw(), "Node-1 freezes and is cut off, so the others elect node-2."
+    story.cancel()
+    yield story.draw(), "The customer cancels the order at node-2, and a majority commits that."
+    story.wake()
+    read = run.spawn(CLIENT, story.handle.metadata())
+    yield (
+        story.draw(run.sends(CLIENT, Metadata, N1).arrow("How is order-7?")),
+        "Node-1 wakes up just as she reloads the page, and is asked.",
+    )
+    answer = run.sends(N1, Response, CLIENT)
+    run.until(read.done)
+    assert read.result().status.name == "WAITING"
+    drawn = story.draw(answer.arrow("It is waiting."), shown=Chip("WAITING", "bad"))
+    yield drawn, "Node-1 sees nothing wrong with its own disk, and tells her something that is no longer true."
+
+
+def _confirmed_read(story: Replaced) -> Frames:
+    run, question = story.run, "Am I still the owner?"
+    story.cut_off()
+    story.cancel()
+    story.wake()
+    read = run.spawn(CLIENT, story.handle.metadata())
+    asked = run.sends(CLIENT, Metadata, N1)
+    yield story.draw(asked.arrow("How is order-7?")), "Again the order has been cancelled at node-2, and the client asks node-1."
+    lost = [run.sends(N1, Confirm, name) for name in (N2, N3)]
+    assert not any(one.arrives for one in lost)
+    yield (
+        story.draw(*(one.arrow(question) for one in lost)),
+        "Node-1 first asks its followers, hears nothing, and so doesn't answer.",
+    )
+    asked = run.sends(CLIENT, Metadata, N2)
+    yield story.draw(asked.arrow("How is order-7?")), "The client gets no status there, and tries the next node."
+    yield story.draw(run.sends(N2, Confirm, N3).arrow(question)), "Node-2 has to ask the same question."
+    yield story.draw(run.sends(N3, Confirmed, N2).arrow("Yes.")), "Node-3 knows of no newer owner, and two of three are a majority."
+    answer = run.sends(N2, Response, CLIENT)
+    run.until(read.done)
+    assert read.result().status.name == "CANCELLED"
+    yield (
+        story.draw(answer.arrow("It is cancelled."), shown=Chip("CANCELLED", "good")),
+        "Only now does node-2 answer, with the truth.",
+    )
+
+
+# --- a message between workflows
+
+
+def envelope() -> Figure:
+    with Recording(3, workflows=True) as run:
+        return figure("The sender's node dies. How many parcels are packed?", _envelope(run))
+
+
+def _envelope(run: Recording) -> Frames:
+    diagram = Diagram({N1: (LEFT, 0), N2: (RIGHT, 0), N3: (MIDDLE, 1)}, lines=2)
+    receiver = next(name for number in range(100) if run.node(N3).owner(name := f"warehouse-{number}") == N3)
+    last_number = keys.of(keys.partition_of(receiver), keys.SENDER, receiver)
+
+    def outbox(name: str) -> list[Chip]:
+        return [Chip(f"envelope {one.number}", "doubt") for _, one in run.storages[name].outbox(PARTITION)]
+
+    def received() -> list[int]:
+        return [run.storages[N3].last_from_sender(key) for key, _ in run.storages[N3].scan(last_number)]
+
+    def draw(*arrows: Arrow) -> Markup:
+        cards = {N1: Card("dead", look="dead")}
+        for name in (one for one in (N1, N2) if run.machine(one).running):
+            chips = outbox(name) or [Chip("empty outbox", "none")]
+            owns = PARTITION in run.node(name).owned()
+            cards[name] = Card("runs the order", chips, "owner") if owns else Card("keeps a replica")
+        chips = [chip for number in received() for chip in (Chip("1 parcel", "good"), Chip(f"last number: {number}"))]
+        return diagram.draw(cards | {N3: Card("the warehouse", chips or [Chip("no parcel", "none")])}, arrows)
+
+    stock = run.call(N3, run.node(N3).submit(warehouse, workflow_id=receiver))
+    run.spawn(N1, run.node(N1).submit(paid_order, receiver, workflow_id=ORDER))
+    run.until(lambda: outbox(N1))
+    yield draw(), "The order's step puts the message into its outbox, in an envelope with the number 1."
+    posted = run.sends(N1, Post, N3)
+    yield draw(posted.arrow("Envelope 1: pack it.")), "Once that is committed, node-1 sends the envelope, and keeps a copy."
+    run.until(received)
+    yield draw(), "Node-3 records the message and its number, both in one batch."
+    run.crash(N1)
+    yield draw(), "Node-1 dies before any answer reaches it."
+    run.until(lambda: PARTITION in run.node(N2).owned() and outbox(N2))
+    yield draw(), "Node-2 takes over, and finds the envelope in its replica, but can't know whether it arrived."
+    again = run.sends(N2, Post, N3)
+    assert again.message.envelope == posted.message.envelope
+    yield draw(again.arrow("Envelope 1: pack it.")), "So node-2 sends it again."
+    answer = run.sends(N3, Response, N2)
+    yield draw(answer.arrow("I have it.")), "Node-3 has had number 1 already, so it only answers, and packs nothing."
+    run.until(lambda: not outbox(N2))
+    drawn = draw()
+    run.call(N3, stock.send("pack", "closing time"))
+    assert run.call(N3, stock.result()) == [ORDER]
+    yield drawn, "Node-2 deletes the envelope, which was sent twice and took effect once."
