@@ -21,7 +21,6 @@ external_toc_exclude_missing = _book["only_build_toc_files"]
 nb_execution_mode = _book["execute"]["execute_notebooks"]
 myst_enable_extensions = _book["parse"]["myst_enable_extensions"]
 html_theme = "sphinx_book_theme"
-numfig = True
 
 # Sphinx would look for these beside this file.
 html_favicon = str(_root / _book["html"]["favicon"])

@@ -19,14 +19,15 @@ from sphinx.environment import BuildEnvironment
 from sphinx.transforms.post_transforms import SphinxPostTransform
 from sphinx.util.nodes import make_refnode
 
-from press.docstrings import origin
-from press.reference import top_level
+from press.reference import origins
 
 VARIABLES = {"ctx": "Context", "handle": "WorkflowHandle", "runtime": "NodeRuntime", "orders": "NodeRuntime", "saga": "Saga"}
 """The names that the book gives to objects of these classes."""
 NAME = re.compile(r"(?:await |async with |with |raise |except |@)?([A-Za-z_][\w.]*)(?:\(.*\))?")
 UNMISTAKABLE = re.compile(r".*(?:[._]|[a-z][A-Z]).*|Context|Limit|Status|Keyring|Observer|Overloaded|Unreachable|Unanswered")
 """Dotted names and names of several words, and those single words that the book uses in no other sense."""
+
+TOP_LEVEL = ("class", "exception", "function", "data")  # the kinds of entry that are not members of a class
 
 _spellings: WeakKeyDictionary[BuildEnvironment, dict[str, str]] = WeakKeyDictionary()
 
@@ -42,9 +43,8 @@ def spellings(env: BuildEnvironment) -> dict[str, str]:
         tails = [(".".join(parts[at:]), name) for name in full for parts in [name.split(".")] for at in range(1, len(parts))]
         shared = Counter(tail for tail, _ in tails)
         found = {tail: name for tail, name in tails if shared[tail] == 1 or name == f"durable.{tail}"}
-        by_origin = {origin(name): name for name in top_level(env)}
-        aliases = (name for notes in env.metadata.values() for name in notes.get("public", ()))
-        found |= {name: by_origin[origin(name)] for name in aliases if origin(name) in by_origin}
+        entries = {defined: name for name, defined in origins(env, "entries").items()}
+        found |= {name: entries[defined] for name, defined in origins(env, "public").items() if defined in entries}
         _spellings[env] = found | {name: name for name in full}
     return _spellings[env]
 
@@ -95,4 +95,4 @@ def on_missing_reference(
     if node.get("refdomain") != "py":
         return None
     name = spellings(env).get(node["reftarget"])
-    return link(app, env.docname, name, content) if name in top_level(env) else content
+    return link(app, env.docname, name, content) if name and env.domaindata["py"]["objects"][name].objtype in TOP_LEVEL else content

@@ -22,7 +22,7 @@ from __future__ import annotations
 import inspect
 import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -51,6 +51,10 @@ class FromSource(SphinxDirective):
         for place in build_of(self.env).settings.sources:
             depend_on(self.env, Watched(place))
 
+    def note_origins(self, key: str, names: Iterable[str]) -> None:
+        """Keep where each name is defined. Otherwise every build would have to import the whole library to find out."""
+        self.env.metadata[self.env.docname].setdefault(key, {}).update({name: origin(name) for name in names})
+
     def complain(self, problem: str) -> None:
         page_of(self.env).problems.append(f"{self.env.docname}.md:{self.lineno}: {problem}")
 
@@ -77,6 +81,7 @@ class Api(FromSource):
         """Return the entry of a name as reStructuredText."""
         if inspect.ismodule(resolve(name)):
             return f".. py:module:: {name}\n\n{restructured(module_text(name))}\n\n"
+        self.note_origins("entries", [name])
         entry = entry_of(name, inherited="inherited" in self.options)
         there = {member.name for member in entry.members}
         for unknown in sorted({*self.options.get("hide", ()), *self.options.get("only", ())} - there):
@@ -135,7 +140,7 @@ class PublicNames(FromSource):
             for name in public_names(module):
                 names += [nodes.literal(text=name.rpartition(".")[2], api=name), nodes.Text(" ")]
             listing += nodes.definition_list_item("", nodes.term("", "", nodes.literal(text=module)), nodes.definition("", names))
-        self.env.metadata[self.env.docname]["public"] = [name for module in self.content for name in public_names(module)]
+        self.note_origins("public", (name for module in self.content for name in public_names(module)))
         return [listing]
 
 
@@ -147,14 +152,13 @@ def on_check_consistency(_app: Sphinx, env: BuildEnvironment) -> None:
 
 def unlisted(env: BuildEnvironment) -> Iterator[str]:
     """Yield a problem for each public name that has no entry."""
-    described = {origin(name) for name in top_level(env)}
+    described = set(origins(env, "entries").values())
     for page, notes in env.metadata.items():
-        for name in notes.get("public", ()):
-            if origin(name) not in described:
+        for name, defined in notes.get("public", {}).items():
+            if defined not in described:
                 yield f"{page}.md: {name} is public, but has no entry; add ```{{api}} {name}``` to a page of the reference"
 
 
-def top_level(env: BuildEnvironment) -> list[str]:
-    """Return the full names of the entries that are not members of a class."""
-    objects = env.domaindata["py"]["objects"]
-    return [name for name, each in sorted(objects.items()) if each.objtype in ("class", "exception", "function", "data")]
+def origins(env: BuildEnvironment, key: str) -> dict[str, str]:
+    """Return where each name is defined: of the "entries" of the reference, or of the names that are "public"."""
+    return dict(sorted(pair for notes in env.metadata.values() for pair in notes.get(key, {}).items()))

@@ -31,8 +31,11 @@ OVERTAKEN = "overtaken"  # matches no fingerprint: the file changed after the ru
 OPTIONAL = "?"  # before a fingerprint: git ignores this file, so another checkout may lack it
 
 HOME = Path.home().as_posix()
-SYSTEM = ("/proc/", "/sys/", "/dev/", "/etc/", "/usr/", "/run/", f"{HOME}/.", "/System/", "/Library/", f"{HOME}/Library/Caches/")
-SYSTEM += (f"{HOME}/AppData/Roaming/", f"{Path(os.environ.get('SYSTEMROOT', '/dev')).as_posix()}/")
+SYSTEM = (
+    *("/proc/", "/sys/", "/dev/", "/etc/", "/usr/", "/run/", f"{HOME}/."),
+    *("/System/", "/Library/", f"{HOME}/Library/Caches/", f"{HOME}/AppData/Roaming/"),
+    *([f"{Path(os.environ['SYSTEMROOT']).as_posix()}/"] if "SYSTEMROOT" in os.environ else []),
+)
 GENERATOR = Path(__file__).parents[1]
 
 

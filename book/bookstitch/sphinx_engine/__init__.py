@@ -4,6 +4,6 @@
 with what `render` makes of a notebook, helped by `mime_types`, `links`, `headings` and `gallery`. `line_wrapping` wraps long
 listings.
 
-`incremental` decides what a second build must redo, `parallel` and `sidebar` make it quick, and `report` says where it is.
+`incremental` decides what a second build must redo, `speedups` and `sidebar` make it quick, and `report` says where it is.
 `commands` and `preview` serve `python -m bookstitch`.
 """

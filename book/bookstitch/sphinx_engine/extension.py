@@ -49,7 +49,7 @@ from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks.discovery import discover
 from bookstitch.notebooks.scheduler import execute, results
 from bookstitch.problems import BookError, BuildStopped
-from bookstitch.sphinx_engine import headings, incremental, links, page_discovery, parallel, sidebar
+from bookstitch.sphinx_engine import headings, incremental, links, page_discovery, sidebar, speedups
 from bookstitch.sphinx_engine.line_wrapping import on_page
 from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
 from bookstitch.sphinx_engine.report import Report
@@ -98,6 +98,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("env-purge-doc", on_purge)
     app.connect("env-merge-info", on_merge)
     app.connect("env-updated", on_updated)
+    app.connect("doctree-resolved", speedups.remember_stems)
     app.connect("doctree-resolved", links.on_resolved)
     app.connect("doctree-resolved", headings.on_resolved)
     app.connect("html-page-context", links.on_page)
@@ -131,7 +132,7 @@ def on_config(app: Sphinx, config: Config) -> None:
         return
     if settings.web:
         config.html_static_path = [*config.html_static_path, str(fetch(settings.web))]
-    parallel.use_cores(app, settings.workers, asked=bool(config.bookstitch_workers))
+    speedups.use_cores(app, settings.workers, asked=bool(config.bookstitch_workers))
 
 
 def read_settings(app: Sphinx, config: Config, written: set[str]) -> Settings:
@@ -181,7 +182,7 @@ def on_outdated(app: Sphinx, env: Any, *_: object) -> list[str]:
     for page in env.bookstitch.values():
         page.work = [each._replace(seconds=None) for each in page.work]
     if not build.dry:
-        UNDO.enter_context(parallel.rare_collections())
+        UNDO.enter_context(speedups.rare_collections())
     return incremental.outdated(app, env)
 
 

@@ -1,6 +1,7 @@
-"""Has Sphinx read and write pages side by side, which Jupyter Book has no option for.
+"""Settings that make Sphinx quicker, and change nothing in the site.
 
-Sphinx forks to do that. On a system that cannot fork, it works through the pages one by one by itself.
+Above all, Sphinx reads and writes pages side by side, which Jupyter Book has no option for. It forks to do that. On a system that
+cannot fork, it works through the pages one by one.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 
 from sphinx.application import Sphinx
 
@@ -24,6 +26,13 @@ def use_cores(app: Sphinx, workers: int, *, asked: bool) -> None:
     has_own_code = "setup" in app.config._raw_config  # a `setup` in conf.py cannot declare whether it is safe
     if app.parallel <= 1 < workers and is_safe and (asked or not has_own_code):
         app.parallel = workers + 1  # Sphinx writes with one process fewer than this
+
+
+def remember_stems(app: Sphinx, *_: object) -> None:
+    """Find the stem of each word once for the whole search index. Sphinx does it once for each page, and in one process."""
+    language = getattr(getattr(app.builder, "indexer", None), "lang", None)
+    if language and "stem" not in vars(language):
+        language.stem = cache(language.stem)
 
 
 @contextmanager
