@@ -16,6 +16,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -96,12 +97,18 @@ def depend_on(env: Any, place: Watched) -> str:
     return found
 
 
-def is_stale(build: Build, page: Page) -> bool:
-    """Whether anything has changed that the page's directives depend on."""
-    if any(content_digest(build, place) != before for place, before in page.watched.items()):
-        return True
-    results = {store.folder(build.settings) / name: time for name, time in page.results.items()}
-    return any(modified(path) != time or not store.current(build.settings, path) for path, time in results.items())
+def stale_pages(build: Build, pages: dict[str, Page]) -> set[str]:
+    """Return the pages for which anything has changed that their directives depend on."""
+    settings, folder = build.settings, store.folder(build.settings)
+    # Most results share their inputs, so each is looked at only once.
+    holds, digest_of = cache(partial(store.holds, settings)), cache(partial(content_digest, build))
+    return {
+        name
+        for name, page in pages.items()
+        if any(digest_of(place) != before for place, before in page.watched.items())
+        or any(modified(folder / file) != saved for file, saved in page.results.items())
+        or not all(store.current(settings, folder / file, holds) for file in page.results)
+    }
 
 
 def content_digest(build: Build, place: Watched) -> str:

@@ -13,7 +13,8 @@ import json
 import os
 import re
 import sys
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -59,14 +60,15 @@ def read(path: Path) -> dict[str, Any]:
     return content if isinstance(content, dict) else {}
 
 
-def current(settings: Settings, path: Path) -> dict[str, Any] | None:
-    """Return the content of a result's file, or None if the result is missing or stale."""
+def current(settings: Settings, path: Path, check: Callable[[str, str], bool] | None = None) -> dict[str, Any] | None:
+    """Return the content of a result's file, or None if the result is missing or stale. ``check`` stands in for `holds`."""
     result = read(path)
     if "value" not in result or not isinstance(result.get("inputs"), dict):
         return None
     if not settings.committed and result.get("environment") != environment(settings.root):
         return None
-    return result if all(holds(settings, name, str(mark)) for name, mark in result["inputs"].items()) else None
+    check = check or partial(holds, settings)
+    return result if all(check(name, str(mark)) for name, mark in result["inputs"].items()) else None
 
 
 def holds(settings: Settings, name: str, mark: str) -> bool:

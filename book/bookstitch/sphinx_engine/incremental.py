@@ -11,7 +11,7 @@ from typing import Any
 
 from sphinx.application import Sphinx
 
-from bookstitch.caching.directive_cache import is_stale
+from bookstitch.caching.directive_cache import stale_pages
 from bookstitch.caching.fingerprints import digest
 from bookstitch.directives.edition import edition_text
 from bookstitch.files import modified
@@ -22,6 +22,7 @@ from bookstitch.stitching.build_state import build_of
 def outdated(app: Sphinx, env: Any) -> list[str]:
     """Return the pages that must be read again although their text has not changed."""
     build, own = build_of(env), own_pages(env)
+    stale = stale_pages(build, env.bookstitch)
     present = {number: result.stamp for number, result in build.results.items()}
     return [
         name
@@ -30,7 +31,7 @@ def outdated(app: Sphinx, env: Any) -> list[str]:
         or any(own.get(number) != other for number, other in page.own_pages.items())
         or any(edition_text(Path(app.srcdir), packages) != text for packages, text in page.editions)
         or page.doctree_time != doctree_time(app, name)
-        or is_stale(build, page)
+        or name in stale
     ]
 
 
