@@ -24,36 +24,24 @@ from durable.cluster import partition_host
 from durable.cluster.identity import STORE_ID_BYTES
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replicated_log import ReplicatedLog
-from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION, ReplicaState, encode_row, state_key
-from durable.cluster.replication.effects import Owned
-from durable.cluster.replication.messages import ZERO, Confirm
+from durable.cluster.replication.messages import Confirm
 from durable.cluster.replication.node_replicas import Replication
-from durable.cluster.replication.owner import Owner
 from durable.cluster.replication.reads import Reads
 from durable.cluster.replication.replica import Replica
 from durable.cluster.stale_disk import Stamps
-from durable.ports import Batch, Write
+from durable.ports import Batch
 from durable.runtime.calls import Calls
 from durable.runtime.write_barrier import PartitionBatch
+from durable.sim.experiments import broken_replicas
 from durable.sim.process import SimSyncer
 from durable.storage.syncer import Done
 from support import replica_mutations
 from support.replica_world import WatchedReplica
 
 
-class EveryPartition:
-    """In place of the one partition that the small worlds have."""
-
-    def __eq__(self, other: object) -> bool:
-        return other != VOTER_SET_PARTITION
-
-    __hash__ = None  # type: ignore[assignment]
-
-
 def break_core_rule(rule: str) -> Callable[[pytest.MonkeyPatch], None]:
     def plant(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(WatchedReplica, "apply", Replica.apply)  # the invariants are the world's
-        patch.setattr(replica_mutations, "P", EveryPartition())
         patch.setattr(Replication, "replica_class", replica_mutations.BROKEN[rule])
 
     return plant
@@ -129,34 +117,11 @@ def any_epoch_confirmed(patch: pytest.MonkeyPatch) -> None:
 
 
 def promises_forgotten(patch: pytest.MonkeyPatch) -> None:
-    """A promise is kept in memory only, until the log is of its epoch."""
-
-    def state_row(self: Replica) -> Write:
-        promised = self.promised if self.log_epoch == ZERO else self.log_epoch
-        state = ReplicaState(
-            self.generation, self.members, promised, self.log_epoch, self.log.base, self.ready,
-            self.next_generation, self.next_members,
-        )  # fmt: skip
-        return state_key(self.partition), encode_row(state)
-
-    patch.setattr(Replica, "state_row", state_row)
+    patch.setattr(Replication, "replica_class", broken_replicas.ForgetsPromises)
 
 
 def epochs_resumed(patch: pytest.MonkeyPatch) -> None:
-    """After a restart an owner goes on with the epoch that it led."""
-    made = Replication.__init__
-
-    def make(self: Replication, *args: Any, **kwargs: Any) -> None:
-        made(self, *args, **kwargs)
-        for partition, replica in self.replicas.items():
-            led = replica.promised == replica.log_epoch != ZERO and replica.promised[1] == self.shared.me
-            if partition != VOTER_SET_PARTITION and led and replica.may_vote():
-                owner = replica.owner = Owner(replica, replica.promised)
-                owner.adopted = owner.in_office = True
-                owner.own_last = replica.log.last
-                self.shared.tell(Owned(partition, owner.epoch))
-
-    patch.setattr(Replication, "__init__", make)
+    patch.setattr(Replication, "replica_class", broken_replicas.ResumesEpoch)
 
 
 def disks_by_name(patch: pytest.MonkeyPatch) -> None:
@@ -171,12 +136,7 @@ def disks_by_name(patch: pytest.MonkeyPatch) -> None:
 
 
 def voter_set_decided_alone(patch: pytest.MonkeyPatch) -> None:
-    """Whoever owns the voter set decides it alone."""
-
-    def copies_needed(self: Replica) -> int:
-        return 1 if self.partition == VOTER_SET_PARTITION else self.quorum()
-
-    patch.setattr(Replica, "copies_needed", copies_needed)
+    patch.setattr(Replication, "replica_class", broken_replicas.ChoosesVotersAlone)
 
 
 PLANTED: dict[str, Callable[[pytest.MonkeyPatch], None]] = {

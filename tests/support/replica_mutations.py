@@ -21,97 +21,27 @@ earlyinstall   R8     the next generation begins before the closing entry is com
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from msgspec import structs
 
-from durable.cluster.replication.disk_rows import Loaded, decode_closing_entry, encode_row, state_key
-from durable.cluster.replication.log_transfer import Kind, Transfer
-from durable.cluster.replication.messages import Epoch, Promise
-from durable.cluster.replication.owner import Owner, Peer
+from durable.cluster.replication.disk_rows import Loaded, encode_row, state_key
+from durable.cluster.replication.replica import Replica
+from durable.sim.experiments import broken_replicas
 from support.replica_world import Disk, Node, P, ReplicaWorld, WatchedReplica, WatchedReplication
 
 
-class Zombie(WatchedReplica):
-    __slots__ = ()
-
-    def accepts(self, epoch: Epoch) -> bool:
-        return True
-
-
-class Longest(WatchedReplica):
-    __slots__ = ()
-
-    def rank(self, promise: Promise) -> tuple[Epoch, int]:
-        return (0, self.shared.me), promise.last
-
-
-class NoRecover(WatchedReplica):
-    __slots__ = ()
-
-    def rank(self, promise: Promise) -> tuple[Epoch, int]:
-        return (0, self.shared.me), 0
-
-
-class OneAck(WatchedReplica):
-    __slots__ = ()
-
-    def copies_needed(self) -> int:
-        return 1
-
-
-class EagerOwner(Owner):
-    __slots__ = ()
-
-    def follows(self, peer: Peer) -> bool:
-        return True
-
-
-class NoSync(WatchedReplica):
-    __slots__ = ()
-    owner_class = EagerOwner
-
-    def fits(self, epoch: Epoch, prev: int) -> bool:
-        if not self.adopted(epoch) and self.log.base <= self.applied <= prev <= self.log.last:
-            self.promised = self.log_epoch = epoch
-            self.log.replace_after(prev, [])
-            self.save()
-        return self.adopted(epoch)
-
-
-class PieceByPiece(WatchedReplica):
-    __slots__ = ()
-
-    def is_whole(self, transfer: Transfer) -> bool:
-        return super().is_whole(transfer) or (transfer.kind is Kind.SYNC and bool(transfer.entries))
-
-
-class NeverClosed(WatchedReplica):
-    __slots__ = ()
-
-    def is_closed(self) -> bool:
-        return False
-
-
-class EarlyInstall(WatchedReplica):
-    __slots__ = ()
-
-    def extend(self, entries: Sequence[bytes]) -> None:
-        super().extend(entries)
-        if self.closed and self.partition == P and self.applied == self.commit:
-            self.applied = self.commit = self.log.last
-            self.leave_generation(decode_closing_entry(entries[-1]), self.log.last)
+def watched(broken: type[Replica]) -> type[WatchedReplica]:
+    return type(broken.__name__, (WatchedReplica, broken), {"__slots__": ()})
 
 
 BROKEN: dict[str, type[WatchedReplica]] = {
-    "zombie": Zombie,
-    "longest": Longest,
-    "norecover": NoRecover,
-    "oneack": OneAck,
-    "nosync": NoSync,
-    "piece": PieceByPiece,
-    "neverclosed": NeverClosed,
-    "earlyinstall": EarlyInstall,
+    "zombie": watched(broken_replicas.FollowsAnybody),
+    "longest": watched(broken_replicas.LongestWins),
+    "norecover": watched(broken_replicas.KeepsOwnLog),
+    "oneack": watched(broken_replicas.CommitsAlone),
+    "nosync": watched(broken_replicas.AppendsToAnyLog),
+    "piece": watched(broken_replicas.AdoptsByPieces),
+    "neverclosed": watched(broken_replicas.NeverCloses),
+    "earlyinstall": watched(broken_replicas.MovesEarly),
 }
 
 
@@ -150,13 +80,8 @@ class ResumingWorld(ReplicaWorld):
 
     def start(self, node: Node) -> None:
         super().start(node)
-        core = node.core
-        replica = core.replicas.get(P) if core is not None else None
-        led = replica is not None and replica.promised == replica.log_epoch and replica.promised[1] == node.name
-        if replica is not None and led and replica.may_vote():
-            replica.owner = Owner(replica, replica.promised)
-            replica.owner.adopted = replica.owner.in_office = True
-            replica.owner.own_last = replica.log.last
+        if node.core is not None and P in node.core.replicas:
+            broken_replicas.resume_epoch(node.core.replicas[P])
 
 
 def world_class(mutation: str) -> type[ReplicaWorld]:

@@ -80,7 +80,10 @@ class Replicas:
     [1, 1, 1]
     """
 
-    def __init__(self, seed: int, count: int, tuning: ReplicationTuning | None = None) -> None:
+    def __init__(
+        self, seed: int, count: int, tuning: ReplicationTuning | None = None, core_class: type[Replication] = Replication
+    ) -> None:
+        self.core_class = core_class
         self.random = Random(seed)
         self.queue = EventQueue()
         self.tuning = tuning or ReplicationTuning(partitions=1)
@@ -110,7 +113,7 @@ class Replicas:
         shell = self.shells.get(name)
         if shell is None:
             shell = self.shells[name] = PausableShell(name)
-        core = shell.boot(tuning=self.tuning, random=Random(self.random.getrandbits(64)), now=self.queue.now)
+        core = shell.boot(self.core_class, tuning=self.tuning, random=Random(self.random.getrandbits(64)), now=self.queue.now)
         shell.synced, shell.paused = 0, False
         shell.meant, shell.missed = [], []
         self.live[name] = True
