@@ -20,10 +20,10 @@ from cluster import Cluster
 from five_nodes import FiveNodes
 
 from durable.cluster.replication import Replication
-from durable.cluster.replication.messages import ZERO, Epoch, Promise
 from durable.cluster.replication.replica import Replica
 from durable.cluster.stale_disk import Stamps
 from durable.errors import StoreError
+from durable.sim.experiments.broken_replicas import CommitsAlone, KeepsOwnLog
 
 
 class Case(FiveNodes):
@@ -97,23 +97,9 @@ class NoFsync(Case):
             Stamps.lacks = lacks  # type: ignore[method-assign]
 
 
-class ReplicaOfOne(Replica):
-    __slots__ = ()
-
-    def copies_needed(self) -> int:
-        return 1
-
-
 class OneDisk(Case):
-    replica = ReplicaOfOne
-
-
-class ProudReplica(Replica):
-    __slots__ = ()
-
-    def rank(self, promise: Promise) -> tuple[Epoch, int]:
-        return ZERO, 0
+    replica = CommitsAlone
 
 
 class OwnLog(Case):
-    replica = ProudReplica
+    replica = KeepsOwnLog

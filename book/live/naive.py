@@ -48,7 +48,7 @@ class Run:
         self.side = dict.fromkeys(self.nodes, 0)  # who is on which side of the cut
         self.wire: list[Said] = []
         self.committed: list[str] = []
-        self.seen: list[tuple[str, ...]] = []  # what happened, for the figure
+        self.commits: list[tuple[str, int, str]] = []  # who committed what at which place, for the live figure
 
     def live(self, me: str) -> list[str]:
         return [name for name in self.nodes if self.side[name] == self.side[me]]
@@ -60,12 +60,15 @@ class Run:
             owns, was_copied_to = name == living[0], node.replicas
             node.replicas = living[:REPLICAS]
             if owns and not node.owns:
-                source = max(living, key=self.length) if self.longest else self.random.choice(living)
-                node.journal, node.acks = list(self.nodes[source].journal), {}
-                self.seen.append(("owns", name, source, *node.journal))
+                source = self.nodes[self.pick(living)]
+                node.journal, node.acks = list(source.journal), {}
             node.owns = owns
             if owns and node.replicas != was_copied_to:
                 self.copy(name)
+
+    def pick(self, living: list[str]) -> str:
+        """Whose journal a new owner takes."""
+        return max(living, key=self.length) if self.longest else self.random.choice(living)
 
     def length(self, name: str) -> int:
         return len(self.nodes[name].journal)
@@ -77,23 +80,25 @@ class Run:
         self.count(name)
 
     def count(self, name: str) -> None:
-        """Commit the entries that enough replicas have, and check the invariant."""
+        """Commit what enough replicas have, and check the invariant."""
         node = self.nodes[name]
         need = MAJORITY if self.majority else len(node.replicas)
-        have = sorted((node.acks.get(replica, 0) for replica in node.replicas), reverse=True)
-        for place in range(have[need - 1] if len(have) >= need else 0):
+        have = sorted(node.acks.get(one, 0) for one in node.replicas)
+        safe = node.journal[: have[-need]] if len(have) >= need else []
+        if safe == self.committed[: len(safe)]:
+            return
+        for place, entry in enumerate(safe):
             if place == len(self.committed):
-                self.committed.append(node.journal[place])
-                self.seen.append(("commits", name, str(place + 1), node.journal[place]))
-            elif self.committed[place] != node.journal[place]:
-                self.seen.append(("commits", name, str(place + 1), node.journal[place], self.committed[place]))
-                raise CommittedTwice(f"entry {place + 1} is [{self.committed[place]}] and [{node.journal[place]}]")
+                self.committed.append(entry)
+                self.commits.append((name, place + 1, entry))
+            elif (first := self.committed[place]) != entry:
+                self.commits.append((name, place + 1, entry))
+                both = f"[{first}] and [{entry}]"
+                raise CommittedTwice(f"entry {place + 1} is {both}")
 
     def deliver(self) -> None:
         said = self.wire.pop(0)
-        arrives = self.side[said.source] == self.side[said.target]
-        self.seen.append((said.what, said.source, said.target, "" if arrives else "lost", *said.journal))
-        if arrives:
+        if self.side[said.source] == self.side[said.target]:
             self.hear(self.nodes[said.target], said)
 
     def hear(self, node: Node, said: Said) -> None:
@@ -108,7 +113,6 @@ class Run:
         chance = self.random.random()
         if chance < 0.05:
             self.side = {name: self.random.randrange(2) if not any(self.side.values()) else 0 for name in self.nodes}
-            self.seen.append(("sides", *(" ".join(n for n in self.nodes if self.side[n] == side) for side in (0, 1))))
             self.look()
         elif chance < 0.3:
             if owners := [name for name, node in self.nodes.items() if node.owns]:
@@ -148,37 +152,41 @@ class Fenced(Run):
         """Nothing of an epoch below the promised one."""
         return epoch >= node.promised
 
+    def answer(self, said: Said, what: str, journal: list[str], *epochs: Epoch) -> None:
+        self.wire.append(Said(said.target, said.source, what, list(journal), *epochs))
+
     def hear(self, node: Node, said: Said) -> None:
-        me, sender = said.target, said.source
+        me, sender, epoch = said.target, said.source, said.epoch
         match said.what:
-            case "prepare" | "copy" if not self.accepts(node, said.epoch):
-                self.wire.append(Said(me, sender, "refused", [], node.promised))
+            case "prepare" | "copy" if not self.accepts(node, epoch):
+                self.answer(said, "refused", [], node.promised)
             case "prepare":
-                node.promised, node.owns = said.epoch, False
-                self.wire.append(Said(me, sender, "promise", list(node.journal), said.epoch, node.epoch))
+                node.promised, node.owns = epoch, False
+                self.answer(said, "promise", node.journal, epoch, node.epoch)
             case "copy":
-                node.promised = node.epoch = said.epoch
+                node.promised = node.epoch = epoch
                 node.journal, node.owns = list(said.journal), False
-                self.wire.append(Said(me, sender, "ack", said.journal, said.epoch))
-            case "promise" if said.epoch == node.promised != node.epoch:
+                self.answer(said, "ack", said.journal, epoch)
+            case "promise" if epoch == node.promised != node.epoch:
                 node.promises[sender] = said.journal_epoch, said.journal
                 if len(node.promises) >= MAJORITY:
                     self.take_over(me)
-            case "ack" if node.owns and said.epoch == node.epoch:
-                node.acks[sender] = max(node.acks.get(sender, 0), len(said.journal))
+            case "ack" if node.owns and epoch == node.epoch:
+                before = node.acks.get(sender, 0)
+                node.acks[sender] = max(before, len(said.journal))
                 self.count(me)
-            case "refused" if said.epoch > node.promised:
-                node.promised, node.owns = said.epoch, False
+            case "refused" if epoch > node.promised:
+                node.promised, node.owns = epoch, False
                 if me == self.live(me)[0]:
                     self.campaign(me)
 
     def take_over(self, name: str) -> None:
         """Pick the journal with the highest epoch, then the longest."""
         node = self.nodes[name]
-        source = max(node.promises, key=lambda one: (node.promises[one][0], len(node.promises[one][1])))
-        node.journal, node.epoch = list(node.promises[source][1]), node.promised
+        offers = node.promises.values()
+        _, best = max(offers, key=lambda one: (one[0], len(one[1])))
+        node.journal, node.epoch = list(best), node.promised
         node.owns, node.acks = True, {}
-        self.seen.append(("owns", name, source, *node.journal))
         self.copy(name)
 
 
@@ -202,9 +210,7 @@ SCHEMES: dict[str, Callable[[int], Run]] = {
 }
 
 if __name__ == "__main__":
-    print("of 1,000 runs, how many commit two entries at one place, and the first of them")
+    print(f"{'journal taken; copies needed':36}runs that commit twice")
     for words, make in SCHEMES.items():
-        runs = [play(make, seed) for seed in range(1000)]
-        twice = [(seed, result) for seed, (_, result) in enumerate(runs) if result]
-        none = f"none; {sum(len(run.committed) for run, _ in runs):,} entries were committed"
-        print(f"{words:35}{len(twice):4}  " + (f"seed {twice[0][0]}: {twice[0][1]}" if twice else none))
+        twice = sum(bool(play(make, seed)[1]) for seed in range(1000))
+        print(f"{words:36}{twice:4} of 1,000")

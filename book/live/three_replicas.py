@@ -135,10 +135,9 @@ class Copying(ThreeReplicas):
         try:
             happen()
         except CommittedTwice:
-            pass  # the last that was seen says so, too
+            pass  # `Run.commits` has the second commit
         self.run.wire = [said for said in self.run.wire if self.passes(said.source, said.target)]
-        seen, self.run.seen = self.run.seen, []
-        self.commits |= {Commit(int(words[1]), words[2], words[0]): None for kind, *words in seen if kind == "commits"}
+        self.commits |= {Commit(place, entry, name): None for name, place, entry in self.run.commits}
 
 
 class Core(ThreeReplicas):

@@ -1,0 +1,138 @@
+"""Nodes that are away for a while: a frozen owner, R6, R7, and the time that it takes to miss an owner."""
+
+from __future__ import annotations
+
+from bookstitch.display import Fragment
+from drawing import Label, figure
+from recorder import NODE_1, NODE_2, NODE_3, Run, keeping, without
+
+from durable.cluster.replication.messages import Ack, Append, Heartbeat, PreVoted, Refused
+from durable.sim.experiments.broken_replicas import ResumesEpoch
+from durable.sim.experiments.replica_shell import Disk
+
+
+def a_zombie() -> Fragment:
+    run = Run()
+    run.replicas.pause(NODE_2)
+    run.lose(NODE_1, NODE_2)  # or it would hear of epoch 2 in the instant after it wakes
+    run.show("Node-2 has just checked that it is the owner, and is about to append Ben's payment, when it is frozen.")
+    run.until(lambda: run.owns(NODE_1))
+    run.show("The others hear nothing from it, and elect node-1 in epoch 2.")
+    run.pay(NODE_1, "Cy")
+    run.until(lambda: run.paid("Cy"))
+    run.show("Node-1 commits Cy's payment as entry 2.", Ack)
+    run.heal()
+    run.pay(NODE_2, "Ben")
+    run.replicas.resume(NODE_2)
+    run.show("Node-2 wakes up, and does what it was about to do: it appends Ben's payment as entry 2.", Append)
+    run.until(lambda: len(run.sent(Refused)) == 2 and "Ben" in run.log(NODE_2))
+    run.show("Its epoch is too old, so both replicas refuse, and it can't commit.", Refused)
+    run.until(lambda: run.log(NODE_2) == ["Ada", "Cy"])
+    assert not run.paid("Ben")
+    run.show("Node-2 adopts the new log, and its own entry 2 disappears: Ben was never told “paid”, and can try again.")
+    return figure("A frozen owner wakes up", run.frames)
+
+
+def r6() -> Fragment:
+    bad = Run(ResumesEpoch, without("R6", "a restarted owner keeps its epoch"))
+    good = Run(banner=keeping("R6", "a restarted owner needs a new epoch"))
+    for run in bad, good:
+        run.cut_off(NODE_3)
+        run.pay(NODE_2, "Ben")
+        run.show("Node-3 is cut off, and node-2 sends Ben's payment as entry 2, while its own disk is still writing.", Append)
+        run.crash(NODE_2)
+        run.until(lambda run=run: "Ben" in run.log(NODE_1))
+        assert run.log(NODE_2) == ["Ada"]
+        run.show("Node-2 crashes before its disk is done, so only node-1 has that entry.")
+
+    bad.start(NODE_2)
+    bad.wait(0.3)
+    assert bad.owns(NODE_2)
+    bad.show("Node-2 restarts, knows nothing of Ben, and carries on in epoch 1.")
+    bad.pay(NODE_2, "Cy")
+    bad.until(lambda: bad.sent(Ack) and bad.paid("Cy"))
+    assert bad.log(NODE_1) == ["Ada", "Ben"]
+    bad.show(
+        "Node-2 sends Cy's payment as entry 2, and commits it, because node-1 has an entry 2 of that epoch: Ben's.", Append, Ack
+    )
+    bad.kill(NODE_2)
+    bad.heal()
+    bad.until(lambda: bad.lost() == ["Cy"])
+    bad.show("Node-2 dies, node-3 returns, and node-1's log wins: Cy's payment is lost.")
+
+    good.rewind(bad, "Back to step {step}, but this time a restart ends the epoch.")
+    good.start(NODE_2)
+    assert good.row(NODE_2).role == "follower"
+    good.show("Node-2 restarts as a follower, and must win an election like anybody else.")
+    good.until(lambda: good.owns(NODE_2) and good.log(NODE_2) == ["Ada", "Ben"])
+    good.show("The election compares the logs, so node-2 begins epoch 2 with Ben's entry.")
+    good.pay(NODE_2, "Cy")
+    good.until(lambda: good.paid("Cy"))
+    assert good.log(NODE_1) == good.log(NODE_2)
+    good.show("Cy's payment becomes entry 3, and two nodes really have it.", Append, Ack)
+    return figure("R6. May a restarted owner just carry on?", bad.frames + good.frames)
+
+
+def r7() -> Fragment:
+    bad = Run(banner=without("R7", "a voter is known by its name"))
+    good = Run(banner=keeping("R7", "a voter is known by its disk"))
+    for run in bad, good:
+        run.lose(NODE_2, NODE_3)
+        run.pay(NODE_2, "Ben")
+        run.until(lambda run=run: run.paid("Ben"))
+        run.show("Node-2 commits Ben's payment together with node-1, and node-3 misses it.", Append, Ack)
+        run.kill(NODE_2)
+        run.crash(NODE_1)
+        run.heal()
+        run.show("A power cut stops both nodes, and ruins node-1's disk.", labels={NODE_1: Label("disk ruined", "bad")})
+
+    shell = bad.replicas.shells[NODE_1]
+    shell.disk = Disk(shell.disk.store_id)  # the sabotage: an empty disk under the old id
+    bad.start(NODE_1)
+    bad.until(lambda: bad.row(NODE_1).role == "follower")
+    bad.show("Node-1 returns with an empty disk, and votes as before.", labels={NODE_1: Label("has forgotten Ben", "bad")})
+    bad.until(lambda: bad.lost() == ["Ben"])
+    bad.show("Node-1 and node-3 make a majority in which nobody remembers Ben: his payment is lost.")
+
+    good.rewind(bad, "Back to step {step}, but this time a new disk has a new id.")
+    good.replicas.wipe(NODE_1)
+    good.start(NODE_1)
+    good.show("Node-1 returns with an empty disk, whose id is not that of a voter.", labels={NODE_1: Label("a stranger")})
+    good.wait(20)
+    assert good.owner() is None
+    good.show("Node-3 alone is no majority, so nobody is elected, and the partition waits.", labels={NODE_3: Label("1 vote of 3")})
+    good.start(NODE_2)
+    good.until(lambda: good.owner() and good.log(NODE_3) == ["Ada", "Ben"])
+    good.show("Node-2 comes back, its log wins the election, and Ben's payment is safe.")
+    return figure("R7. May a node with an empty disk vote?", bad.frames + good.frames)
+
+
+def a_silence() -> Fragment:
+    run = Run()
+
+    def heartbeats() -> int:
+        return sum(said.source == NODE_2 for said in run.sent(Heartbeat))
+
+    def show(caption: str, *kinds: type[Heartbeat | PreVoted], silent_s: int = 0) -> None:
+        run.banner = Label(f"{run.now - began:.3f} seconds")
+        labels = dict.fromkeys((NODE_1, NODE_3), Label(f"{silent_s} s without a heartbeat")) if silent_s else {}
+        run.show(caption, *kinds, labels=labels)
+
+    run.until(lambda: heartbeats() == 2)
+    began = run.now
+    show("Once a second, the owner sends its followers a heartbeat.", Heartbeat)
+    run.wait(0.1)
+    run.crash(NODE_2)
+    show("Node-2 is killed, and nothing tells the others.")
+    run.wait(0.9)
+    show("One missing heartbeat means little, since messages get lost.", silent_s=1)
+    run.wait(2.0)
+    assert run.owner() is None
+    show("After three, the followers give up on the owner.", silent_s=3)
+    run.until(lambda: run.sent(PreVoted))
+    asked = run.now
+    show("Node-1 waits for its turn, and then asks whether it would have a chance.", PreVoted)
+    run.until(lambda: run.owns(NODE_1))
+    assert run.now - asked < 0.05
+    show(f"The election itself is over in {(run.now - asked) * 1000:.0f} milliseconds.")
+    return figure("Where does the time go?", run.frames)
