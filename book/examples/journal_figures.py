@@ -56,10 +56,6 @@ def retries() -> Figure:
     return journal_timeline([entry for entry in journal_of(shapes.careful_order, "order-7") if entry.attempts])
 
 
-def undoing() -> Figure:
-    return journal_timeline(journal_of(shapes.careful_order, "order-13"))
-
-
 def at_once() -> Figure:
     return fan_out(journal_of(shapes.ship_all, [f"order-{number}" for number in range(10)]))
 
