@@ -23,7 +23,8 @@ STYLE = """
 .rp-row{height:var(--tall);padding:0 9px;position:relative;display:flex;align-items:center;justify-content:space-between;gap:6px}
 .rp-row.rp-short{height:var(--short)}
 .rp-code .rp-row{display:block;padding-top:2px}
-.rp-line{font:clamp(11px,3.6cqw - 12.4px,13px)/22px "JetBrains Mono",ui-monospace,monospace;font-variant-ligatures:none}
+.rp-line{font:clamp(11px,3.6cqw - 12.4px,12.4px)/22px "JetBrains Mono",ui-monospace,monospace;font-variant-ligatures:none;
+ text-rendering:geometricPrecision}
 .rp-line,.rp-name,.rp-value{white-space:pre;overflow:hidden;text-overflow:ellipsis}
 .rp-line i{font-style:normal;opacity:.76}
 .rp-memory{display:flex;gap:6px;align-items:center;margin-left:28px;font-size:12px;white-space:nowrap}
@@ -54,10 +55,10 @@ STYLE = """
 .rp-stamp{position:absolute;inset:0;margin:auto;width:fit-content;height:46px;padding:0 22px;border-radius:8px;background:#565b63;
  color:#fff;font-weight:700;font-size:21px;line-height:46px}
 .rp-fault .rp-stamp{background:#b84800}
-@container (max-width:630px){
+@container (max-width:660px){
 .rp{grid-template-columns:minmax(0,1.3fr) minmax(0,1fr);gap:10px 22px;--tall:50px}
 .rp-code{grid-column:1/3;--tall:47px;--short:24px}
-.rp-line{font-size:min(13px,3.5cqw)}
+.rp-line{font-size:min(13px,3.4cqw)}
 .rp-arrow::before{width:24px}
 .rp-journal .rp-arrow::before{content:none}
 :is(.rp-journal,.rp-world) .rp-unused{display:none}}
@@ -130,7 +131,8 @@ def _party(at: int, line: Line) -> str:
     is_spared = line.action == "replays" and bool(line.party)
     look = _lit(line.action, "rp-arrow") if line.action in ("asks", "answers") else "rp-spared" * is_spared
     news = "not asked again" if is_spared else line.news
-    return _row(line, look, _box("rp-party", esc(line.party), data_key=f"party-{at}"), _box("rp-news", esc(news)))
+    key = {"data_key": f"party-{at}"} if line.party else {}  # a narrow page hides the other rows, so they have no place
+    return _row(line, look, _box("rp-party", esc(line.party), **key), _box("rp-news", esc(news)))
 
 
 def _lit(action: Action, more: str = "") -> str:
