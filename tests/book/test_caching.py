@@ -134,7 +134,7 @@ def test_prose_runs_nothing_and_the_report_says_so(shop: Shop, capsys: pytest.Ca
     said = capsys.readouterr().out
     assert re.findall(r"phase (\d) of 3", said) == ["1", "2", "3"]
     assert "ran:  1 drawing, 1 terminal session\n  kept: nothing\n  slowest:" in said
-    assert re.search(r"\d s  page-1.md:5 \(terminal-session\)", said)
+    assert re.search(r"\d s  page-1.md:5 \(terminal session\)", said)
     shop.page("page-1", f"# One\n\nThe shop.\n\n{TERMINAL}{DRAWN}")
     assert shop.runs() == shop.runs(strict=True) == []
     assert "ran:  nothing\n  kept: 1 drawing, 1 terminal session\n" in capsys.readouterr().out
@@ -155,6 +155,19 @@ def test_a_session_notices_a_module_outside_its_folder_and_the_sources(
         (tmp_path / "path" / "installed.py").write_text(f"print({word!r})")
         shop.runs()
         assert "the system has its own" in shop.html("page-1") and word in shop.html("page-1")
+
+
+def test_a_session_notices_a_module_that_it_once_failed_to_import(
+    shop: Shop, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "path").mkdir()
+    (tmp_path / "path" / "installed.py").write_text("try:\n    import extra\nexcept ImportError:\n    pass\n")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "path"))
+    shop.page("page-1", '# One\n\n```{terminal}\npython -c "import installed"\n```\n')
+    shop.runs()
+    (tmp_path / "path" / "extra.py").write_text("print('newcomer')")
+    shop.runs()
+    assert "newcomer" in shop.html("page-1")
 
 
 def test_a_failed_build_leaves_nothing_behind_in_a_page(shop: Shop) -> None:

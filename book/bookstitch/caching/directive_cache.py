@@ -4,7 +4,8 @@ A result depends on the directive's own arguments, on its folder, on `bookstitch
 code is seen to use. It does not depend on the page around it, so editing prose runs nothing. The page is read again when any of
 those inputs changes.
 
-Limits: the network, environment variables, and files elsewhere that other programs or C libraries read are not watched.
+Limits: the network and environment variables are not watched. Nor is a file elsewhere that Python code does not open itself: one
+that only other programs read, or whose existence or size is all that the code asks for.
 """
 
 from __future__ import annotations

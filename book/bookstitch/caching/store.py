@@ -128,6 +128,8 @@ def traced(settings: Settings, log: Path) -> tuple[dict[Path, str], set[Path]]:
         if path.parent.name == "__pycache__":  # an import opens only the compiled file
             source = path.parent.with_name(f"{path.name.partition('.')[0]}.py")
             found.setdefault(source, fingerprint(settings, source))
+            if source.parent != settings.root:  # a new module beside it may be one that the code has tried to import
+                found.setdefault(source.parent, fingerprint(settings, source.parent))
         elif written:
             found.setdefault(path, WRITTEN if path.is_file() else "")
         elif path.is_file() and path not in own and modified(path) != time:

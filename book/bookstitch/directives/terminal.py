@@ -24,7 +24,8 @@ orphans of a kill can affect the next command.
 
 Anything else stops the build: a status that was not expected, a TEXT that never comes, more than 60 seconds for one command, more
 than a million characters of output, output that the book forbids (`leaks`). A transcript is kept until the
-library, the folder or another file that the session's Python code used has changed.
+library, the folder or another file that the session's Python code used has changed. If results are committed,
+a file that git ignores counts only if Python code opened it.
 
 Limits: bytes that are not UTF-8 are shown as �; a process that leaves the command's session survives it, and is an error only if
 it keeps the output open. On Windows the same goes for any process whose parent has ended.

@@ -39,7 +39,7 @@ class Report:
         self.pages, self.read = pages, multiprocessing.RawValue("i") if self.counts_pages else None
         del self.began[1:]  # one application can build several times
         log.info("")
-        self.begin(f"reading {pages} page(s), and running their directives")
+        self.begin(f"reading {pages} page(s), and running their directives" if pages else "no page has to be read")
 
     def has_read(self, name: str) -> None:
         """Show a page that another process has read. Sphinx hears of those only in batches, half a minute apart."""
@@ -62,7 +62,7 @@ def summary(work: list[Work]) -> list[str]:
     ran = sorted((each for each in work if each.seconds is not None), key=lambda each: -(each.seconds or 0))
     kept = [each for each in work if each.seconds is None]
     lines = [f"ran:  {counted(ran)}", f"kept: {counted(kept)}", *(["slowest:"] if ran else [])]
-    return lines + [f"{each.seconds:6.1f} s  {each.where} ({each.kind})" for each in ran[:SLOWEST]]
+    return lines + [f"{each.seconds:6.1f} s  {each.where} ({each.kind.replace('-', ' ')})" for each in ran[:SLOWEST]]
 
 
 def counted(work: list[Work]) -> str:
