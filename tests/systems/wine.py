@@ -35,6 +35,8 @@ def environment(folder: Path) -> dict[str, str]:
         "WINEDLLOVERRIDES": "mscoree,mshtml,winedbg.exe,winemenubuilder.exe,mountmgr.sys=;msvcp140,vcruntime140,vcruntime140_1=n",
         "WINEPATH": ";".join(on_drive(folder / "python" / part) for part in ("", "Library/bin")),
         "LC_ALL": "C.UTF-8",
+        # On some machines Wine cannot name the user, whom Jupyter looks up to set the permissions of a kernel's connection file.
+        "JUPYTER_ALLOW_INSECURE_WRITES": "1",
     }
 
 
