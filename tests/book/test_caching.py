@@ -170,6 +170,15 @@ def test_a_session_notices_a_module_that_it_once_failed_to_import(
     assert "newcomer" in shop.html("page-1")
 
 
+def test_results_from_below_the_build_folder_can_be_committed_as_they_are(shop: Shop) -> None:
+    shop.write("shop/data/inner/a.txt", "tea")
+    shop.runs()
+    [kept] = (shop.root / "_build/.bookstitch/results").iterdir()
+    shutil.copytree(kept, shop.root / "_results")
+    shop.configure(sources=["library"], results="_results")
+    assert shop.runs() == []
+
+
 def test_a_failed_build_leaves_nothing_behind_in_a_page(shop: Shop) -> None:
     shop.runs()
     good = shop.site()

@@ -53,8 +53,10 @@ def fingerprint(settings: Settings, path: Path) -> str:
 
 
 def fingerprints(settings: Settings, paths: Iterable[Path]) -> dict[str, str]:
-    """Return the fingerprints of these files, by name. A folder among them counts only as being there, and git keeps no folders."""
-    paths = [path for path in paths if not (settings.committed and path.is_dir())]
+    """Return the fingerprints of these files, by name. A folder among them counts only if it is empty, which git cannot keep."""
+    paths = list(paths)
+    parents = {path.parent for path in paths}
+    paths = [path for path in paths if path not in parents and not (settings.committed and path.is_dir())]
     return {settings.name(path): FOLDER if path.is_dir() else fingerprint(settings, path) for path in shared(settings, paths)}
 
 
