@@ -267,8 +267,11 @@ def boot_id() -> str:
 
 
 def utc_datetime(ms: float) -> datetime:
-    """Return the moment at these milliseconds since 1970. On Windows, `datetime.fromtimestamp` fails after the year 3000."""
-    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=ms)
+    """Return the moment at these milliseconds since 1970. On Windows, `datetime.fromtimestamp` fails after the year 3000.
+
+    A workflow may wait for longer than a `datetime` can express. Such a moment becomes the end of the year 9999.
+    """
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=min(ms, 253_402_300_799_999))
 
 
 def claim_port(listening: socket.socket) -> None:

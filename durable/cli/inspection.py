@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import json
+import re
 import shlex
 from typing import TYPE_CHECKING, Any
 
@@ -151,7 +153,8 @@ def _journal(options: argparse.Namespace) -> int:
 
 
 def _export(options: argparse.Namespace) -> int:
-    put_encoded(exported(options, options.id))
+    """Write only ASCII, because PowerShell decodes a program's output by the console's code page before it saves it."""
+    put_encoded(re.sub(r"[^\0-\x7f]+", lambda found: json.dumps(found[0])[1:-1], exported(options, options.id)))
     return OK
 
 

@@ -32,7 +32,7 @@ class _AddLabel(Action):
         try:
             name, value = label_of(values)
             if (namespace.labels or {}).get(name, value) != value:
-                raise ValueError(f"{name!r} is given twice; a label has one value")
+                raise ValueError(f"{name!r:.80} is given twice; a label has one value")
             namespace.labels = checked_labels({**(namespace.labels or {}), name: value})
         except (ValueError, DurableError) as error:
             raise ArgumentError(self, str(error)) from None
@@ -49,7 +49,7 @@ def status_of(text: str) -> Status:
         return Status(text.upper())
     except ValueError:
         names = ", ".join(status.value for status in Status)
-        raise ArgumentTypeError(f"{text!r} is not a status; the statuses are {names}") from None
+        raise ArgumentTypeError(f"{text!r:.80} is not a status; the statuses are {names}") from None
 
 
 def seeds_of(text: str) -> list[NodeAddress]:
@@ -79,7 +79,7 @@ def moment_of(text: str) -> datetime:
     with contextlib.suppress(ValueError):
         if (moment := datetime.fromisoformat(text)).tzinfo is not None:
             return moment
-    raise ArgumentTypeError(f"{text!r} is not a time with an offset, such as 2030-01-31T06:00+01:00 or 2030-01-31T05:00Z")
+    raise ArgumentTypeError(f"{text!r:.80} is not a time with an offset, such as 2030-01-31T06:00+01:00 or 2030-01-31T05:00Z")
 
 
 def limit_of(text: str) -> int:

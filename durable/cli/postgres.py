@@ -34,7 +34,8 @@ class DiscreetParser(argparse.ArgumentParser):
         return super().parse_known_args(args, namespace)
 
     def error(self, message: str) -> NoReturn:
-        super().error(discreet(message, self._arguments))
+        message = discreet(message, self._arguments)
+        super().error(message if len(message) <= 1_000 else f"{message[:300]}…{message[-500:]}")
 
 
 def discreet(message: str, arguments: Sequence[str]) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import importlib
+import json
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,7 +23,7 @@ from durable.cli.output import (
 from durable.cli.store_access import (
     is_remote,
 )
-from durable.errors import DurableError, ReplayError
+from durable.errors import DurableError, ReplayError, WorkflowError
 from durable.workflows.workflow_definition import Workflow
 
 if TYPE_CHECKING:
@@ -44,9 +45,9 @@ def _replay(options: argparse.Namespace) -> int:
     for name in options.journals:
         try:
             is_id = options.seeds or (is_remote(options) and not Path(name).exists())
-            text = exported(options, name) if is_id else Path(name).read_text(encoding="utf-8")
+            text = exported(options, name) if is_id else _text_of(Path(name).read_bytes())
             checked = check_replay(workflow, text)
-        except (DurableError, OSError, UnicodeDecodeError) as error:
+        except (DurableError, OSError) as error:
             results.append((name, "DRIFT" if isinstance(error, ReplayError) else "ERROR", str(error)))
         else:
             results.append((name, "ok", f"{checked.workflow_id}: {checked.operations} operations, {checked.status.value}"))
@@ -59,6 +60,14 @@ def _replay(options: argparse.Namespace) -> int:
         for name, _, message in failed:
             complain(f"{name}: {message}", lines=True)
     return NOT_OK if failed else OK
+
+
+def _text_of(data: bytes) -> str:
+    """Decode a file in any encoding of Unicode, with or without a byte order mark. ``>`` in Windows PowerShell writes UTF-16."""
+    try:
+        return data.decode(json.detect_encoding(data))
+    except UnicodeDecodeError as error:
+        raise WorkflowError(f"the file is not valid {error.encoding} at byte {error.start:,}. Save it as UTF-8") from None
 
 
 def import_target(target: str) -> Workflow[Any, Any] | None:

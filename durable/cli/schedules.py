@@ -75,7 +75,7 @@ def _schedules(options: argparse.Namespace) -> int:
 def _schedule(options: argparse.Namespace) -> int:
     async def ask(client: Client) -> None:
         if options.end and options.name not in [each.name for each in await client.schedules()]:
-            raise WorkflowNotFound(f"there is no schedule named {options.name!r}")
+            raise WorkflowNotFound(f"there is no schedule named {options.name!r:.120}")
         settings = {name: getattr(options, name) for name in ("cron", "every", "zone", "missed", "overlap")}
         await client.schedule(options.name, options.workflow, options.input, **settings)
 

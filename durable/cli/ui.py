@@ -25,7 +25,7 @@ try:
 except ImportError as missing:
     raise ImportError("`durable ui` needs the package uvicorn: pip install 'durable-book[ui]'") from missing
 
-TOKEN = "DURABLE_UI_TOKEN"
+TOKEN, METRICS_TOKEN = "DURABLE_UI_TOKEN", "DURABLE_METRICS_TOKEN"
 
 
 async def serve_folder(folder: Path, port: int) -> None:
@@ -41,7 +41,8 @@ async def serve_client(client: Client, name: str, port: int) -> None:
 async def _serve(source: Source, name: str, port: int) -> None:
     token = os.environ.get(TOKEN) or secrets.token_urlsafe(24)
     with usage():
-        app = TrustedHostMiddleware(Guard(Routes(source, name).app, None, token), ["127.0.0.1", "localhost"])
+        page = Guard(Routes(source, name).app, None, token, os.environ.get(METRICS_TOKEN) or None)
+    app = TrustedHostMiddleware(page, ["127.0.0.1", "localhost"])
     config = uvicorn.Config(app, log_level="warning", lifespan="off", ws="none", timeout_graceful_shutdown=2)
     with socket.create_server(("127.0.0.1", port)) as listener:
         shown = f"${TOKEN}" if os.environ.get(TOKEN) else token  # a long-lived secret does not belong in a log

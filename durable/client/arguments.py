@@ -42,23 +42,23 @@ def check_name(name: str, value: str | None, *, or_none: bool = False) -> None:
 def refuse_keywords(unknown: Mapping[str, object]) -> NoReturn:
     """Raises `TypeError` for the keywords that ``submit`` does not have. They are usually meant for the workflow."""
     raise TypeError(
-        f"submit has no argument {', '.join(map(repr, unknown))}. A workflow takes one input: submit(workflow, value). Put several "
-        "values into one dataclass or dict, and give the id as workflow_id. Its own keywords are delay, at, timeout, labels, "
-        "again, send and key."
+        f"submit has no argument {', '.join(map(repr, unknown)):.200}. A workflow takes one input: submit(workflow, value). Put "
+        "several values into one dataclass or dict, and give the id as workflow_id. Its own keywords are delay, at, timeout, "
+        "labels, again, send and key."
     )
 
 
 def check_id(value: object) -> None:
     """Raises `TypeError` if it is not a `str`, and `WorkflowError` if it is not a valid workflow id."""
     if not isinstance(value, str):
-        raise TypeError(f"workflow_id is {value!r}; it must be a str")
+        raise TypeError(f"workflow_id is {value!r:.80}; it must be a str")
     keys.id_bytes(value)
 
 
 def check_number(name: str, value: object, least: int = -NUMBER_MAX) -> None:
     """Raises `TypeError` if it is not an `int`, and `ValueError` below ``least`` or above `NUMBER_MAX`."""
     if not isinstance(value, int) or isinstance(value, bool):
-        raise TypeError(f"{name} is {value!r}; it must be an int")
+        raise TypeError(f"{name} is {value!r:.80}; it must be an int")
     if not least <= value <= NUMBER_MAX:
         raise ValueError(f"{name} is {value}; it must be {least:,} to {NUMBER_MAX:,}")
 
@@ -82,9 +82,9 @@ def checked_labels(labels: Mapping[str, str] | None) -> dict[str, str]:
         raise ValueError(f"there are {len(labels):,} labels, and the limit is {LABELS_MAX}")
     for name, value in labels.items():
         check_name("the name of a label", name)
-        check_name(f"the label {name!r}", value)
+        check_name(f"the label {name!r:.80}", value)
         if not name or "=" in name:
-            raise ValueError(f"a label is named {name!r}; a name must not be empty or contain '='")
+            raise ValueError(f"a label is named {name!r:.80}; a name must not be empty or contain '='")
     return {plain("label", name): plain("label", value) for name, value in labels.items()}
 
 
@@ -100,6 +100,14 @@ def label_of(text: str) -> tuple[str, str]:
     return name, value
 
 
+def checked_status(status: Status | str) -> Status:
+    """Raises `ValueError` unless it is a status or its name."""
+    try:
+        return Status(status)
+    except ValueError:
+        raise ValueError(f"{status!r:.80} is not a valid Status; the statuses are {', '.join(Status.__members__)}") from None
+
+
 def checked_statuses(status: Status | str | None) -> list[Status] | None:
     """Return the statuses that a filter stands for: one by its name, or the group "open" or "failed". Raises `ValueError`."""
     if status in ("open", "failed"):
@@ -107,13 +115,13 @@ def checked_statuses(status: Status | str | None) -> list[Status] | None:
     try:
         return None if status is None else [Status(status)]
     except ValueError:
-        raise ValueError(f"status is {status!r}; it must be open, failed, or one of {', '.join(Status.__members__)}") from None
+        raise ValueError(f"status is {status!r:.80}; it must be open, failed, or one of {', '.join(Status.__members__)}") from None
 
 
 def checked_moment(name: str, moment: datetime) -> int:
     """Return milliseconds since 1970. Raises `ValueError` unless it is a datetime with a time zone."""
     if not isinstance(moment, datetime) or moment.utcoffset() is None:
-        raise ValueError(f"{name} is {moment!r}; it must be a datetime with a time zone")
+        raise ValueError(f"{name} is {moment!r:.80}; it must be a datetime with a time zone")
     return max(0, round(moment.timestamp() * 1000))
 
 
@@ -122,5 +130,5 @@ def checked_since(since: Since) -> int:
     if since is None or isinstance(since, datetime):
         return 0 if since is None else checked_moment("since", since)
     if (ago_s := checked_seconds(since)) <= 0:
-        raise ValueError(f"since is {since!r}; it must be a positive duration, or a datetime")
+        raise ValueError(f"since is {since!r:.80}; it must be a positive duration, or a datetime")
     return -math.ceil(min(ago_s * 1000, NUMBER_MAX))

@@ -27,6 +27,7 @@ from durable.client.arguments import (
     checked_moment,
     checked_seconds,
     checked_since,
+    checked_status,
     checked_statuses,
     refuse_keywords,
 )
@@ -39,6 +40,7 @@ from durable.client.versions import Versions
 from durable.errors import DurableError, NotRegistered, WorkflowError
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
+from durable.journal.retry import LONGEST_DELAY_S
 from durable.ports import Entropy
 from durable.workflows.observer import Observers
 from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
@@ -212,7 +214,7 @@ class Client:
         If part of a cluster is down, it returns what it can reach, and names the other partitions in ``missing``. Raises
         `NoQuorum` if no partition answers.
         """
-        wanted = Status(status) if status else None
+        wanted = checked_status(status) if status else None
         check_text("workflow", workflow, or_none=True)
         check_number("limit", size := LISTED if limit is None else limit, least=0)
         check_text("after", after, or_none=True)
@@ -281,7 +283,7 @@ class Client:
         the others: see `Retried.refused`.
         """
         if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
-            raise ValueError(f"status is {status!r}; only FAILED and CANCELLED executions can be retried")
+            raise ValueError(f"status is {status!r:.80}; only FAILED and CANCELLED executions can be retried")
         retried, parents, ended_schedules, before = Retried(), dict[str, str | None](), set[str](), None
         search = partial(self.latest, RETRIED_AT_ONCE, status=status, workflow=workflow, text=text, since=since, until=until)
         while True:
@@ -321,7 +323,7 @@ class Client:
         """
         check_name("request_id", request_id, or_none=True)
         request_id = self._entropy.random_bytes(8).hex() if request_id is None else request_id
-        purged = await self._desk.ask(Purge(None, checked_seconds(older_than), request_id))
+        purged = await self._desk.ask(Purge(None, max(checked_seconds(older_than), -LONGEST_DELAY_S), request_id))
         return purged if isinstance(purged, Purged) else Purged(purged, request_id)
 
     async def export(self, workflow_id: str) -> str:

@@ -148,7 +148,7 @@ class WorkflowHandle(Displayed, Generic[R]):
         Without a position, it answers at once. After ``timeout``, the answer is empty and has the same position.
         """
         if not isinstance(position, Position | None):
-            raise TypeError(f"position is {position!r}; it must be the position of an earlier answer, or None")
+            raise TypeError(f"position is {position!r:.80}; it must be the position of an earlier answer, or None")
         timeout_s = None if timeout is None or position is None else checked_seconds(timeout)
         recorded = await self._client._desk.ask(RowsAfter(self.workflow_id, timeout_s, position))
         if recorded is not None:

@@ -27,6 +27,8 @@ AT_ONCE = 100
 """How many requests are under way at a time."""
 BACKFILL_MAX = 10_000
 """The most runs in one backfill."""
+_YEAR_3000_S = 32_503_680_000
+"""Windows cannot convert a later time into a time zone."""
 
 
 async def described(desk: Desk, executions: Sequence[WorkflowMetadata]) -> Schedules:
@@ -39,8 +41,8 @@ async def described(desk: Desk, executions: Sequence[WorkflowMetadata]) -> Sched
 async def trigger(desk: Desk, entropy: Entropy, name: str, at: datetime | None) -> str:
     """Start one run, and return its id."""
     at_s = (loop_clock_ms() if at is None else checked_moment("at", at)) // 1000
-    if at is not None and at.timestamp() < 0:
-        raise ValueError(f"at is {at}; a schedule has no times before 1970")
+    if at is not None and not 0 <= at.timestamp() < _YEAR_3000_S:
+        raise ValueError(f"at is {at}; a schedule has no times before 1970 or after 2999")
     request = _run_of(await _plan_of(desk, name), at_s, "" if at is not None else f"/{entropy.random_bytes(4).hex()}")
     if not await _start(desk, request):
         raise WorkflowAlreadyExists(f"{request.workflow_id!r} has run, and was purged less than an hour ago. Nothing was started.")
@@ -55,6 +57,8 @@ async def backfill(desk: Desk, name: str, since: datetime, until: datetime | Non
             raise ValueError(f"until is {until}; it must not be before since, which is {since}")
         until_ms = min(until_ms, given_ms)
     plan = await _plan_of(desk, name)
+    if since_ms > until_ms:
+        return []
     times = list(islice(takewhile(lambda at: at * 1000 <= until_ms, plan.times.after((since_ms - 1) // 1000)), BACKFILL_MAX + 1))
     if len(times) > BACKFILL_MAX:
         raise WorkflowError(f"the schedule {name!r} has over {BACKFILL_MAX:,} times in that span. Nothing was started; split it.")

@@ -52,7 +52,7 @@ def with_options(
     if timeout is None and labels is None and again is False and send is None and key is None:
         return request
     if not isinstance(again, bool):
-        raise TypeError(f"again is {again!r}; it must be True or False")
+        raise TypeError(f"again is {again!r:.80}; it must be True or False")
     check_name("key", key, or_none=True)
     if (again or key is not None) and not is_id_given:
         raise ValueError(f"{'again' if again else 'key'} needs a workflow_id: without one, every submit starts a new execution")
@@ -66,10 +66,10 @@ def _delayed(request: Submit, delay: float | timedelta | None, at: datetime | No
         if at is not None:
             raise ValueError("give either delay or at, not both")
         if (delay_s := checked_seconds(delay)) > LONGEST_DELAY_S:
-            raise ValueError(f"delay is {delay!r}; it must be at most 100 years")
+            raise ValueError(f"delay is {delay!r:.80}; it must be at most 100 years")
         return replace(request, delay_ms=round(max(0, delay_s) * 1000))
     if not isinstance(at, datetime) or at.utcoffset() is None:
-        raise ValueError(f"at is {at!r}; it must be a datetime with a time zone")
+        raise ValueError(f"at is {at!r:.80}; it must be a datetime with a time zone")
     return replace(request, at_ms=max(0, round(at.timestamp() * 1000)))
 
 
@@ -77,7 +77,7 @@ def _timeout_ms(timeout: float | timedelta | None) -> int:
     if timeout is None:
         return 0
     if not 0 < (timeout_s := checked_seconds(timeout)) <= LONGEST_DELAY_S:
-        raise ValueError(f"timeout is {timeout!r}; it must be above 0, and at most 100 years")
+        raise ValueError(f"timeout is {timeout!r:.80}; it must be above 0, and at most 100 years")
     return math.ceil(timeout_s * 1000)
 
 

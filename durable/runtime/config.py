@@ -70,7 +70,7 @@ class NodeConfig:
     def __post_init__(self) -> None:
         for name, kept_s in zip(("keep", "keep_failed"), self.keep_s, strict=True):
             if isinstance(kept_s, bool) or not isinstance(kept_s, int | float) or not kept_s > 0:
-                raise ValueError(f"NodeConfig: {name} must be a positive duration or None, and is {getattr(self, name)!r}")
+                raise ValueError(f"NodeConfig: {name} must be a positive duration or None, and is {getattr(self, name)!r:.80}")
         if self.max_crashes is not None and not self.max_crashes >= 3:
             raise ValueError(f"NodeConfig: max_crashes must be at least 3, to single out one call, and is {self.max_crashes}")
         if not self.crash_window > 0:

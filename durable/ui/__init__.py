@@ -41,15 +41,23 @@ from durable.ui.routes import Routes
 __all__ = ["app"]
 
 
-def app(orders: Client | Opening, *, allow: Allow | None = None, token: str | None = None, name: str = "") -> ASGIApp:
+def app(
+    orders: Client | Opening,
+    *,
+    allow: Allow | None = None,
+    token: str | None = None,
+    metrics_token: str | None = None,
+    name: str = "",
+) -> ASGIApp:
     """Return the page as an ASGI application. It shows every input and result, so it needs either ``allow`` or ``token``.
 
     Args:
         orders: the result of `durable.open` or `durable.connect`; or a runtime, node or client on the server's event loop.
         allow: gets each Starlette ``Request`` and returns whether to answer it; it may be async. Only a POST changes anything.
         token: a secret of 16 characters or more. A browser presents it once as ``?token=...``, a program as a bearer token.
+        metrics_token: another such secret, for Prometheus. As a bearer token it reads ``/metrics``, and nothing else.
         name: what the page calls the store.
     """
     if not isinstance(orders, Client | Opening):
         raise TypeError(f"the page takes the result of durable.open or durable.connect, not a {type(orders).__name__}")
-    return Guard(Routes(Runtime(orders), name).app, allow, token)
+    return Guard(Routes(Runtime(orders), name).app, allow, token, metrics_token)

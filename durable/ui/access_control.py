@@ -26,19 +26,23 @@ HEADERS = {
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "same-origin",  # with no-referrer, our own forms would send `Origin: null`
 }
+_DEFAULT_PORTS = {"http": "80", "https": "443"}
 
 
 class Guard:
-    """ASGI middleware around the whole page. `durable.ui.app` explains ``allow`` and ``token``."""
+    """ASGI middleware around the whole page. `durable.ui.app` explains its arguments."""
 
-    def __init__(self, app: ASGIApp, allow: Allow | None, token: str | None) -> None:
+    def __init__(self, app: ASGIApp, allow: Allow | None, token: str | None, metrics_token: str | None = None) -> None:
         if (allow is None) == (token is None) or not (allow is None or callable(allow)):
             raise TypeError("say who may see the page: give either allow=, a function of the request, or token=")
-        if token is not None and not re.fullmatch(r"[!-~]{16,}", token):
+        if not all(each is None or re.fullmatch(r"[!-~]{16,}", each) for each in (token, metrics_token)):
             raise ValueError("a token takes 16 or more ASCII characters without spaces; secrets.token_urlsafe() makes one")
+        if metrics_token is not None and metrics_token == token:
+            raise ValueError("the token for metrics must differ from the page's, or it could press the page's buttons")
         self._app = app
         self._allow = allow
-        self._token = token or ""
+        self._token = token
+        self._metrics_token = metrics_token
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async def with_headers(message: Message) -> None:
@@ -53,6 +57,9 @@ class Guard:
         """Return an answer to send instead of the page's, or None to let the request through."""
         if request.method not in ("GET", "HEAD") and not _is_from_here(request):
             return PlainTextResponse(_why_not_from_here(request), 403)
+        is_scrape = request.method in ("GET", "HEAD") and request.scope["path"] in ("/metrics", f"{root_of(request)}/metrics")
+        if is_scrape and _matches(_bearer(request), self._metrics_token):
+            return None
         if self._allow is None:
             return self._check_token(request)
         may_block = not inspect.iscoroutinefunction(self._allow)
@@ -64,18 +71,22 @@ class Guard:
     def _check_token(self, request: Request) -> Response | None:
         host, home = request.headers.get("host", ""), root_of(request) + "/"
         cookie = f"durable-{hashlib.sha256(host.encode()).hexdigest()[:8]}"  # pages on other ports share the cookie jar
-        if self._is_token(request.query_params.get("token", "")):
+        if _matches(given := request.query_params.get("token", ""), self._token):
             welcome = RedirectResponse(home, 303)
-            welcome.set_cookie(cookie, self._token, path=home, httponly=True, secure=request.scope.get("scheme") == "https")
+            welcome.set_cookie(cookie, given, path=home, httponly=True, secure=request.scope.get("scheme") == "https")
             return welcome
-        bearer = re.sub(r"(?i)^bearer +", "", request.headers.get("authorization", ""))
-        if self._is_token(request.cookies.get(cookie, "")) or self._is_token(bearer):
+        if _matches(request.cookies.get(cookie, ""), self._token) or _matches(_bearer(request), self._token):
             return None
         advice = "Open the address that ends in ?token=..., which `durable ui` prints when it starts."
         return PlainTextResponse(advice, 401, {"WWW-Authenticate": "Bearer"})
 
-    def _is_token(self, given: str) -> bool:
-        return given.isascii() and hmac.compare_digest(given, self._token)
+
+def _bearer(request: Request) -> str:
+    return re.sub(r"(?i)^bearer +", "", request.headers.get("authorization", ""))
+
+
+def _matches(given: str, token: str | None) -> bool:
+    return token is not None and given.isascii() and hmac.compare_digest(given, token)
 
 
 def root_of(request: Request) -> str:
@@ -87,9 +98,29 @@ def _is_from_here(request: Request) -> bool:
     """``Sec-Fetch-Site`` is reliable behind a proxy that rewrites ``Host``, but browsers send it only to HTTPS and to loopback."""
     if site := request.headers.get("sec-fetch-site"):
         return site == "same-origin"
-    forwarded = request.headers.get("x-forwarded-host", "").partition(",")[0].strip()  # another site's form cannot set it
-    origin = request.headers.get("origin", "").partition("://")[2].lower()
-    return bool(origin) and origin in (request.headers.get("host", "").lower(), forwarded.lower())
+    scheme, _, authority = request.headers.get("origin", "").lower().partition("://")
+    if (default_port := _DEFAULT_PORTS.get(scheme)) is None or (origin := _host_and_port(authority, default_port)) is None:
+        return False
+
+    def first(header: str) -> str:
+        """Return what the proxy nearest to the browser has said. Another site's form cannot set these headers."""
+        return request.headers.get(header, "").partition(",")[0].strip()
+
+    forwarded = re.search(r'(?i)(?:^|;) *host="?([^";]*)', first("forwarded"))
+    hosts = first("host"), first("x-forwarded-host"), forwarded[1] if forwarded else ""
+    return any(origin == _host_and_port(host, port) for host in hosts for port in (default_port, first("x-forwarded-port")))
+
+
+def _host_and_port(authority: str, default_port: str) -> tuple[str, int] | None:
+    """Return a form in which two spellings of one address are equal, or None if it is no address.
+
+    >>> _host_and_port("Shop.Test.", "80"), _host_and_port("[::1]:8000", "80"), _host_and_port("shop.test:http", "80")
+    (('shop.test', 80), ('[::1]', 8000), None)
+    """
+    parts = re.fullmatch(r"(\[[0-9a-f:.]+\]|[^\s:/@\[\]]+)(?::([0-9]*))?", authority.lower())
+    if parts is None or not re.fullmatch(r"[0-9]{1,5}", port := parts[2] or default_port):
+        return None
+    return parts[1].removesuffix("."), int(port)
 
 
 def _why_not_from_here(request: Request) -> str:
@@ -97,6 +128,7 @@ def _why_not_from_here(request: Request) -> str:
     if "sec-fetch-site" in request.headers:
         return refusal
     return (
-        f"{refusal}\nIts Origin is {request.headers.get('origin')!r}, and its Host is {request.headers.get('host')!r}. If a proxy "
-        "changes the Host, let it pass on the original with its port, as Host or as X-Forwarded-Host (in nginx: $http_host)."
+        f"{refusal}\nIts Origin is {request.headers.get('origin')!r:.300}, and its Host is {request.headers.get('host')!r:.300}. "
+        "If a proxy changes the Host, let it pass on the original with its port, as Host or as X-Forwarded-Host (in nginx: "
+        "$http_host)."
     )

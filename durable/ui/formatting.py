@@ -18,8 +18,6 @@ from durable.workflows.schedules import Schedule
 
 HOUR_MS = 3_600_000
 VALUE_CHARACTERS_MAX = 10_000
-_LAST_MS = 253_402_300_799_000
-"""The end of the year 9999. A workflow may sleep for longer than a `datetime` can express."""
 _MARKS = {
     Status.PENDING: "…", Status.RUNNING: "▸", Status.WAITING: "◷", Status.PAUSED: "‖",
     Status.COMPLETED: "✓", Status.FAILED: "✗", Status.CANCELLED: "⊘", Status.DIVERGED: "≠",
@@ -36,7 +34,7 @@ def counted(count: int, thing: str) -> str:
 
 
 def moment(ms: int) -> datetime:
-    return utc_datetime(min(max(ms, 0), _LAST_MS))
+    return utc_datetime(max(ms, 0))
 
 
 def roughly(ms: float) -> str:
@@ -88,7 +86,7 @@ def failure(error: Failure, *remarks: str | None, opened: bool = False) -> Marku
 
 
 def wakes_at(sleep: Command | JournalEntry) -> int:
-    return int(sleep.input_json) + (0 if sleep.name == "until_ms" else sleep.timestamp)
+    return min(int(sleep.input_json) + (0 if sleep.name == "until_ms" else sleep.timestamp), 2**63)  # as its timer is cut off
 
 
 def doing(step: Command | JournalEntry, now_ms: int) -> Markup:

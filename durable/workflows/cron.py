@@ -10,6 +10,8 @@ from cronsim import CronSim, CronSimError
 
 QUARTER_S = 900
 """Every time zone changes its clocks by a multiple of this."""
+LINE_CHARS_MAX = 1_000
+"""Room for a line that lists every value of every field. A schedule parses its line again for each of its times."""
 
 
 class Crontab(CronSim):
@@ -28,7 +30,10 @@ def checked(line: str) -> str:
     >>> checked("0  6 * * sat-sun")
     '0 6 * * sat-7'
     """
-    fields, shown = line.split(), repr(line) if len(line) < 100 else reprlib.repr(line)
+    shown = repr(line) if len(line) < 100 else reprlib.repr(line)
+    if len(line) > LINE_CHARS_MAX:
+        raise ValueError(f"cron is {shown}: it has {len(line):,} characters, and the limit is {LINE_CHARS_MAX:,}")
+    fields = line.split()
     if len(fields) != 5:
         raise ValueError(f"cron is {shown}; it must have five fields: minute, hour, day of the month, month, day of the week")
     fields[4] = re.sub(r"(?i)\b(mon|tue|wed|thu|fri|sat|[1-6])-(sun|0)\b", r"\1-7", fields[4])  # Sunday is both 0 and 7
@@ -40,5 +45,5 @@ def checked(line: str) -> str:
         hint = ". A range must go upwards: split one that wraps around with a comma, as in 22-23,0-2" if "-" in line else ""
         raise ValueError(f"cron is {shown}: {str(error).lower()}{hint}") from None
     except ValueError:
-        raise ValueError(f"cron is {shown}: a number is too long") from None
+        raise ValueError(f"cron is {shown}: a number cannot be read") from None
     return " ".join(fields)

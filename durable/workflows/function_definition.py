@@ -227,7 +227,7 @@ class Function(Generic[P, R_co]):
 def check_label(what: str, label: object) -> None:
     """Raises `ValueError` unless this is a label for ``on`` and ``serves``."""
     if not isinstance(label, str) or not re.fullmatch(r"\w[\w.:/-]{0,99}", label):
-        raise ValueError(f"{what}: {label!r} is not a label. Give up to 100 letters, digits and _ . : / -, such as 'gpu'.")
+        raise ValueError(f"{what}: {label!r:.80} is not a label. Give up to 100 letters, digits and _ . : / -, such as 'gpu'.")
 
 
 _OPENS_OBJECT = ord("{")

@@ -72,13 +72,13 @@ class Limit:
             if number is not None and (type(number) is not int or number < 1):
                 slower = {"per_second": "per_minute", "per_minute": "per_hour"}.get(name)
                 hint = f" (for a lower rate, use {slower})" if slower else ""
-                raise ValueError(f"Limit: {name} is {number!r}; it must be an int of at least 1{hint}")
+                raise ValueError(f"Limit: {name} is {number!r:.80}; it must be an int of at least 1{hint}")
         if self.at_once is None and not self.windows:
             raise ValueError("a Limit needs at_once, per_second, per_minute or per_hour")
         for name in ("key", "priority"):
             given = getattr(self, name)
             if given is not None and (not callable(given) or is_async(given)):
-                raise TypeError(f"Limit: {name} is {given!r}; it must be a plain function that takes the arguments of the call")
+                raise TypeError(f"Limit: {name} is {given!r:.80}; it must be a plain function that takes the arguments of the call")
 
     @property
     def windows(self) -> tuple[tuple[float, int], ...]:
@@ -96,7 +96,7 @@ def in_order(user: str, given: Limit | Sequence[Limit], kind: str = "function") 
     limits: Sequence[Limit] = given if isinstance(given, Sequence) else [given]
     for index, limit in enumerate(limits):
         if not isinstance(limit, Limit):
-            raise TypeError(f"{kind} {user!r}: limit is {given!r}; it must be a Limit, such as Limit(at_once=5), or a list")
+            raise TypeError(f"{kind} {user!r}: limit is {given!r:.80}; it must be a Limit, such as Limit(at_once=5), or a list")
         if limit.name is None:
             object.__setattr__(limit, "name", f"{user}#{index + 1}")
     if len({limit.name for limit in limits}) < len(limits):

@@ -153,7 +153,8 @@ class Registry:
             return wanted.__func__.bound_to(wanted.__self__)
         last = self.functions.get(wanted) if isinstance(wanted, str) else None
         if last is None:
-            raise NotRegistered(_unknown("function", wanted, self.functions))
+            meant = self.workflows.get(wanted, wanted) if isinstance(wanted, str) else wanted
+            raise NotRegistered(_unknown("function", meant, self.functions))
         found: Function[..., Any] = self._of_modules[Function, last.name].get((module, 0), last)
         self._tell(found, module)
         return found
@@ -239,6 +240,10 @@ def _is_same_module(one: str, other: str) -> bool:
 
 
 def _unknown(kind: str, wanted: object, have: Mapping[str, object]) -> str:
+    if isinstance(wanted, Workflow):
+        return f"{wanted.name!r} is a workflow, and not a function: start it as a child, with ctx.start. Nothing was recorded."
+    if isinstance(wanted, Function):
+        return f"{wanted.name!r} is a function, and not a workflow: a workflow calls it, with ctx.call. Nothing was recorded."
     if not isinstance(wanted, str):
         inner = wanted
         while (inner := getattr(inner, "__wrapped__", None)) is not None:
@@ -247,11 +252,11 @@ def _unknown(kind: str, wanted: object, have: Mapping[str, object]) -> str:
                     f"{wanted!r} is what another decorator has made of {inner!r}: put @durable.{kind} above that decorator. "
                     "Nothing was recorded."
                 )
-        return f"{wanted!r} is not a {kind}: decorate it with @durable.{kind}. Nothing was recorded."
+        return f"{wanted!r:.200} is not a {kind}: decorate it with @durable.{kind}. Nothing was recorded."
     names = ", ".join(sorted(have)[:20]) or "none"
     return (
-        f"no {kind} named {wanted!r} is registered where it would run (registered there: {names}). Nothing was recorded; import "
-        "the module that defines it there first."
+        f"no {kind} named {wanted!r:.200} is registered where it would run (registered there: {names}). Nothing was recorded; "
+        "import the module that defines it there first."
     )
 
 

@@ -319,7 +319,7 @@ def test_a_stored_schedule_is_listed_and_runs_without_its_declaration(tmp_path: 
         ({"cron": "0 25 * * *"}, "bad hour"),
         ({"cron": "0 0 30 2 *"}, "bad day"),
         ({"cron": "0 6 * * fri-mon"}, "with a comma"),
-        ({"cron": "9" * 5_000 + " 6 * * *"}, "a number is too long"),
+        ({"cron": "1," * 500 + "2 6 * * *"}, "it has 1,009 characters, and the limit is 1,000"),
         ({"cron": "0 6 * * *", "zone": "Berlin"}, "zone is 'Berlin'"),
         ({"every": 0.5}, "whole number"),
         ({"every": "5m"}, "not a duration"),
