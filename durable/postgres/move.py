@@ -219,8 +219,8 @@ class _Target:
         elsewhere = StoreError(f"{folder} was moved to {gone}, and {self._name} does not hold that move. Nothing was changed.")
         if gone is not None and not version:
             raise elsewhere
-        if version != schema.MOVING and gone is None:
-            if 0 < version < schema.VERSION:
+        if version < schema.MOVING and gone is None:
+            if version == 1:
                 raise StoreError(f"{self._name} has version {version}. Nothing was changed; run `durable migrate URL` first.")
             schema.check(self._database, create=True)
         with self._transaction() as run:
@@ -239,7 +239,7 @@ class _Target:
             run(_CLEAR)
             if cipher.keyring is not None:
                 cipher.prove(run, self._name)
-            run("update durable.durable_version set version = %s", schema.MOVING)
+            run("update durable.durable_version set version = mod(version, %s) + %s", schema.MOVING, schema.MOVING)
             return _write(run, _Note(note.id, digest))
 
     def _refuse_if_used(self, run: Callable[..., psycopg.Cursor[Any]], note: _Note | None) -> None:
@@ -266,7 +266,7 @@ class _Target:
     def finish(self, note: _Note) -> None:
         with self._transaction(note) as run:
             run("insert into durable.partitions (partition) select generate_series(0, %s::int)", keys.PARTITIONS - 1)
-            run("update durable.durable_version set version = %s", schema.VERSION)
+            run("update durable.durable_version set version = mod(version, %s)", schema.MOVING)
             _write(run, replace(note, is_finished=True))
             run("analyze durable.executions, durable.journal, durable.rows")
 

@@ -28,7 +28,7 @@ from psycopg.rows import tuple_row
 
 from durable.errors import StoreError, Unreachable
 from durable.postgres import schema
-from durable.postgres.database import Database, cut
+from durable.postgres.database import VERSION, Database, cut
 from durable.workflows.call_context import Call
 from durable.world import monotonic_s
 
@@ -81,7 +81,7 @@ class Pool:
         with schema.connected(self.database) as connection:
             version = schema.version_of(self.database, connection)
         # A folder keeps running if its move is interrupted.
-        if not (schema.OLDEST <= version <= schema.VERSION or version == schema.MOVING):
+        if not (schema.OLDEST <= version % schema.MOVING <= VERSION):
             schema.check(self.database, create=True)
         self.is_checked = True
 

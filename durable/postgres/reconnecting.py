@@ -18,7 +18,7 @@ from psycopg import errors
 from psycopg.adapt import Buffer, Dumper
 
 from durable.errors import ClusterError, Unreachable
-from durable.postgres.database import SYNCHRONOUS, Arguments, AsyncConnection, Database, Silence, cut, deadline, reason
+from durable.postgres.database import SYNCHRONOUS, VERSION, Arguments, AsyncConnection, Database, Silence, cut, deadline, reason
 from durable.postgres.query_batching import PAUSE_MAX_S, PAUSE_MIN_S, closed
 from durable.world import monotonic_s
 
@@ -80,6 +80,7 @@ class ReconnectingConnection:
     def _settings(self, *, is_local: bool) -> str:
         # The server ends a wait for a lock before the deadline does. Otherwise each try would leave a waiting process behind.
         values = {"lock_timeout": round(500 * self.database.deadline_s), "tcp_user_timeout": 5_000, "array_nulls": "on"}
+        values["durable_library.schema"] = VERSION  # the schema refuses requests from releases that do not set it
         if not self._of_client:
             values["statement_timeout"] = 0
         calls = [f"set_config('{name}', '{value}', {is_local})" for name, value in values.items()]

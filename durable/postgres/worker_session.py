@@ -23,12 +23,13 @@ from durable.errors import ClusterError
 from durable.journal import keys
 from durable.ports import Entropy
 from durable.postgres.columns import text
+from durable.postgres.database import VERSION
 from durable.postgres.encryption import PROOFS
 from durable.postgres.log import FENCED, PostgresLog
 from durable.postgres.poolers import keeps_sessions
 from durable.postgres.query_batching import Backoff
 from durable.postgres.reconnecting import ReconnectingConnection, StatementRefused
-from durable.postgres.schema import VERSION, check_version, name_of
+from durable.postgres.schema import SESSION_BITS, check_version, name_of
 from durable.postgres.startup_checks import announce_workflows, check_privileges, check_workflows
 from durable.world import monotonic_s
 
@@ -40,7 +41,9 @@ GRACE_S = 0.5
 REGISTER = """
     with worker as (insert into durable.workers (session, name, lease) values (%s, %s, %s) on conflict do nothing returning session)
     insert into durable.logs select session from worker"""
-_RENEW = "update durable.workers set renewed_at = clock_timestamp() where session = %s"
+_RENEW = """
+    with renewed as (update durable.workers set renewed_at = clock_timestamp() where session = %s)
+    select version from durable.durable_version"""
 _SURVEY = """
     select session, to_json(renewed_at), (select count(*) from durable.partitions p where p.session = w.session),
            greatest(renewed_at, pg_postmaster_start_time()) + lease < clock_timestamp(),
@@ -106,7 +109,7 @@ class Session:
             await self._lock()
         # Without the lock, only frequent renewals show that this worker is alive.
         if not self._locked_on or monotonic_s() - self._renewed_s > self._lease_s / 4:
-            await self._connection.run(_RENEW, [self.number])
+            [(self._connection.database.schema_version,)] = await self._connection.run(_RENEW, [self.number])
             self._renewed_s = monotonic_s()
             self._log.confirm(0)  # a failover may have lost its last commits, which a quiet worker would never notice
         workers = await self._connection.run(_SURVEY)
@@ -130,7 +133,8 @@ class Session:
         await asyncio.sleep(self._pause_s)
         self._pause_s = 0.0
         version = await self._version()
-        self.number = (int.from_bytes(self._entropy.random_bytes(8), "big") >> 1) * (1 if self._connection.has_session else -1)
+        drawn = int.from_bytes(self._entropy.random_bytes(SESSION_BITS // 8), "big")
+        self.number = drawn if self._connection.has_session else -drawn
         await self._lock()
         await self._connection.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
         [(proofs,)] = await self._connection.run(PROOFS)  # only now: no key can come while this worker is registered

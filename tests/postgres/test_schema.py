@@ -52,7 +52,7 @@ async def test_version_1_works_until_its_owner_upgrades_it_under_running_workers
             postgres.migrate(url)
         assert old.one(VERSION) == 1
         session, busy = old.sql("select session from durable.workers"), await worker.submit(app.pg_steps, 300)
-        assert await asyncio.to_thread(postgres.migrate, old.url) == (1, 2)
+        assert await asyncio.to_thread(postgres.migrate, old.url) == (1, 3)
         await client.handle("waits").send("mail", "end")
         assert (await busy, await client.handle("waits")) == (sum(range(300)), [1])
         assert old.sql("select session from durable.workers") == session and set(app.RAN.values()) == {1}
@@ -77,7 +77,7 @@ def test_an_upgrade_gives_way_to_a_backup(old: Schema, monkeypatch: pytest.Monke
 def test_a_newer_schema_is_refused(db: Schema) -> None:
     db.sql("update durable.durable_version set version = version + 1")
     for use in (durable.open(db.url).start, durable.connect(db.url).start, lambda: postgres.migrate(db.url)):
-        with pytest.raises(durable.StoreError, match=r"has version 3.*upgrade durable"):
+        with pytest.raises(durable.StoreError, match=r"has version 4.*upgrade durable"):
             use()
 
 

@@ -1,0 +1,86 @@
+"""The upgrade to version 3 of the schema: whom it locks out, and what happens beside it."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support.memory_nodes import asynchronous, until
+from support.postgres_servers import Schema, require, wait_for
+
+import durable
+
+require()
+import psycopg
+from support import postgres_app as app
+
+from durable import postgres
+from durable.postgres import log, schema
+from durable.postgres.worker_session import REGISTER
+
+VERSION = "select version from durable.durable_version"
+EARLIER_SESSION = -(1 << 62)
+"""That of an earlier release's worker behind a pooler: it is alive for as long as its lease lasts."""
+TOTALS = "select sum(executions), sum(open), sum(failed) from durable.totals"
+
+
+@pytest.fixture
+def old() -> Schema:
+    with pytest.MonkeyPatch.context() as earlier:
+        earlier.setattr(schema, "VERSION", 2)
+        return Schema()
+
+
+def indexes(db: Schema) -> list[tuple[str, bool]]:
+    query = "select relname, indisvalid from pg_index join pg_class c on c.oid = indexrelid where relnamespace = %s::regnamespace"
+    return sorted(db.sql(query, db.name))
+
+
+def test_a_live_worker_of_an_earlier_release_makes_the_upgrade_refuse(old: Schema) -> None:
+    old.sql(REGISTER, EARLIER_SESSION, "web-7", "1 hour")
+    with pytest.raises(durable.StoreError, match=r"workers of an earlier release.*'web-7'\. Nothing was changed"):
+        postgres.migrate(old.url)
+    assert old.one(VERSION) == 2
+    old.sql(log.APPEND, EARLIER_SESSION, 1, [], *[None] * 6)
+
+
+def test_an_earlier_release_cannot_work_after_the_upgrade(old: Schema) -> None:
+    old.sql(REGISTER, EARLIER_SESSION, "frozen", "0 s")
+    assert postgres.migrate(old.url) == (2, 3)
+    with pytest.raises(psycopg.Error, match="is over"):
+        old.sql(log.APPEND, EARLIER_SESSION, 1, [], *[None] * 6)
+    with pytest.raises(psycopg.Error, match="needs_a_later_durable"):  # it may have read the version just before the upgrade
+        old.sql(REGISTER, EARLIER_SESSION, "frozen", "1 hour")
+    with pytest.raises(psycopg.Error, match="upgrade durable"):
+        old.sql("insert into durable.requests (token, partition, workflow_id, body, asker) values ('', 0, 'gpu', '', 0)")
+
+
+@asynchronous
+async def test_a_running_worker_learns_that_earlier_releases_are_excluded(old: Schema) -> None:
+    async with durable.open(old.url + "&lease=2") as worker:
+        assert await (await worker.submit(app.pg_echo, 1)) == 1
+        await worker.submit(app.pg_collects)
+        assert not worker._database.excludes_earlier_releases
+        await asyncio.to_thread(postgres.migrate, old.url)
+        await until(lambda: worker._database.excludes_earlier_releases)
+        assert await (await worker.submit(app.pg_echo, 2)) == 2
+    assert old.sql(TOTALS) == [(3, 1, 0)]
+
+
+@pytest.mark.slow
+def test_an_upgrade_that_is_killed_while_it_builds_an_index_can_be_run_again(old: Schema, db: Schema) -> None:
+    with old.server.connect() as report, durable.open(old.url) as worker, ThreadPoolExecutor() as threads:
+        report.execute("set transaction isolation level repeatable read; select 1")  # an index waits for older snapshots
+        with subprocess.Popen([sys.executable, "-m", "durable", "migrate", old.url]) as upgrade:
+            try:
+                wait_for(lambda: not all(is_valid for _, is_valid in indexes(old)), "an index that is being built")
+            finally:
+                upgrade.kill()
+        assert worker.submit(app.pg_steps, 3).result() == 3 and old.one(VERSION) == 2
+        again = [threads.submit(postgres.migrate, old.url) for _ in range(2)]
+        report.rollback()
+        assert [each.result()[1] for each in again] == [3, 3]
+    assert indexes(old) == indexes(db) and old.sql(TOTALS) == [(1, 0, 0)]
