@@ -21,7 +21,7 @@ import logging
 from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from operator import call
-from typing import Any
+from typing import Any, TypeVarTuple
 
 from durable.errors import ClusterError, StoreError, ValueTooLarge
 from durable.ports import Batch, Log, Write
@@ -33,8 +33,9 @@ CLOCK_ROW_MS = 1_000
 PIECE_BYTES = 4 << 20
 """A batch larger than this is handed to the log in pieces, in order."""
 
+Ts = TypeVarTuple("Ts")
 Effect = tuple[Any, ...]
-"""A callable and its arguments."""
+"""A callable and its arguments. Every step makes one, and a tuple is the cheapest way. `Batches.after` has checked types."""
 
 
 class PartitionBatch:
@@ -154,7 +155,7 @@ class Batches:
         batches = [*(batch for group in self._groups.values() for batch in group), self._open.get(partition, NEVER)]
         return [write for batch in batches if partition in batch.partitions and not batch.dead for write in batch.writes]
 
-    def after(self, partition: int, effect: Callable[..., object], *args: Any) -> None:
+    def after(self, partition: int, effect: Callable[[*Ts], object], *args: *Ts) -> None:
         """Run an effect once all of the partition's writes so far are durable."""
         batch = self._open.get(partition) or self._on_the_way.get(partition)
         if batch is not None:

@@ -50,7 +50,7 @@ class Shop:
 
     def close(self) -> None:
         self.client.close()
-        self.worker.kill()
+        self.worker.terminate()  # a process that is killed reports no coverage
         self.worker.wait()
 
 

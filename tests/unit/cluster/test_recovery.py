@@ -399,6 +399,21 @@ def test_nothing_can_be_missing_if_a_majority_of_the_newest_generation_is_here(r
     assert is_sure(replicas) is sure
 
 
+def test_a_large_replica_is_copied_in_batches_that_hold_all_its_rows(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("durable.cluster.recovery.BATCH_BYTES", 10)
+    stored, rows = replica("a"), [(b"\0\7" + bytes([number]), b"value") for number in range(5)]
+    stored.reader.write(rows)
+    assert list(writes_of(7, stored))[:3] == [rows[:2], rows[2:4], rows[4:]]
+
+
+def test_a_store_of_another_program_is_not_recovered(tmp_path: Path) -> None:
+    store = open_store(tmp_path / "other.db")
+    store.write([(b"key", b"value")])
+    store.close()
+    with pytest.raises(StoreError, match="not one of durable's"):
+        recover([tmp_path / "other.db"], tmp_path / "orders.db")
+
+
 def test_the_furthest_is_of_the_newest_generation_then_of_the_highest_epoch_then_the_longest() -> None:
     older, long = replica("a", 1, (9, NodeId("z")), last=99), replica("b", 2, (3, NodeId("a")), last=50)
     ahead, short = replica("c", 2, (4, NodeId("a")), last=9), replica("a", 2, (4, NodeId("a")), last=7)

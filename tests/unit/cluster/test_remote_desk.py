@@ -280,6 +280,36 @@ async def test_what_may_have_been_recorded_ends_as_unknown_with_the_id() -> None
 
 
 @asynchronous
+async def test_overloaded_is_no_refusal_once_an_earlier_try_may_have_been_recorded() -> None:
+    assert await end_of(raising(UNKNOWN, Overloaded("full"), None), submits) is None
+
+
+@asynchronous
+async def test_an_owner_whose_address_is_unknown_ends_as_no_quorum() -> None:
+    async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (caller,):
+        with pytest.raises(NoQuorum) as caught:
+            await submits(remote(caller, {"node-1": None}, rpc_timeout_s=0.1))
+    assert "where node-1 listens is not known" in str(caught.value.__cause__)
+
+
+@in_socket_cluster("node-1")
+async def test_the_methods_of_the_first_release_still_steer_and_fork(cluster: SocketCluster) -> None:
+    node = cluster["node-1"]
+    handle = await node.client.submit(adds, workflow_id="sum")
+    await handle.send("numbers", 20)
+    await node.desk.pause("sum")
+    assert (await node.desk.metadata("sum")).status is Status.PAUSED
+    await node.desk.resume("sum")
+    await handle.send("numbers", 0)
+    assert await handle == 20
+    assert len((await node.desk.journal("sum"))[0]) == 5
+    await node.desk.fork("copy", 1, await node.desk.rows_before("sum", 1), "request-1")
+    for number in (1, 0):
+        await node.client.handle("copy").send("numbers", number)
+    assert await node.client.handle("copy") == 21
+
+
+@asynchronous
 async def test_a_question_that_only_reads_is_never_unknown() -> None:
     assert isinstance(await end_of(raising(NO_QUORUM), looks), NoQuorum)
     assert isinstance(await end_of(ScriptedDesk(lambda *_: asyncio.sleep(60)), looks), Unanswered)

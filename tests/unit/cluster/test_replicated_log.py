@@ -169,9 +169,10 @@ def test_another_takes_over_what_was_done_and_the_old_owner_is_refused() -> None
     with_net(body)
 
 
-def test_a_store_that_fails_ends_the_nodes_part_and_everybody_is_told() -> None:
+@pytest.mark.parametrize("operation", ["sync", "write"])
+def test_a_store_that_fails_ends_the_nodes_part_and_everybody_is_told(operation: str) -> None:
     async def body(net: Net) -> None:
-        store = FailingStore(InMemoryStore.open(), "sync", 10**9)
+        store = FailingStore(InMemoryStore.open(), operation, 10**9)
         node = net.add(A, store)
         await net.founded()
         store.left = 0
@@ -181,6 +182,8 @@ def test_a_store_that_fails_ends_the_nodes_part_and_everybody_is_told() -> None:
         assert [kind for kind, _ in node.told if kind == "failed"] == ["failed"]
         with pytest.raises(StoreError):
             await node.log.append(3, [(KEY, b"two")])
+        with pytest.raises(StoreError):
+            await node.log.confirm(3)
 
     with_net(body)
 

@@ -172,6 +172,19 @@ async def test_a_function_that_may_run_twice_needs_no_force_whatever_it_says():
 
 
 @in_virtual_time
+async def test_a_once_function_that_reports_an_unknown_outcome_is_not_repeated_without_force():
+    @function("states-unsure", once=True)
+    async def unsure(_: bool) -> None:
+        raise OutcomeUnknown("the bank did not answer")
+
+    async with await open_node() as node:
+        handle = await node.submit(calling, "unsure")
+        await asyncio.sleep(5)
+        with pytest.raises(WorkflowError, match="may have happened"):
+            await handle.retry()
+
+
+@in_virtual_time
 async def test_a_retry_undoes_a_timeout_whatever_its_wording(reworded):
     async with await open_node() as node:
         handle = await node.submit(calling, "routed", timeout=10)

@@ -1,0 +1,216 @@
+"""Rare failures on PostgreSQL: each has a clear error or is repaired, and nothing is lost."""
+
+import asyncio
+
+import pytest
+from support.child_processes import output_of
+from support.memory_nodes import asynchronous, in_virtual_time, until
+from support.postgres_servers import Schema, require, wait_for
+
+import durable
+from durable.cli import main
+from durable.storage import open_store
+
+require()
+import psycopg
+from sqlalchemy import event
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session
+from support import postgres_app as app
+
+from durable import postgres
+from durable.postgres import move, query_batching, schema
+from durable.postgres.database import Database
+
+
+@pytest.mark.parametrize(
+    ("parameter", "message"),
+    [
+        ("schema=Billing", "lower-case letters"),
+        ("schema=pg_billing", "no leading digit or pg_"),
+        ("check_submits=yes", "check_submits must be on or off"),
+    ],
+)
+def test_a_wrong_parameter_in_the_url_is_named(parameter, message):
+    with pytest.raises(ValueError, match=message):
+        Database(f"postgresql:///shop?{parameter}")
+
+
+def test_without_psycopg_the_error_names_the_extra():
+    program = """
+        import sys
+        sys.modules["psycopg"] = None
+        try:
+            import durable.postgres
+        except ImportError as error:
+            print(error)
+    """
+    assert "durable-book[postgres]" in output_of(program)
+
+
+def test_a_database_that_is_not_utf8_is_refused(db: Schema):
+    db.sql(f"create database {db.name} encoding 'LATIN1' locale 'C' template template0")
+    with pytest.raises(durable.StoreError, match="has the encoding LATIN1"):
+        postgres.migrate(f"{db.url}&dbname={db.name}")
+
+
+def test_a_job_that_gets_no_answer_is_unreachable(db: Schema):
+    with pytest.raises(durable.Unreachable, match="no answer"), schema.connected(Database(db.url), 0.1) as connection:
+        connection.execute("select pg_sleep(5)")
+
+
+@asynchronous
+async def test_a_connection_that_was_not_awaited_is_named(db: Schema):
+    connecting = psycopg.AsyncConnection.connect(db.server.url)
+    with pytest.raises(TypeError, match="has to be awaited first"):
+        postgres.submit(connecting, app.pg_echo, 1, schema=db.name)
+    connecting.close()
+
+
+def test_waiting_on_the_callers_connection_times_out_and_the_execution_stays(db: Schema):
+    with durable.connect(db.url) as client, db.server.connect() as connection:
+        connection.autocommit = True
+        handle = client.submit(app.pg_echo, 1, "slow")
+        with pytest.raises(TimeoutError, match=r"'slow' has not finished within 0\.1 s"):
+            postgres.result(connection, "slow", timeout=0.1, schema=db.name)
+        assert handle.status() is durable.Status.PENDING
+
+
+@asynchronous
+async def test_a_read_that_the_database_does_not_answer_is_unreachable(db: Schema):
+    async with durable.connect(db.url, patience=0.3) as client:
+        with db.server.connect() as holder:
+            holder.execute(f"lock table {db.name}.executions")
+            with pytest.raises(durable.Unreachable, match=r"no answer from .* within 0\.3 s"):
+                await client.handle("order").status()
+
+
+@asynchronous
+async def test_a_worker_whose_writes_are_refused_accepts_nothing_new(db: Schema, caplog):
+    db.sql("""
+        create function durable.refuse() returns trigger language plpgsql as $$ begin raise insufficient_privilege; end $$;
+        create trigger refuse before insert on durable.journal for each row when (new.kind = 'd')
+        execute function durable.refuse()""")
+    async with durable.open(db.url) as worker:
+        handle = await worker.submit(app.pg_steps, 1)
+        await until(lambda: "No workflow of this worker can advance" in caplog.text)
+        with pytest.raises(durable.Unreachable, match="Nothing was accepted"):
+            worker._log.check(0)
+        db.sql("drop trigger refuse on durable.journal")
+        assert await handle == 0
+
+
+@asynchronous
+async def test_a_worker_whose_partitions_were_taken_by_hand_registers_again(db: Schema, caplog):
+    async with durable.open(db.url) as worker:
+        handle = await worker.submit(app.pg_collects, workflow_id="mail")
+        with db.server.connect() as holder:
+            async with worker._for_log._turn:  # it must not claim the partition back before the row is locked
+                db.sql("update durable.partitions set session = null where partition = 0")
+                holder.execute(f"select from {db.name}.partitions where partition = 0 for update")
+            await until(lambda: "the database no longer lists it" in caplog.text)
+        await handle.send("mail", "end")
+        assert await handle == []
+
+
+@pytest.mark.parametrize(
+    "edit", ["update durable.executions set status = 'LOST'", "update durable.journal set rest = 'x' where kind = 's'"]
+)
+def test_a_row_that_was_edited_by_hand_stops_only_its_execution(db: Schema, edit: str):
+    with durable.open(db.url) as worker:
+        handles = [worker.submit(app.pg_collects, workflow_id=name) for name in ("edited", "sound")]
+        wait_for(lambda: all(len(handle.journal()) == 1 for handle in handles), "both to wait")
+    db.sql(f"{edit} {'and' if 'where' in edit else 'where'} workflow_id = 'edited'")
+    with durable.open(db.url) as worker:
+        worker.handle("sound").send("mail", "end")
+        assert worker.handle("sound").result(90) == []
+        with pytest.raises(durable.JournalCorrupted, match="'edited'"):
+            worker.handle("edited").journal()
+
+
+@durable.workflow("mishaps-calling")
+async def calling(ctx, name: str):
+    return await ctx.call(name)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_hook_that_fails_after_the_commit_is_logged_and_the_step_stands(db: Schema, caplog, is_async: bool):
+    def body(session: Session) -> str:
+        event.listen(session, "after_commit", lambda _: 1 / 0)
+        session.connection()
+        return "booked"
+
+    async def on_loop(session: AsyncSession) -> str:
+        return await session.run_sync(body)
+
+    durable.transaction("mishaps-hook", session=AsyncSession if is_async else Session)(on_loop if is_async else body)
+    with durable.open(db.url) as worker:
+        assert worker.submit(calling, "mishaps-hook").result(90) == "booked"
+    assert "has committed, but a hook failed afterwards" in caplog.text
+
+
+@asynchronous
+async def test_an_async_transaction_can_emit(db: Schema):
+    @durable.transaction("mishaps-emit")
+    async def talks(connection) -> None:
+        durable.current_call().emit("hello")
+
+    async with durable.open(db.url) as worker:
+        assert [item.value async for item in (await worker.submit(calling, "mishaps-emit")).stream()] == ["hello"]
+
+
+def test_a_transaction_that_committed_by_itself_and_then_failed_is_not_run_again(db: Schema):
+    runs = []
+
+    @durable.transaction("mishaps-commit", retry=durable.RetryPolicy(max_attempts=2, initial_delay=0.01))
+    def commits(connection) -> None:
+        runs.append(1)
+        connection.execute("commit")
+        raise OSError("too late")
+
+    with durable.open(db.url) as worker, pytest.raises(durable.WorkflowFailed, match="ran COMMIT itself"):
+        worker.submit(calling, "mishaps-commit").result(90)
+    assert len(runs) == 1
+
+
+def test_a_store_of_another_program_is_not_moved(tmp_path, capsys):
+    store = open_store(tmp_path / "other.db")
+    store.write([(b"key", b"value")])
+    store.close()
+    assert main(["move", str(tmp_path / "other.db"), Schema(migrated=False).url]) == 1
+    assert "not one of durable's" in capsys.readouterr().err
+
+
+def test_a_move_cuts_its_rows_into_batches_and_loses_none(monkeypatch):
+    monkeypatch.setattr(move, "BATCH_ROWS", 2)
+    rows = [(bytes([number]), b"value") for number in range(5)]
+    assert [list(batch.items()) for batch in move.batches(rows)] == [rows[:2], rows[2:4], rows[4:]]
+
+
+@in_virtual_time
+async def test_a_background_job_that_fails_starts_again_after_growing_pauses(caplog):
+    times, background = [], query_batching.BackgroundTasks()
+
+    async def job() -> None:
+        times.append(round(asyncio.get_running_loop().time()))
+        if len(times) < 3:
+            raise KeyError("a bug")
+
+    background.start(job)
+    await asyncio.sleep(60)
+    assert [each - times[0] for each in times] == [0, 1, 3]
+    assert caplog.text.count("a background task failed") == 2
+    await background.close()
+    with pytest.raises(durable.StoreClosed):
+        await background.promise()
+
+
+@in_virtual_time
+async def test_callers_that_wait_for_a_row_get_the_error_of_the_query():
+    async def look(_):
+        raise durable.Unreachable("no answer")
+
+    watch = query_batching.Watch(background := query_batching.BackgroundTasks(), look)
+    errors = await asyncio.gather(watch.wait("a"), watch.wait("b"), return_exceptions=True)
+    assert [type(each) for each in errors] == [durable.Unreachable] * 2
+    await background.close()

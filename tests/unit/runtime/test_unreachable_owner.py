@@ -1,0 +1,172 @@
+"""A process that cannot reach the owner of an execution keeps trying, says so, and loses nothing."""
+
+import asyncio
+
+import pytest
+from support.memory_nodes import in_virtual_time, open_node, own_schedules
+
+import durable
+from durable import NodeConfig, StoreClosed, Unreachable, WorkflowFailed, current_call, function, workflow
+from durable.client.requests import Declare
+from durable.runtime.routing.server import CallServer
+from durable.runtime.schedule_registration import Declarer
+
+
+class Line:
+    """The way to a runtime's desk. While it is down, each request fails with ``error``."""
+
+    def __init__(self, runtime, error=None):
+        self.desk, self.error, self.refused = runtime._desk, error, 0
+
+    async def ask(self, request):
+        if self.error is not None:
+            self.refused += 1
+            raise self.error
+        return await self.desk.ask(request)
+
+
+DOWN = Unreachable("the line is down")
+began = []
+
+
+@function("unreachable-render", on="gpu")
+async def render(seconds: float) -> None:
+    began.append(round(asyncio.get_running_loop().time()))
+    await asyncio.sleep(seconds)
+
+
+@function("unreachable-beating", on="gpu", heartbeat_timeout=2, retry=durable.RetryPolicy(max_attempts=1))
+async def beating(seconds: int) -> None:
+    for _ in range(seconds):
+        current_call().heartbeat()
+        await asyncio.sleep(1)
+
+
+@function("unreachable-talking", on="gpu")
+async def talking(count: int) -> None:
+    for number in range(count):
+        await current_call().emit([number, "x" * 100_000])
+
+
+@workflow("unreachable-routed")
+async def routed(ctx, call: tuple[str, int]) -> None:
+    await ctx.call(f"unreachable-{call[0]}", call[1])
+
+
+def serve(runtime, line, **config):
+    began.clear()
+    return CallServer(line, NodeConfig(serves=["gpu"], drain=0, **config), runtime._entropy)
+
+
+@in_virtual_time
+async def test_a_server_warns_once_of_a_long_outage_and_then_serves(caplog):
+    async with await open_node() as runtime:
+        server = serve(runtime, line := Line(runtime, DOWN))
+        handle = await runtime.submit(routed, ("render", 1))
+        await asyncio.sleep(120)
+        line.error = None
+        await handle.result(60)
+        await server.close()
+    assert caplog.text.count("this process cannot serve gpu now, and keeps trying: the line is down") == 1
+
+
+@in_virtual_time
+async def test_an_owner_offers_a_call_again_after_the_offer_failed():
+    async with await open_node() as runtime:
+        runtime._engine.calls.desk = line = Line(runtime, DOWN)
+        server = serve(runtime, Line(runtime))
+        handle = await runtime.submit(routed, ("render", 1))
+        await asyncio.sleep(30)
+        assert line.refused and not began
+        line.error = None
+        await handle.result(60)
+        await server.close()
+
+
+@in_virtual_time
+async def test_a_full_server_takes_the_next_call_as_soon_as_it_has_room():
+    async with await open_node() as runtime:
+        server = serve(runtime, Line(runtime), max_threads=1)
+        for handle in [await runtime.submit(routed, ("render", 100)) for _ in range(2)]:
+            await handle.result(600)
+        await server.close()
+    assert 100 <= began[1] - began[0] <= 102
+
+
+@in_virtual_time
+async def test_the_heartbeat_timeout_ends_the_call_of_a_server_that_is_cut_off():
+    async with await open_node() as runtime:
+        server = serve(runtime, line := Line(runtime))
+        handle = await runtime.submit(routed, ("beating", 600))
+        await asyncio.sleep(10)
+        line.error = DOWN
+        with pytest.raises(WorkflowFailed, match="sent no heartbeat for 2 s"):
+            await handle.result(60)
+        await server.close()  # it gives up the report that it cannot deliver
+
+
+@in_virtual_time
+async def test_more_values_than_fit_into_one_report_all_arrive_in_order():
+    async with await open_node() as runtime:
+        server = serve(runtime, Line(runtime))
+        handle = await runtime.submit(routed, ("talking", 40))
+        assert [item.value[0] async for item in handle.stream()] == list(range(40))
+        await server.close()
+
+
+@in_virtual_time
+async def test_a_call_that_runs_elsewhere_when_its_owner_closes_runs_again_under_the_next():
+    runtime = await open_node()
+    server = serve(runtime, line := Line(runtime))
+    await runtime.submit(routed, ("render", 100), "film")
+    await asyncio.sleep(10)
+    await runtime.close()
+    async with await open_node(runtime._engine.storage.store) as runtime:
+        line.desk = runtime._desk
+        await runtime.handle("film").result(600)
+        await server.close()
+    assert len(began) == 2
+
+
+@workflow("unreachable-report")
+async def report(ctx) -> None:
+    pass
+
+
+@pytest.fixture
+def declared(monkeypatch):
+    own_schedules(monkeypatch)
+    durable.schedule("hourly", report, every=3600)
+
+
+class Owner:
+    def __init__(self, error):
+        self.error, self.tries, self.heard = error, 0, []
+
+    async def ask(self, request: Declare):
+        self.tries += 1
+        if self.error is not None:
+            raise self.error
+        self.heard.append(request)
+
+
+@in_virtual_time
+async def test_a_declaration_is_sent_until_it_arrives(declared, caplog):
+    declarer = Declarer((owner := Owner(DOWN)).ask, lambda: None)
+    await asyncio.sleep(600)
+    owner.error = None
+    await asyncio.sleep(31)
+    await declarer.close()
+    assert len(owner.heard) == 1 and owner.tries < 30
+    assert [each.getMessage() for each in caplog.records] == [
+        "the store still lacks the declarations of 'schedule:hourly': the line is down"
+    ]
+
+
+@pytest.mark.parametrize("error", [DOWN, StoreClosed("it is closed")])
+@in_virtual_time
+async def test_a_process_that_closes_names_the_declarations_that_have_not_arrived(declared, caplog, error):
+    declarer = Declarer((owner := Owner(error)).ask, lambda: None)
+    await declarer.close(2)
+    assert "closes before the store has its declarations of 'schedule:hourly'" in caplog.text
+    assert (owner.tries == 1) == isinstance(error, StoreClosed)
