@@ -214,3 +214,56 @@ async def test_callers_that_wait_for_a_row_get_the_error_of_the_query():
     errors = await asyncio.gather(watch.wait("a"), watch.wait("b"), return_exceptions=True)
     assert [type(each) for each in errors] == [durable.Unreachable] * 2
     await background.close()
+
+
+@asynchronous
+async def test_a_request_that_is_put_off_is_not_overtaken_by_the_next_for_its_execution(db: Schema):
+    async with durable.open(db.url) as worker:
+        handle = await worker.submit(app.pg_collects, workflow_id="mail")
+        do, refusals = worker._serving._do, [durable.Overloaded("not now")]
+
+        async def refuse_once(request, workflow_id):
+            if refusals:
+                raise refusals.pop()
+            return await do(request, workflow_id)
+
+        worker._serving._do = refuse_once
+        with db.server.connect() as connection:
+            for message in ("first", "second", "end"):
+                postgres.send(connection, "mail", "mail", message, schema=db.name)
+        assert await handle == ["first", "second"]
+
+
+@asynchronous
+async def test_a_worker_keeps_the_rows_of_an_execution_whose_envelope_is_not_delivered(db: Schema, monkeypatch):
+    monkeypatch.setattr("durable.postgres.row_cache.LINGER_S", 0)
+    async with durable.open(db.url, durable.NodeConfig(park_after=0)) as worker:
+        carry, may_carry = worker._engine.post._carrier._try, asyncio.Event()
+
+        async def held_back(*arguments):
+            await may_carry.wait()
+            return await carry(*arguments)
+
+        receiver = await worker.submit(app.pg_collects, workflow_id="receiver")
+        await until(lambda: not worker._cache.is_cached("receiver"))  # so that the envelope has to be carried
+        worker._engine.post._carrier._try = held_back
+        sender = await worker.submit(app.pg_writes, "receiver", "sender")
+        await (await worker.submit(app.pg_echo, 1, "bystander"))
+        await until(lambda: "sender" not in worker._engine.live and not worker._cache.is_cached("bystander"))
+        worker._cache.sweep(worker._engine.live)
+        assert worker._cache.is_cached("sender")
+        may_carry.set()
+        await sender
+        await receiver.send("mail", "end")
+        assert await receiver == [0, 1, 2]
+
+
+@asynchronous
+async def test_a_worker_that_was_out_of_touch_judges_nobody_for_one_lease(db: Schema):
+    async with durable.open(f"{db.url}&lease=3600") as worker:
+        session = worker._session
+        async with worker._for_session._turn:
+            rival = db.register(owner=False)
+            [(renewed_at,)] = db.sql("select to_json(renewed_at) from durable.workers where session = %s", rival)
+            worker._for_session.connections += 1  # it has had to connect again, as the rival may be doing now
+        assert await session._judge([(rival, renewed_at, 0, True, False)]) == set()

@@ -5,11 +5,15 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 from support.memory_nodes import held, in_virtual_time, open_node
 
 from durable import Context, InMemoryStore, Limit, NodeConfig, NodeStorage, RetryPolicy, Status, current_call, function, workflow
 from durable.client.requests import ReportCall
+from durable.errors import NotOwner
+from durable.journal import keys
 from durable.journal.entries import Address, Envelope, EnvelopeKind
+from durable.runtime.mailbox import KEPT_FROM
 from durable.runtime.routing.server import CallServer
 from durable.storage.log import LocalLog
 from durable.storage.syncer import Syncer
@@ -196,3 +200,86 @@ async def test_a_crash_in_the_first_line_of_a_body_uses_up_the_rate_of_an_earlie
     async with await open_node(left[0]) as node:
         await node.handle("limited").result(7200)
     assert times[1] - times[0] >= 3600
+
+
+@in_virtual_time
+async def test_a_cancel_that_waits_behind_the_last_message_of_a_run_ends_the_next_run() -> None:
+    @workflow("across-endless")
+    async def endless(ctx: Context) -> None:
+        await ctx.receive("tick")
+        ctx.continue_as_new()
+
+    async with await open_node() as node:
+        handle = await node.submit(endless)
+        await asyncio.sleep(0.1)
+        node._engine.scheduler.hold()  # both arrive before the code runs again
+        await handle.send("tick")
+        await asyncio.sleep(0.1)
+        cancelled = asyncio.create_task(handle.cancel())
+        await asyncio.sleep(0.1)
+        node._engine.scheduler.begin()
+        await asyncio.sleep(1)
+        assert (await handle.status(), cancelled.done()) == (Status.CANCELLED, True)
+
+
+@in_virtual_time
+async def test_results_that_arrive_out_of_order_are_applied_in_the_order_in_which_they_happened() -> None:
+    @workflow("across-race")
+    async def race(ctx: Context) -> list[str]:
+        return await next(asyncio.as_completed([ctx.start(letters, workflow_id=name) for name in ("late", "early")]))
+
+    async with await open_node(park_after=0) as node:
+        handle = await node.submit(race, workflow_id="race")
+        await asyncio.sleep(10)
+        incarnation, now_ms = bytes.fromhex((await handle.metadata()).incarnation), node._engine.clock.now_ms()
+        node._engine.scheduler.hold()
+        posted = []
+        for number, (name, ago_ms) in enumerate((("late", 1_000), ("early", 2_000))):
+            sender, target = Address(name, b"12345678", 0, 0), Address("race", incarnation, 0, number)
+            body_json = b'["%s"]' % name.encode()
+            result = Envelope(EnvelopeKind.RESULT, sender, "race", 0, "COMPLETED", target=target, body_json=body_json)
+            posted.append(asyncio.create_task(node._desk.post(replace(result, at_ms=now_ms - ago_ms))))
+        await asyncio.sleep(0.1)
+        node._engine.scheduler.begin()
+        assert await handle == ["early"]
+        await asyncio.gather(*posted)
+
+
+@in_virtual_time
+async def test_a_retried_execution_times_out_again() -> None:
+    async with await open_node() as node:
+        handle = await node.submit(letters, timeout=60)
+        await asyncio.sleep(61)
+        await handle.retry()
+        await asyncio.sleep(59)
+        assert await handle.status() is Status.WAITING
+        await asyncio.sleep(2)
+        assert await handle.status() is Status.FAILED
+
+
+@in_virtual_time
+async def test_a_long_mailbox_is_read_afresh_after_another_node_has_owned_it() -> None:
+    @workflow("across-backlog")
+    async def backlog(ctx: Context) -> int:
+        await ctx.receive("go")
+        count = 0
+        while await ctx.receive("letters") != "end":
+            count += 1
+        return count
+
+    async def send(node, letters) -> None:
+        for letter in letters:
+            await node.handle("backlog").send("letters", letter)
+        await asyncio.sleep(10)
+
+    store, partition = InMemoryStore.open(), keys.partition_of("backlog")
+    async with await open_node(store) as first:
+        await first.submit(backlog, workflow_id="backlog")
+        await send(first, range(KEPT_FROM))
+        first._engine.drop(partition, NotOwner(partition))
+        async with await open_node(store) as second:
+            await send(second, range(3))
+        first._engine.adopt(partition, 2)
+        await send(first, ["end"])
+        await first.handle("backlog").send("go")
+        assert await first.handle("backlog").result(60) == KEPT_FROM + 3
