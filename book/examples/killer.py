@@ -20,5 +20,5 @@ async def upload(ctx: durable.Context, picture: str) -> str:
     return "published"
 
 
-with durable.open("uploads.db", durable.NodeConfig(max_crashes=3)) as uploads:
-    print(uploads.submit(upload, "broken.png", "upload-7").result())
+with durable.open("uploads.db", durable.NodeConfig(max_crashes=3)) as runtime:
+    print(runtime.submit(upload, "broken.png", "upload-7").result())

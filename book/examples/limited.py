@@ -17,8 +17,8 @@ async def checkout(ctx: durable.Context, order: int) -> float:
     return await ctx.call(charge, order)
 
 
-with durable.open("limited.db") as orders:
-    handles = [orders.submit(checkout, order) for order in range(6)]
+with durable.open("limited.db") as runtime:
+    handles = [runtime.submit(checkout, order) for order in range(6)]
     times = [handle.result() for handle in handles]
 
 for order, at in enumerate(times):

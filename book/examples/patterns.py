@@ -48,10 +48,10 @@ async def resize(photo: str) -> str:
 
 @durable.workflow
 async def album(ctx: Context, photos: list[str]) -> list[str]:
-    places = asyncio.Semaphore(3)
+    semaphore = asyncio.Semaphore(3)
 
     async def one(photo: str) -> str:
-        async with places:
+        async with semaphore:
             return await ctx.call(resize, photo)
 
     return await asyncio.gather(*map(one, photos))
@@ -125,3 +125,13 @@ async def broadcast(ctx: Context, news: tuple[list[str], str]) -> list[str]:
     ids, text = news
     answers = await asyncio.gather(*(ctx.send(each, "happened", text) for each in ids), return_exceptions=True)
     return [each for each, answer in zip(ids, answers, strict=True) if isinstance(answer, durable.MailRefused)]
+
+
+if __name__ == "__main__":
+    with durable.open("memory:") as runtime:
+        print("a parcel that never arrives is", runtime.submit(track_for, 0.3).result())
+        print(runtime.submit(album, ["a.png", "b.png", "c.png", "d.png"]).result())
+        launch = runtime.submit(event, workflow_id="launch")
+        waiting = [runtime.submit(preorder, "launch") for _ in range(2)]
+        launch.send("happened", "Friday")
+        print([handle.result() for handle in waiting])

@@ -48,3 +48,39 @@ def restoring() -> Figure:
         Arrow("shop", "bank", "charge order-7"),
         Note("bank", "does it still know the key?", DOUBT),
     )
+
+
+def a_request() -> Figure:
+    return sketch(
+        "A web worker passes an order to the host, and answers as soon as the order is on the disk",
+        ["browser", "guest", "host", "folder"],
+        Arrow("browser", "guest", "POST /orders/order-7"),
+        Arrow("guest", "host", "submit"),
+        Arrow("host", "folder", "record the order"),
+        Arrow("guest", "browser", "accepted"),
+        Note("host", "runs it, for two weeks"),
+    )
+
+
+def a_routed_call() -> Figure:
+    return sketch(
+        "The owner of an execution sends one call to the worker that has a GPU",
+        ["store", "owner", "GPU"],
+        Arrow("owner", "store", "record the call"),
+        Arrow("owner", "GPU", "transcribe talk.wav"),
+        Note("GPU", "runs the body"),
+        Arrow("GPU", "owner", "the result"),
+        Arrow("owner", "store", "record the result"),
+    )
+
+
+def two_workers() -> Figure:
+    return sketch(
+        "Workers talk only to the database, where one finds the orders of another",
+        ["worker A", "PostgreSQL", "worker B"],
+        Arrow("worker A", "PostgreSQL", "order-7 is charged"),
+        Note("worker A", "is killed", BAD),
+        Arrow("worker B", "PostgreSQL", "take over A's partitions"),
+        Arrow("PostgreSQL", "worker B", "order-7 is charged"),
+        Arrow("worker B", "PostgreSQL", "order-7 is shipped"),
+    )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+import pkgutil
 import re
 import sys
 from collections.abc import Iterator
@@ -20,6 +21,9 @@ from typing import Any
 from unittest.mock import MagicMock
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
+ARGS = re.compile(r"^Args:(?:\n    .*)+", re.MULTILINE)
+PARAMETER = re.compile(r"^    \**(\w+):.*(?:\n     .*)*", re.MULTILINE)
+TWIN = re.compile(r"See\s`(?=durable\.|NodeRuntime\.|WorkflowHandle\.)(?:durable\.)?([\w.]+)`\.")
 
 
 @dataclass
@@ -91,6 +95,26 @@ def _prose(found: Any) -> str:
     return inspect.getdoc(found) or ""
 
 
+def parameter_lines(text: str) -> dict[str, str]:
+    """Return the description of each parameter in a docstring's `Args:`, as it is written there."""
+    section = ARGS.search(text)
+    return {found[1]: found[0] for found in PARAMETER.finditer(section[0])} if section else {}
+
+
+def _with_twin_parameters(text: str, node: Function) -> str:
+    """A docstring that says "See `twin`." takes the twin's lines for the parameters that it does not describe itself."""
+    names = [each.arg for each in ast.walk(node.args) if isinstance(each, ast.arg)]
+    own = parameter_lines(text)
+    lines, twin_text = own, text
+    while twin := TWIN.search(twin_text):
+        twin_text = _prose(pkgutil.resolve_name(f"durable.{twin[1]}"))
+        lines = parameter_lines(twin_text) | lines
+    if lines is own or not lines.keys() & names:
+        return text
+    section = "Args:\n" + "\n".join(lines[name] for name in names if name in lines)
+    return ARGS.sub(lambda _: section, text) if own else f"{text}\n\n{section}"
+
+
 @cache
 def _module(name: str) -> ast.Module:
     return ast.parse(Path(inspect.getfile(sys.modules[name])).read_text("utf8"))
@@ -137,4 +161,5 @@ def _function(kind: str, node: Function, text: str) -> Entry:
     options = dict.fromkeys(decorators & {"classmethod", "staticmethod"}, "")
     if isinstance(node, ast.AsyncFunctionDef):
         options["async"] = ""
+    text = _with_twin_parameters(text, node)
     return Entry(kind, node.name, text, f"({parameters})" + f" -> {returns}" * bool(returns), options)

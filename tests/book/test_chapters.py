@@ -51,6 +51,11 @@ def test_what_is_quoted_is_there(chapter: Path) -> None:
                 assert text.strip('"') in source, f"{path} has no line with {text!r}"
 
 
+@each_chapter
+def test_a_whole_program_is_there(chapter: Path) -> None:
+    assert [path for path, _, _ in directives(chapter, "whole") if not (chapter.parent / path).is_file()] == []
+
+
 def test_every_page_is_in_the_table_of_contents() -> None:
     assert sorted(ROOT / f"{name}.md" for part in contents().values() for name in part) == CHAPTERS
 
@@ -67,8 +72,10 @@ def test_every_term_that_is_used_is_defined_and_every_defined_one_is_used() -> N
     terms = re.findall(r"^(\w[\w -]*)\n  \S", glossary, re.MULTILINE)
     assert terms == sorted(terms, key=str.lower)
     roles = re.findall(r"\{term\}`([^`]+)`", "".join(chapter.read_text("utf8") for chapter in CHAPTERS))
-    used = {" ".join(re.sub(r".*<(.+)>", r"\1", role, flags=re.DOTALL).split()).lower() for role in roles}
-    assert used == {term.lower() for term in terms}
+    linked = {" ".join(re.sub(r".*<(.+)>", r"\1", role, flags=re.DOTALL).split()).lower() for role in roles}
+    assert linked <= {term.lower() for term in terms}
+    text = re.sub(r"[\s_]+", " ", "".join(chapter.read_text("utf8") for chapter in CHAPTERS if chapter.stem != "glossary")).lower()
+    assert [term for term in terms if term.lower() not in linked and not re.search(rf"\b{term.lower()}", text)] == []
 
 
 def test_every_reference_is_cited_and_every_citation_has_its_reference() -> None:

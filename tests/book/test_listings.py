@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import re
+import runpy
 import shlex
 import socket
 import subprocess
@@ -21,18 +21,20 @@ from durable.testing import crash_everywhere, run
 
 ROOT = Path(__file__).resolve().parents[2]
 LINES_MAX = 20
+EXAMPLES = ROOT / "book/examples"
+ORDERS = (EXAMPLES / "web/orders.py").read_text("utf8")
 
 
-def blocks(page: str = "web-apps", language: str = "python") -> list[str]:
+def blocks(page: str, language: str) -> list[str]:
     return re.findall(rf"```{language}\n(.*?)```", (ROOT / f"book/chapters/{page}.md").read_text("utf8"), re.DOTALL)
 
 
 @pytest.fixture
 def order(monkeypatch: pytest.MonkeyPatch) -> Any:
-    """The workflow's block, as the module that the other blocks import."""
+    """The web app's workflow, as the module that its other programs import."""
     made = ModuleType("orders")
     monkeypatch.setitem(sys.modules, made.__name__, made)
-    exec(compile(blocks()[0], "web-apps.md", "exec"), made.__dict__)
+    exec(compile(ORDERS, "orders.py", "exec"), made.__dict__)
     return made
 
 
@@ -56,7 +58,7 @@ async def ordered(order: Any, *answers: bool, failures: int = 0) -> tuple[str, d
 
 
 def test_the_order_workflow_takes_at_most_twenty_lines() -> None:
-    lines = [line for line in blocks()[0].splitlines() if line.strip()]
+    lines = [line for line in ORDERS.splitlines() if line.strip()]
     assert len(lines) <= LINES_MAX
 
 
@@ -97,7 +99,7 @@ class Several:
         self.given = {name: value for name, value in os.environ.items() if not name.startswith("CLUSTER_")}
         self.given["PYTHONPATH"] = os.pathsep.join([str(ROOT), os.environ.get("PYTHONPATH", "")])
         self.nodes: dict[str, subprocess.Popen[bytes]] = {}
-        (folder / "orders.py").write_text(blocks()[0], "utf8")
+        (folder / "orders.py").write_text(ORDERS, "utf8")
 
     def here(self, text: str) -> str:
         """With ports that are free."""
@@ -134,9 +136,7 @@ def several(tmp_path: Path) -> Iterator[Several]:
 
 
 @pytest.mark.slow
-def test_three_nodes_are_one_cluster_and_one_of_them_may_be_killed(
-    several: Several, order: Any, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_three_nodes_are_one_cluster_and_one_of_them_may_be_killed(several: Several, capsys: pytest.CaptureFixture[str]) -> None:
     found = blocks("run-a-cluster", "sh")
     starting, asking = (several.here(block) for block in found if "$seeds" in block)
     first, *starts = starting.splitlines()
@@ -153,10 +153,7 @@ def test_three_nodes_are_one_cluster_and_one_of_them_may_be_killed(
     shown = several.play(lines[4])  # waits until it has another owner
     assert "process_order" in shown and owner not in shown
 
-    program, last_line = several.here(blocks("run-a-cluster")[0]).rstrip().rsplit("\n", 1)
-    assert last_line == "asyncio.run(approve())"
-    exec(compile(program, "run-a-cluster.md", "exec"), order.__dict__)
-    asyncio.run(order.approve())
+    exec(several.here((EXAMPLES / "web/ask_cluster.py").read_text("utf8")), {})
     assert capsys.readouterr().out.startswith("['charge'")
 
 
@@ -164,6 +161,14 @@ def test_three_nodes_are_one_cluster_and_one_of_them_may_be_killed(
 def test_the_agent_pays_under_one_key_whichever_journal_write_is_struck_by_a_crash() -> None:
     pytest.importorskip("pydantic_ai", reason="agents need Pydantic AI (durable-book[pydantic-ai])")
     names: dict[str, Any] = {"__name__": "agents"}
-    exec(compile(blocks("agents")[0], "agents.md", "exec"), names)
+    exec((EXAMPLES / "manual/clerk.py").read_text("utf8"), names)
     report = crash_everywhere(names["settle"], "Pay invoice 7").check()
     assert b"the bank knows it as under-test:" in (report.ending.output_json or b"")
+
+
+@pytest.mark.slow
+def test_the_cart_that_a_tool_fills_is_the_same_after_every_crash() -> None:
+    pytest.importorskip("pydantic_ai", reason="agents need Pydantic AI (durable-book[pydantic-ai])")
+    names = runpy.run_path(str(EXAMPLES / "manual/seller.py"), run_name="seller")
+    report = crash_everywhere(names["shop"], "A violin, please", sends=[("confirmed", None)]).check()
+    assert report.ending.output_json == b'["a"]'

@@ -26,6 +26,8 @@ PAGES = {
     "folded words": (folded("Answer", "word " * 9 * 230), []),
     "twenty lines": (listing(20), []),
     "one line more": (listing(21), ["21 lines of code are open, from 'pass'"]),
+    "a whole program": (f"<div class='program'>{listing(40)}</div>", []),
+    "a long program": (f"<div class='program'>{listing(41)}</div>", ["41 lines of code are open, from 'pass'"]),
     "folded code": (folded("In code", listing(21)), []),
     "output is not code": (f"<div class='terminal'>{listing(21)}</div>", []),
     "a test for the sceptic": (folded(SCEPTIC, NAMED), []),

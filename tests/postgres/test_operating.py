@@ -76,21 +76,21 @@ def test_a_program_that_cancels_all_its_tasks_carries_on(db: Schema, loop: str) 
 
 def test_the_examples_of_the_book_run(db: Schema) -> None:
     book = Path(__file__).parents[2] / "book"
-    page = "".join((book / f"chapters/{name}.md").read_text() for name in ("transactions", "outgrowing"))
+    page = (book / "chapters/outgrowing.md").read_text()
     example = book / "examples/postgres"
     db.sql(f"create database {db.name}")
     url = db.server.url.replace("/postgres?", f"/{db.name}?")
     program = """
         import sys, durable, psycopg
-        url, tables, workflows, submits, queries = sys.argv[1:]
+        url, tables, workflows, queries = sys.argv[1:]
         exec(workflows)
-        with durable.open(url), psycopg.connect(url, autocommit=True) as connection:
-            connection.execute(tables + "create table orders (id int, total int)")
-            exec(submits.replace("timeout=10", "timeout=50"))
+        with durable.open(url) as runtime, psycopg.connect(url, autocommit=True) as connection:
+            connection.execute(tables)
+            print(runtime.submit(pay, 30, "order-7").result(50))
             connection.execute(queries)
             print(connection.execute("select * from accounts order by 1").fetchall())
     """
-    blocks = re.findall(r"```\w+\n((?:with connection|select).*?)```", page, re.DOTALL)
+    blocks = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)
     said = output_of(program, url, (example / "accounts.sql").read_text(), (example / "payments.py").read_text(), *blocks)
     assert said == "paid 30\n[('customer', 70), ('shop', 30)]\n"
 

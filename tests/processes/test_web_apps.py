@@ -29,11 +29,11 @@ pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[2]
 PATIENCE_S = 60
-BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "book/chapters/web-apps.md").read_text("utf8"), re.DOTALL)
-FLASK_APP = next(block for block in BLOCKS if "from flask import" in block)
-FASTAPI_APP = next(block for block in BLOCKS if "from fastapi import" in block)
-SCRIPT = next(block for block in BLOCKS if "with durable.connect" in block and "from-the-script" in block)
-NOTEBOOK = next(block for block in BLOCKS if 'orders = durable.connect("orders.db")' in block)
+PAGE = (ROOT / "book/chapters/web-apps.md").read_text("utf8")
+BLOCKS = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+ORDERS, FLASK_APP, FASTAPI_APP, SCRIPT = (
+    (ROOT / f"book/examples/web/{name}.py").read_text("utf8") for name in ("orders", "flask_app", "app", "approve_all")
+)
 DJANGO_STORE = next(block for block in BLOCKS if "shop/durability.py" in block)
 DJANGO_START = next(block for block in BLOCKS if "shop/wsgi.py" in block)
 
@@ -63,10 +63,10 @@ DJANGO = {
         from django.http import JsonResponse
         from django.urls import path
         from orders import process_order
-        from shop.durability import orders
+        from shop.durability import runtime
 
         def create(request, order):
-            handle = orders.submit(process_order, order, workflow_id=order)
+            handle = runtime.submit(process_order, order, workflow_id=order)
             return JsonResponse({"result": handle.result(timeout=10)})
 
         urlpatterns = [path("orders/<order>", create)]
@@ -136,7 +136,7 @@ def post_all(urls: list[str]) -> list[str]:
 def shop(tmp_path: Path) -> Path:
     """The book's Flask app."""
     pytest.importorskip("flask")
-    (tmp_path / "orders.py").write_text(BLOCKS[0], "utf8")
+    (tmp_path / "orders.py").write_text(ORDERS, "utf8")
     (tmp_path / "app.py").write_text(FLASK_APP, "utf8")
     return tmp_path
 
@@ -144,7 +144,7 @@ def shop(tmp_path: Path) -> Path:
 def test_a_flask_app_takes_orders_in_many_threads_and_has_them_after_a_restart(shop: Path) -> None:
     command = "-m", "flask", "run", "--port", "0"
     with serving(shop, *command) as address:
-        assert set(post_all([f"{address}/orders/{number}" for number in range(20)])) <= {"RUNNING", "WAITING", "PENDING"}
+        assert set(post_all([f"{address}/orders/{number}" for number in range(20)])) == {"accepted"}
     with serving(shop, *command) as address:
         assert set(post_all([f"{address}/orders/{number}/approval" for number in range(20)])) == {"approved"}
     with durable.open(shop / "orders.db") as orders:
@@ -180,13 +180,21 @@ def test_an_app_with_many_processes_has_one_folder(app: str, command: str, shop:
     (shop / "approve.py").write_text(SCRIPT, "utf8")
     with serving(shop, "-m", server, *arguments) as address:
         answers = post_all([f"{address}/orders/{number}" for number in range(20)])
-        assert {answer.strip('"') for answer in answers} <= {"RUNNING", "WAITING", "PENDING"}
+        assert {answer.strip('"') for answer in answers} == {"accepted"}
         with durable.connect(shop / "orders.db") as orders:
             until(lambda: {order.status for order in orders.list()} == {Status.WAITING}, orders.list)
             subprocess.run([sys.executable, "approve.py"], cwd=shop, env=environment(), timeout=PATIENCE_S, check=True)
             until(lambda: all("ship" in steps(orders, number) for number in range(20)), lambda: steps(orders, 0))
         if "--preload" not in arguments:  # Ctrl-C makes a worker that is still starting print a traceback
             until(lambda: guests_of(shop / "orders.db") >= 3, partial(guests_of, shop / "orders.db"))
+
+
+def test_the_fastapi_app_answers_as_its_page_shows(shop: Path) -> None:
+    pytest.importorskip("fastapi")
+    (shop / "app.py").write_text(FASTAPI_APP, "utf8")
+    requests = re.findall(r"^\$ curl -X POST localhost:8000(.*)\n(.*)", PAGE, re.MULTILINE)
+    with serving(shop, "-m", "uvicorn", "app:app", "--port", str(free_port())) as address:
+        assert [(path, post(address + path)) for path, _ in requests] == requests != []
 
 
 def guests_of(folder: Path) -> int:
@@ -225,7 +233,7 @@ def until(condition: Callable[[], bool], seen: Callable[[], object]) -> None:
 def test_a_flask_app_that_does_not_start_the_store_itself_runs_under_the_reloader(shop: Path) -> None:
     (shop / "app.py").write_text(FLASK_APP.replace(".start()", ""), "utf8")
     with serving(shop, "-m", "flask", "run", "--port", "0", "--debug") as address:
-        assert post(f"{address}/orders/7") in ("RUNNING", "WAITING", "PENDING")
+        assert post(f"{address}/orders/7") == "accepted"
 
 
 def test_a_django_project_takes_orders_and_its_other_commands_leave_the_folder_alone(tmp_path: Path) -> None:
@@ -326,7 +334,7 @@ def test_a_server_that_reloads_takes_the_folder_from_a_notebook_with_older_code(
             post(f"{address}/orders/2")
             assert cell("await runtime.handle('2')") == "'newer code'"
             cell("await runtime.submit('process_order', 'third', 'third')")
-            assert "third" not in cell(NOTEBOOK)
+            assert "third" not in cell("import durable; orders = durable.connect('orders.db'); orders.list(status='FAILED')")
             assert "third" in cell("orders.list()")
 
 

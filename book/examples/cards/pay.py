@@ -11,5 +11,5 @@ async def pay(ctx: durable.Context, card: str) -> str:
 
 
 keyring = durable.Keyring.from_env() if "DURABLE_KEYS" in os.environ else None
-with durable.open("orders.db", durable.NodeConfig(keyring=keyring)) as orders:
-    print(orders.submit(pay, "4929-1736-5508", "order-1").result())
+with durable.open("orders.db", durable.NodeConfig(keyring=keyring)) as runtime:
+    print(runtime.submit(pay, "4929-1736-5508", "order-1").result())

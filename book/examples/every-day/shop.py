@@ -26,9 +26,9 @@ async def sell(ctx: durable.Context, order: int) -> None:
 
 if __name__ == "__main__":
     logging.disable(logging.ERROR)  # each failure would be logged with its traceback
-    with durable.open("durable-data", durable.NodeConfig(max_concurrent_workflows=1)) as shop:
+    with durable.open("orders.db", durable.NodeConfig(max_concurrent_workflows=1)) as runtime:
         for order in (1, 2):
             try:
-                shop.submit(sell, order, f"order-{order}").result()
+                runtime.submit(sell, order, f"order-{order}").result()
             except durable.WorkflowFailed as error:
                 print(error)

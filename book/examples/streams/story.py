@@ -22,8 +22,8 @@ async def story(ctx: durable.Context) -> str:
     return await ctx.call(write, ["Once ", "upon ", "a ", "time"])
 
 
-with durable.open("stories.db") as stories:
+with durable.open("stories.db") as runtime:
     text = ""
-    for item in stories.submit(story, workflow_id="story-1").stream():
+    for item in runtime.submit(story, workflow_id="story-1").stream():
         text = item.value if item.is_restart else text + item.value
         print(item.position, f"attempt {item.attempt}:", text)

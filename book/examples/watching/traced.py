@@ -21,9 +21,9 @@ provider.add_span_processor(SimpleSpanProcessor(ConsoleSpanExporter(formatter=li
 trace.set_tracer_provider(provider)
 
 config = durable.NodeConfig(observer=durable.otel.Tracing())
-with durable.open("orders.db", config) as orders:
+with durable.open("orders.db", config) as runtime:
     if "--approve" in sys.argv:
-        orders.handle("order-1").send("approval", True)
+        runtime.handle("order-1").send("approval", True)
     else:
-        orders.submit(sell, Order("piano", 4200, "slow"), "order-1")
-    orders.handle("order-1").result()
+        runtime.submit(sell, Order("piano", 4200, "slow"), "order-1")
+    runtime.handle("order-1").result()

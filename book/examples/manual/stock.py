@@ -15,7 +15,7 @@ async def stock(ctx: durable.Context, count: int) -> None:
 
 
 if __name__ == "__main__":
-    with durable.open("durable-data") as shop:
-        violins = shop.submit(stock, 3, "violins")
+    with durable.open("orders.db") as runtime:
+        violins = runtime.submit(stock, 3, "violins")
         print("may I have two?", violins.ask("take", 2, timeout=30))
         print(violins.state())

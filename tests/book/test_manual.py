@@ -1,0 +1,71 @@
+"""The part "Running it": its pages follow one pattern, and a reader who copies from a built page gets what that page shows."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+from bookmaker import REPOSITORY, contents
+
+REAL = REPOSITORY / "_build" / "html"
+PAGES = {name: (REPOSITORY / f"{name}.md").read_text("utf8") for name in contents()["Running it"]}
+CONTENTS = {"running-it", "building", "operating", "on-postgresql", "on-a-cluster"}
+TASKS = [name for name in PAGES if Path(name).name not in CONTENTS]
+SESSION = re.compile(r"^```\{terminal\}\n:folder: .*\n([^`]*)", re.MULTILINE)
+VARYING = re.compile(r"\b[0-9a-f]{6,}\b|\d+")
+"""Times, random ids, and which node it was."""
+
+
+def short(name: str) -> str:
+    return Path(name).name
+
+
+@pytest.mark.parametrize("name", TASKS, ids=short)
+def test_a_page_has_a_whole_program_and_ends_with_its_edge_cases(name: str) -> None:
+    text = PAGES[name]
+    if "{code-cell}" not in text:  # a notebook is its own program
+        assert "```{whole}" in text
+        assert "```{terminal}" in text or "```console" in text
+    if short(name) != "patterns":  # it is a list of recipes
+        assert re.findall(r"^## (.*)", text, re.MULTILINE)[-1] == "Edge cases"
+        assert text.endswith(" |\n")
+
+
+def test_the_first_page_leads_to_every_page_in_order() -> None:
+    groups = re.findall(r"^```\{include\} (.*)", PAGES["book/chapters/running-it"], re.MULTILINE)
+    listed = "".join((REPOSITORY / "book/chapters" / group).read_text("utf8") for group in groups)
+    assert re.findall(r"^- \[\]\((.*)\.md\)", listed, re.MULTILINE) == [short(name) for name in TASKS]
+
+
+def test_a_runtime_is_called_runtime() -> None:
+    programs = [
+        (REPOSITORY / "book/chapters" / path).read_text("utf8")
+        for text in PAGES.values()
+        for path in re.findall(r"^```\{whole\} (.*)", text, re.MULTILINE)
+    ]
+    opened = r"(\w+) = (?:await )?durable\.open\(|durable\.open\((?:[^()]|\([^()]*\))*\) as (?:\w+\.)*(\w+)"
+    assert {"".join(found) for text in (*PAGES.values(), *programs) for found in re.findall(opened, text)} == {"runtime"}
+
+
+def steady(transcript: str) -> list[str]:
+    """Return the lines without what differs from run to run, and in any order: executions run side by side."""
+    return sorted(" ".join(VARYING.sub("0", line).split()) for line in transcript.splitlines())
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not REAL.is_dir(), reason="the book is not built")
+@pytest.mark.parametrize("name", [name for name in TASKS if SESSION.search(PAGES[name])], ids=short)
+def test_the_programs_of_a_real_page_run_as_pasted_into_an_empty_folder(name: str, tmp_path: Path) -> None:
+    """The programs of the pages on PostgreSQL and web apps need servers: see `tests/postgres` and `tests/processes`."""
+    from bookstitch.directives import terminal
+    from bs4 import BeautifulSoup
+
+    built = REAL / f"{name}.html"
+    page = BeautifulSoup(built.read_text("utf8"), "html.parser")
+    for program in page.select(".program"):
+        source = program.pre.get_text()
+        assert (built.parent / program.a["href"]).read_text("utf8") == source
+        (tmp_path / program.strong.get_text()).write_text(source, "utf8")
+    for lines, shown in zip(SESSION.findall(PAGES[name]), page.select(".terminal pre"), strict=True):
+        assert steady(terminal.session(terminal.parse(lines.splitlines()), tmp_path)) == steady(shown.get_text())
