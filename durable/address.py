@@ -22,7 +22,11 @@ class NodeAddress(Struct, frozen=True, order=True, array_like=True):
 
     @classmethod
     def parse(cls, text: str) -> NodeAddress:
-        """From ``host:port`` or ``[ipv6]:port``. Raises `ValueError` for anything else."""
+        """Read an address. Raises `ValueError` if it is malformed.
+
+        Args:
+            text: ``host:port`` or ``[ipv6]:port``.
+        """
         host, colon, port = text.strip().rpartition(":")
         host = host.removeprefix("[").removesuffix("]")
         if not (colon and host and port.isdecimal() and int(port) <= 65535):

@@ -330,17 +330,21 @@ if hasattr(os, "register_at_fork"):
 def open(
     url_or_path: str | bytes | os.PathLike[str] = "durable-data", config: NodeConfig | None = None, *, host: bool | None = None
 ) -> Opening:
-    """Open a store and run its workflows: RocksDB in that folder, or ``leveldb:path``, or ``memory:``.
+    """Open a store, and run its workflows.
 
     Await the result, or use it in ``async with``. Without async code, use it in ``with``, or call its methods: see `Opening`.
 
-    Any number of processes on a machine can open a folder. One of them, the host, runs the workflows. By default this process hosts
-    if no other does. With ``host=True`` it also takes over from a host that was opened without it; with ``host=False`` it never
-    hosts.
+    Any number of processes on a machine can open a folder. One of them, the host, runs the workflows.
 
     Raises `StoreLocked` when another process has the folder and does not share it, and `ValueError` for a name that is not a store,
-    like ``redis://host/0`` or ``host:port``. With ``postgresql://host/orders``, this process becomes one of that database's
-    workers: see `durable.postgres`.
+    like ``redis://host/0`` or ``host:port``.
+
+    Args:
+        url_or_path: a folder for RocksDB, or ``leveldb:path``, or ``memory:``. With ``postgresql://host/orders``, this process
+            becomes one of that database's workers.
+        config: the settings under which workflows run.
+        host: by default, this process hosts if no other does. With True, it also takes over from a host that was opened without
+            True. With False, it never hosts.
 
     >>> import asyncio
     >>> async def main():
@@ -348,8 +352,8 @@ def open(
     ...         return runtime.node_id
     >>> asyncio.run(main())
     'node-1'
-    >>> with open("memory:") as orders:
-    ...     len(orders.list())
+    >>> with open("memory:") as runtime:
+    ...     len(runtime.list())
     0
     """
     if host is not None and not isinstance(host, bool):
@@ -377,13 +381,26 @@ def connect(
     observer: Observer | Sequence[Observer] | None = None,
     keyring: Keyring | None = None,
 ) -> Opening:
-    """Use workflows that run elsewhere: in a folder's host, on ``postgresql://...``, or in a cluster at ``"host:port,host:port"``.
+    """Use workflows that run in another process. No workflow runs in this one, so it does not need their code.
 
-    The result is used like that of `open`. No workflow runs in this process, so their code need not be here. If a folder has no
-    host for ``patience`` seconds, a call raises `Unreachable`. ``secret_key`` and ``cluster_name`` are those of the cluster. An
-    ``observer`` hears only of submits, so that a trace can begin in this process.
+    The result is used like that of `open`.
 
-    A client of an encrypted database needs its ``keyring``, and reads DURABLE_KEYS without one. Other clients need no keys.
+    Args:
+        where: a folder, a ``postgresql://`` URL, or some nodes of a cluster as ``"host:port,host:port"``.
+        secret_key: the cluster's secret key.
+        cluster_name: the cluster's name.
+        patience: for how many seconds a call waits for a host or a worker, before it raises `Unreachable` or `OutcomeUnknown`.
+        observer: is told only of submits, so that a trace can begin in this process.
+        keyring: the keys of an encrypted PostgreSQL schema; by default, those in DURABLE_KEYS. Other stores' clients need no keys.
+
+    Edge cases:
+
+    - On PostgreSQL, a client without the workflow's code waits up to a second for a worker to check its input. If a worker refuses
+      the input later, it logs a warning, ``result`` raises the error, and the id is free again.
+    - A worker remembers for a few seconds that an id does not exist. If a client submits that id meanwhile, ``ctx.send`` to it is
+      still refused until the worker has taken the submit, usually within 0.1 seconds.
+    - If a client's submit races with ``ctx.start`` or a fork for one id, both are accepted. One runs, and the worker logs the
+      other.
     """
     within_s = checked_seconds(patience)
     if not within_s > 0:

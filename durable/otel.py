@@ -51,7 +51,19 @@ _W3C = TraceContextTextMapPropagator()
 
 
 class Tracing(Observer):
-    """Makes spans with ``tracer_provider``, or with the global one. They hold names, ids and errors, but no inputs or results."""
+    """Makes a span for each submit, attempt and end. Spans hold names, ids and errors, but no inputs or results.
+
+    Args:
+        tracer_provider: makes the spans; by default, the global provider.
+
+    Edge cases:
+
+    - No span covers a whole workflow, because it would be lost with its process.
+    - ``continue_as_new`` begins a new trace that links to the old one.
+    - A body with ``executor="process"`` gets a span, but cannot see it.
+    - A span that the workflow's own code makes joins the trace, and is dropped if it begins during a replay. Do not keep such a
+      span open across a wait: it ends when the execution is parked.
+    """
 
     def __init__(self, tracer_provider: TracerProvider | None = None) -> None:
         self._tracer = get_tracer("durable", tracer_provider=tracer_provider)

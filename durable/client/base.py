@@ -118,9 +118,12 @@ class Client:
         workflow or input raises `WorkflowAlreadyExists`. Also raises `Overloaded` past ``max_pending``, `NotRegistered`, or
         `EncodingError` if the input cannot be recorded or does not fit. In these cases, nothing is started.
 
-        With ``delay`` (seconds) or ``at``, the execution sleeps before its code begins. A repeated submit does not move that time.
-
         Args:
+            workflow: the workflow, or its name. A name stands for the newest version.
+            input: the workflow's input, if it takes one.
+            workflow_id: the execution's id; by default, a random one.
+            delay: seconds to wait before the workflow's code begins. A repeated submit does not move the start.
+            at: like ``delay``, but a moment with a time zone.
             timeout: how long the execution may take, in seconds from the submit or the end of its delay. Then it is cancelled, and
                 once it has cleaned up, it fails with `TimeoutError`. Downtime and pauses count.
             labels: up to 32 names and values, all `str`, by which `list` and `latest` find the execution.
@@ -129,6 +132,17 @@ class Client:
             send: a channel and a value. The message is recorded together with the start, or goes to the run under way. With
                 ``again``, a run that ends without having read it is followed by another. Raises `MailRefused`.
             key: makes a submit with ``again`` or ``send`` safe to repeat: another with this key does nothing, for at least a week.
+
+        Edge cases:
+
+        - A ``key`` is remembered through a purge; the handle then raises `WorkflowNotFound`. The keys of `WorkflowHandle.send` also
+          carry over from one run to the next, so do not reuse them.
+        - The library makes up a key for its own repetitions, as after a failover. If it gives up, ``OutcomeUnknown.request_id`` is
+          that key.
+        - In a cluster, if an id's first run began without ``again``, a node whose replica lags may briefly return that run's
+          result.
+        - On PostgreSQL, a submit is accepted even if no worker answers. If a worker later refuses its message or its input, that
+          worker logs a warning. With ``again``, no run starts then, and ``result`` still returns the previous run's result.
         """
         if unknown:
             refuse_keywords(unknown)
@@ -142,7 +156,11 @@ class Client:
         return WorkflowHandle(self, request.workflow_id, result_type)
 
     def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
-        """Return a handle, without checking that the execution exists. If it does not, the handle raises `WorkflowNotFound`."""
+        """Return a handle, without checking that the execution exists. If it does not, the handle raises `WorkflowNotFound`.
+
+        Args:
+            workflow_id: the execution's id.
+        """
         check_id(workflow_id)
         return WorkflowHandle(self, workflow_id, ANY)
 
@@ -167,10 +185,13 @@ class Client:
         missed: Literal["latest", "all", "none"] = "latest",
         overlap: Literal["skip", "allow"] = "skip",
     ) -> None:
-        """Make or change a schedule in this store; returns when that is durable. With None for the workflow, end it.
+        """Make, change or end a schedule in this store; returns when that is durable. See `durable.schedule`.
 
-        The arguments are those of `durable.schedule`, and so are the errors. The schedule lasts until it is ended, whether or not
-        this process does. If a worker's code declares the same name, that declaration returns when the worker next starts.
+        The schedule lasts until it is ended, whether or not this process does. Executions that it has started go on after that. If
+        a worker's code declares the same name, that declaration returns when the worker next starts.
+
+        A client without the code gives the workflow's name, and a worker checks it. On PostgreSQL, the call therefore waits for a
+        worker.
         """
         from durable.workflows.schedules import declaration
 
@@ -179,19 +200,29 @@ class Client:
         await self._desk.ask(Declare(SCHEDULE_ID + name, plan_json, True))
 
     async def trigger(self, name: str, at: datetime | None = None) -> WorkflowHandle[Any]:
-        """Start a run of a schedule now, even if the schedule is paused or another run is going.
+        """Start a schedule's workflow now, even if the schedule is paused or its previous execution is still running.
 
-        With ``at``, the run stands for that time. Each time runs once, so if it has had its run, you get that. Without ``at``,
-        every call starts a run. Raises `WorkflowNotFound` if there is no such schedule, and `WorkflowError` if it has ended.
+        Raises `WorkflowNotFound` if there is no such schedule, and `WorkflowError` if it has ended.
+
+        Args:
+            name: the schedule's name.
+            at: the scheduled time that the execution stands for. If that time already has an execution, you get it; if that was
+                purged within the last hour, this raises `WorkflowAlreadyExists`. Without ``at``, every call starts an execution.
         """
         from durable.client import scheduling
 
         return self.handle(await scheduling.trigger(self._desk, self._entropy, name, at))
 
     async def backfill(self, name: str, since: datetime, until: datetime | None = None) -> Sequence[WorkflowHandle[Any]]:
-        """`trigger` a schedule for each of its past times from ``since`` to ``until``, both included; at most 10,000.
+        """`trigger` a schedule for each of its past times, at most 10,000, and return the handles, oldest first.
 
-        The runs do not wait for each other. Returns their handles, oldest first. It is safe to repeat.
+        The executions are submitted one by one, and do not wait for each other. A backfill is safe to repeat. It leaves out an
+        execution that was purged within the last hour, but runs one again that was purged before that.
+
+        Args:
+            name: the schedule's name.
+            since: the earliest time to include.
+            until: the latest time to include; by default, now.
         """
         from durable.client import scheduling
 
@@ -206,13 +237,20 @@ class Client:
         after: str | None = None,
         labels: Mapping[str, str] | None = None,
     ) -> Executions:
-        """Return a page of executions, by partition and id: at most ``limit``, by default 100. Each has all the ``labels``.
+        """Return a page of executions, ordered by partition and id.
 
         If there are others, the page's ``more`` is its last id: pass that as ``after`` to get the next page. If you gave neither
         ``limit`` nor ``after``, a warning in the log says so too.
 
         If part of a cluster is down, it returns what it can reach, and names the other partitions in ``missing``. Raises
         `NoQuorum` if no partition answers.
+
+        Args:
+            status: only executions with this status.
+            workflow: only executions of the workflow with this name.
+            limit: the size of the page; by default, 100.
+            after: the ``more`` of the previous page.
+            labels: only executions that have all of these labels.
         """
         wanted = checked_status(status) if status else None
         check_text("workflow", workflow, or_none=True)
@@ -238,12 +276,18 @@ class Client:
     ) -> Latest:
         """Return the newest executions that match: failures by when they failed, and all others by when they were created.
 
-        ``status`` is a status, "open" (pending, running, waiting or paused), or "failed" (failed or diverged). ``text`` is looked
-        for in the id, the input and the error, ignoring case. ``since`` is a moment, or how long ago. An execution must have all
-        the ``labels``.
+        One call does a bounded amount of work, so it may return fewer than ``limit`` although older executions match. As long as
+        the answer's ``more`` is not None, pass it as ``before`` to continue.
 
-        One call does a bounded amount of work, so it may return fewer than ``limit`` although older ones match. As long as the
-        answer's ``more`` is not None, pass it as ``before`` to continue.
+        Args:
+            limit: the most executions to return.
+            status: a status, or "open" (pending, running, waiting or paused), or "failed" (failed or diverged).
+            workflow: only executions of the workflow with this name.
+            text: only executions that have this text in their id, input or error, ignoring case.
+            since: only executions since this moment, or since this long ago.
+            until: only executions up to this moment.
+            before: the ``more`` of the previous answer.
+            labels: only executions that have all of these labels.
         """
         check_number("limit", limit, least=1)
         for name, value in (("workflow", workflow), ("text", text), ("before", before)):
@@ -276,11 +320,15 @@ class Client:
         from_start: bool = False,
         labels: Mapping[str, str] | None = None,
     ) -> Retried:
-        """Retry every execution that matches, once, oldest first. See `latest` for the filters, and `WorkflowHandle.retry`.
+        """Retry every execution that matches, once, oldest first. See `NodeRuntime.latest`.
 
-        If a child's parent also matches, the child is left to it. Any other child is refused, except the run of a schedule,
-        because its parent may have compensated for the failure. So is a schedule that was ended. One refusal does not stop
-        the others: see `Retried.refused`.
+        One refusal does not stop the other retries: `Retried.refused` lists the refusals. If a child's parent also matches, the
+        child is retried through it. Any other child is refused, because its parent may have compensated for the failure; the
+        execution of a schedule is an exception. A schedule that was ended is refused too.
+
+        Args:
+            status: only executions with this status.
+            from_start: as for `WorkflowHandle.retry`.
         """
         if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
             raise ValueError(f"status is {status!r:.80}; only FAILED and CANCELLED executions can be retried")
@@ -315,11 +363,15 @@ class Client:
         return retried
 
     async def purge(self, older_than: float | timedelta = 0.0, *, request_id: str | None = None) -> Purged:
-        """Delete finished executions that ended more than ``older_than`` seconds ago. Returns (and logs) their ids.
+        """Delete finished executions, and return (and log) their ids.
 
-        A purged id stays taken for an hour, so that a repeated submit does not run it again. If part of a cluster is down,
-        this deletes what it can reach, and names the other partitions in ``missing``. A repetition with the same
-        ``request_id`` also returns the ids that were deleted the first time.
+        A purged id stays taken for an hour, so that a repeated submit does not run it again. If part of a cluster is down, this
+        deletes what it can reach, and names the other partitions in ``missing``.
+
+        Args:
+            older_than: only executions that ended more than this many seconds ago. If the purge has to wait for a worker, this
+                counts from the moment at which it is carried out.
+            request_id: a repetition with the same id also returns the ids that were deleted the first time.
         """
         check_name("request_id", request_id, or_none=True)
         request_id = self._entropy.random_bytes(8).hex() if request_id is None else request_id
@@ -327,7 +379,11 @@ class Client:
         return purged if isinstance(purged, Purged) else Purged(purged, request_id)
 
     async def export(self, workflow_id: str) -> str:
-        """The execution's current run as JSON lines, for `durable.testing` and ``durable replay``."""
+        """The execution's current run as JSON lines, for `durable.testing` and ``durable replay``.
+
+        Args:
+            workflow_id: the execution's id.
+        """
         check_id(workflow_id)
         return await self._desk.ask(Export(workflow_id))
 

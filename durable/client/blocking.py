@@ -89,7 +89,7 @@ class BlockingClient(ABC):
         return BlockingHandle(self, handle.workflow_id, handle._result_type)
 
     def handle(self, workflow_id: str) -> BlockingHandle[Any]:
-        """Return a handle, without checking that the execution exists. If it does not, the handle raises `WorkflowNotFound`."""
+        """Return a handle, without checking that the execution exists. See `NodeRuntime.handle`."""
         check_id(workflow_id)
         return BlockingHandle(self, workflow_id, ANY)
 
@@ -131,7 +131,7 @@ class BlockingClient(ABC):
         after: str | None = None,
         labels: Mapping[str, str] | None = None,
     ) -> Executions:
-        """Return a page of executions: at most ``limit``, by default 100. To get the next, pass its ``more`` as ``after``."""
+        """Return a page of executions. See `NodeRuntime.list`."""
         return self._wait(lambda client: client.list(status=status, workflow=workflow, limit=limit, after=after, labels=labels))
 
     def latest(
@@ -187,7 +187,7 @@ class BlockingClient(ABC):
         return self._wait(lambda client: client.purge(older_than, request_id=request_id))
 
     def export(self, workflow_id: str) -> str:
-        """The execution's current run as JSON lines, for `durable.testing` and ``durable replay``."""
+        """Return the execution's current run as JSON lines. See `NodeRuntime.export`."""
         return self._wait(lambda client: client.export(workflow_id))
 
 
@@ -203,10 +203,9 @@ class BlockingHandle(Displayed, Generic[R]):
         return self._client._wait(lambda client: ask(WorkflowHandle(client, self.workflow_id, self._result_type)), timeout_s)
 
     def result(self, timeout: float | timedelta | None = None) -> R:
-        """Wait for the result.
+        """Wait for the result. See `WorkflowHandle.result`.
 
-        Raises what `WorkflowHandle.result` raises: `WorkflowFailed` (its ``__cause__`` is what the workflow raised),
-        `WorkflowCancelled`, and `TimeoutError` after ``timeout`` seconds; the execution continues.
+        Raises `WorkflowFailed` (its ``__cause__`` is what the workflow raised), or `WorkflowCancelled`.
         """
         return self._ask(lambda handle: handle.result(timeout), None if timeout is None else seconds(timeout))
 
@@ -276,9 +275,7 @@ class BlockingHandle(Displayed, Generic[R]):
         return self._ask(lambda handle: handle.ask(channel, value, type=type, timeout=timeout, key=key))
 
     def send(self, channel: str, value: Any = None, key: str | None = None) -> None:
-        """Send a message; returns when it is durable in the mailbox. Sending again with the same ``key`` does nothing. Raises
-        `MailRefused`.
-        """
+        """Send a message; returns when it is durable in the mailbox. Raises `MailRefused`. See `WorkflowHandle.send`."""
         self._ask(lambda handle: handle.send(channel, value, key))
 
     def cancel(self) -> None:

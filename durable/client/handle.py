@@ -72,9 +72,11 @@ class WorkflowHandle(Displayed, Generic[R]):
     async def result(self, timeout: float | timedelta | None = None) -> R:
         """Wait for the result.
 
-        Raises `WorkflowFailed` (its ``__cause__`` is what the workflow raised), `WorkflowCancelled`, `NonDeterminismError`
-        or `JournalCorrupted` if the execution has stopped. Raises `TimeoutError` after ``timeout`` seconds, but the
-        execution continues.
+        Raises `WorkflowFailed` (its ``__cause__`` is what the workflow raised), `WorkflowCancelled`, `NonDeterminismError` or
+        `JournalCorrupted` if the execution has stopped.
+
+        Args:
+            timeout: seconds after which to raise `TimeoutError`. The execution continues.
         """
         request = OutcomeOf(self.workflow_id, None if timeout is None else seconds(timeout))
         row = await self._client._desk.ask(request)  # calls `LocalDesk.outcome`, here or on the owner's node
@@ -128,9 +130,13 @@ class WorkflowHandle(Displayed, Generic[R]):
     @overload
     def stream(self, after: int = 0, *, type: Any = ...) -> AsyncGenerator[StreamItem, None]: ...
     def stream(self, after: int = 0, *, type: Any = Any) -> AsyncGenerator[StreamItem, None]:
-        """Yield the values that the execution's functions emit, from behind the position ``after``, as values of ``type``.
+        """Yield the values that the execution's functions emit.
 
         It skips nothing, and ends when the execution has finished or diverged. Raises `WorkflowNotFound`.
+
+        Args:
+            after: the position of the last item that you already have.
+            type: the type of the values; by default, they are plain JSON values.
         """
         return self._stream(StreamReader(self.workflow_id, after, type))
 
@@ -143,9 +149,11 @@ class WorkflowHandle(Displayed, Generic[R]):
         return await self._client._desk.ask(StreamAfter(self.workflow_id, timeout_s, after))
 
     async def rows_after(self, position: Position | None = None, timeout: float | timedelta | None = 20.0) -> Recorded:
-        """Wait until the rows, the heartbeats or the recorded status have moved past the ``position`` of an earlier answer.
+        """Wait until the execution has recorded new rows, heartbeats or a new status.
 
-        Without a position, it answers at once. After ``timeout``, the answer is empty and has the same position.
+        Args:
+            position: that of an earlier answer. Without a position, this answers at once.
+            timeout: seconds after which the answer is empty, and has the same position.
         """
         if not isinstance(position, Position | None):
             raise TypeError(f"position is {position!r:.80}; it must be the position of an earlier answer, or None")
@@ -173,11 +181,17 @@ class WorkflowHandle(Displayed, Generic[R]):
     async def ask(
         self, channel: str, value: Any = None, *, type: Any = Any, timeout: float | timedelta | None = None, key: str | None = None
     ) -> Any:
-        """Send a question to ``ctx.receive_question``, and return the reply as a value of ``type``.
+        """Send a question to ``ctx.receive_question``, and return the reply.
 
-        Raises `TimeoutError` after ``timeout`` seconds. The question then stays in the mailbox, and asking again with the same
-        ``key`` waits for the same reply. Also raises `MailRefused`, `QuestionRefused`, `EncodingError` if the workflow expects
-        another type, and `WorkflowError` if the execution stops or begins a new run without replying.
+        Raises `MailRefused`, `QuestionRefused`, `EncodingError` if the workflow expects another type, and `WorkflowError` if the
+        execution stops or begins a new run without replying.
+
+        Args:
+            channel: the channel on which the workflow receives the question.
+            value: the question.
+            type: the type of the reply.
+            timeout: seconds after which to raise `TimeoutError`. The question stays in the mailbox.
+            key: a deduplication key. Asking again with the same key waits for the same reply.
         """
         check_name("channel", channel)
         check_name("key", key, or_none=True)
@@ -196,8 +210,11 @@ class WorkflowHandle(Displayed, Generic[R]):
     async def send(self, channel: str, value: Any = None, key: str | None = None) -> None:
         """Send a message from outside; returns when it is durable in the mailbox. Raises `MailRefused`.
 
-        Sending again with the same ``key`` does nothing, unless the first message is set aside because it does not fit, or the
-        run that received it has been retried from the start.
+        Args:
+            channel: the channel on which the workflow receives the message.
+            value: the message.
+            key: a deduplication key. Sending again with the same key does nothing, unless the first message was set aside, or the
+                run that received it has been retried from the start.
         """
         check_name("channel", channel)
         check_name("key", key, or_none=True)
@@ -223,6 +240,9 @@ class WorkflowHandle(Displayed, Generic[R]):
         """End the execution at once, as CANCELLED, with the reason as its error. Does nothing if it has finished.
 
         None of its code runs, so nothing is cleaned up or rolled back. Its functions and attached children are cancelled.
+
+        Args:
+            reason: a text for whoever looks at the execution later.
         """
         check_text("reason", reason)
         encode_value(reason, "reason", self._client._value_bytes_max)
@@ -232,11 +252,24 @@ class WorkflowHandle(Displayed, Generic[R]):
         """Let a failed or cancelled execution continue under its own id. Returns when that is recorded.
 
         Earlier results stay. The call that failed gets another attempt with the same idempotency key, and a child that failed is
-        retried in turn. Raises `WorkflowError` if the workflow has acted on the failure, for example with a refund. It also
-        refuses to repeat a ``once`` call whose outcome is unknown; ``force`` lifts only that refusal, and not for children.
+        retried in turn. Raises `WorkflowError` if the workflow has reacted to the failure, for example with a refund.
 
-        ``from_start`` begins a new run instead, which does everything again with new keys. A second retry with the same
-        ``request_id`` does nothing.
+        Args:
+            from_start: begin a new run instead, which does everything again with new idempotency keys.
+            force: repeat a ``once`` call although its outcome is unknown. This lifts no other refusal, and does not apply to
+                children.
+            request_id: a second retry with the same id does nothing.
+
+        Edge cases:
+
+        - Branches that merely went on after the failure, as under ``gather(return_exceptions=True)``, do not prevent a retry, and
+          their work is kept. Telling them apart takes a replay, so a process with the code must be running.
+        - If the workflow's own code raised, a retry notices a rollback by ``ctx.saga()``, but not a refund in your own ``except``
+          block. The retry is accepted, and mended code diverges at the refund. Terminate the execution, and retry it from the
+          start.
+        - If a child's retry is refused, its parent fails again with that refusal.
+        - A run from the start does not get the messages that the old run received. Send them again; their keys are free. It cannot
+          reuse ids that you chose for its children.
         """
         check_name("request_id", request_id, or_none=True)
         request_id = request_id or random_key(self._client._entropy)
@@ -247,12 +280,14 @@ class WorkflowHandle(Displayed, Generic[R]):
         await self._client._desk.ask(PurgeOne(self.workflow_id, random_key(self._client._entropy)))
 
     async def fork(self, at: int, workflow_id: str | None = None) -> WorkflowHandle[R]:
-        """Start a new execution from the journal before operation ``at``; from there it runs afresh.
-
-        With a ``workflow_id``, it is safe to repeat: the same fork returns the existing execution. If anything else has
-        that id, it raises `WorkflowAlreadyExists`. Without one, every call makes a new fork.
+        """Start a new execution from a copy of the first part of this one's journal, and return its handle.
 
         Work that was in progress at that point runs again with new idempotency keys. Unread messages are not copied.
+
+        Args:
+            at: the sequence number of the first operation to do afresh.
+            workflow_id: the id of the new execution. With an id, the fork is safe to repeat, and raises `WorkflowAlreadyExists` if
+                anything else has that id. Without one, every call makes a new fork.
         """
         check_number("at", at)
         new_id = f"{self.workflow_id}.fork-{self._client._entropy.random_bytes(4).hex()}" if workflow_id is None else workflow_id

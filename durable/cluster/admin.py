@@ -132,11 +132,19 @@ class NodeView(Displayed, msgspec.Struct, frozen=True):
         return [one.node_id for one in self.members if one.status is MemberStatus.LEFT and one.node_id in self.voters]
 
     def status_of(self, member: Member) -> str:
-        """Return a member's status for people. A voter that has said goodbye is expected back, so it is STOPPED and not LEFT."""
+        """Return a member's status for people. A voter that has said goodbye is expected back, so it is STOPPED and not LEFT.
+
+        Args:
+            member: a member of this view.
+        """
         return "STOPPED" if member.status is MemberStatus.LEFT and member.node_id in self.voters else member.status.name
 
     def strange(self, cluster_name: str) -> str:
-        """Say why this node is not of the named cluster; empty if it is. Without a key, nothing else would notice."""
+        """Say why this node is not of the named cluster; empty if it is. Without a key, nothing else would notice.
+
+        Args:
+            cluster_name: the name that the caller expects.
+        """
         if self.cluster_name in ("", cluster_name):
             return ""
         return f"{self.node_id} is a node of the cluster {self.cluster_name!r}, and not of {cluster_name!r}"
@@ -156,6 +164,11 @@ async def ask_node(
     address: NodeAddress | str, *, secret_key: str | Sequence[str] | None = None, cluster_name: str = "durable"
 ) -> NodeView:
     """Return the view of the node at ``address``.
+
+    Args:
+        address: the node's address, as "host:port".
+        secret_key: the cluster's secret key.
+        cluster_name: the cluster's name.
 
     Raises:
         Unreachable: nobody answers there, or nobody with this key and cluster name.

@@ -138,17 +138,31 @@ class ClusterConfig:
 
     @classmethod
     def default(cls, node_id: NodeId | str = "node-1", **changes: Any) -> ClusterConfig:
-        """The defaults: a dead node is noticed within seconds, at two packets a second and node."""
+        """The defaults: a dead node is noticed within seconds, at two packets a second and node.
+
+        Args:
+            node_id: the node's name.
+            **changes: settings that differ from the preset's.
+        """
         return cls(node_id=node_id, **changes)
 
     @classmethod
     def lan(cls, node_id: NodeId | str = "node-1", **changes: Any) -> ClusterConfig:
-        """Ten times as fast: 100 ms and 500 ms. For machines in one room that are not overloaded."""
+        """Ten times as fast: 100 ms and 500 ms. For machines in one room that are not overloaded.
+
+        Args:
+            node_id: the node's name.
+            **changes: settings that differ from the preset's.
+        """
         return cls(node_id=node_id, **{**PRESETS["lan"], **changes})
 
     @classmethod
     def from_env(cls, environ: Mapping[str, str] | None = None, **changes: Any) -> ClusterConfig:
-        """From the variables in the table above; ``changes`` win over them.
+        """Read the settings from the variables in the table above.
+
+        Args:
+            environ: the variables; by default, those of this process.
+            **changes: settings that override the variables.
 
         Raises:
             ValueError: CLUSTER_NODE_ID is missing, or a value makes no sense; the message names the variable.
@@ -217,7 +231,11 @@ class ClusterConfig:
         )
 
     def advertised(self, bound: NodeAddress) -> NodeAddress:
-        """Where others reach the node, now that it is bound."""
+        """Where others reach the node, now that it is bound.
+
+        Args:
+            bound: the address on which the node listens.
+        """
         if self.advertise_address is None:
             return bound
         return NodeAddress(self.advertise_address.host, self.advertise_address.port or bound.port)

@@ -43,7 +43,11 @@ OVER = {
 
 
 async def keep_log(node: ClusterNode) -> None:
-    """Log what happens to a node that has been started, until it ends. ``durable node`` runs this; so can your own program."""
+    """Log what happens to a node that has been started, until it ends. ``durable node`` runs this; so can your own program.
+
+    Args:
+        node: the node to watch.
+    """
     looking = asyncio.ensure_future(_Logbook(node).run())
     try:
         async for change in node.events():

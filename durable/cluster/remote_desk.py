@@ -293,6 +293,12 @@ class RemoteExecutor:
     ) -> None:
         """Return once the execution is durable on ``owner``. Raises `NotOwner` if that node does not own the partition, or any
         error from `RpcClient.call`.
+
+        Args:
+            owner: the node to ask.
+            workflow: the workflow, or its name.
+            workflow_id: the execution's id.
+            input: the workflow's input, if it takes one.
         """
         address = self._address_of(owner)
         if address is None:

@@ -103,7 +103,12 @@ class RetryPolicy(Displayed):
         return base * (1 + self.jitter * (2 * uniform - 1))
 
     def delays(self, n: int, seed: int | str = 0) -> list[float]:
-        """The first ``n`` delays under a seed, for plots and tests."""
+        """Return the first delays between attempts, in seconds, for plots and tests.
+
+        Args:
+            n: how many delays.
+            seed: determines the jitter.
+        """
         draw = random.Random(seed)
         return [self.delay_s(failed, draw.random()) for failed in range(1, n + 1)]
 

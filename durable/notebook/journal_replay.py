@@ -37,6 +37,10 @@ def replay_steps(entries: Sequence[JournalEntry], title: str = "What a new proce
     The recorded answers come first, in the order in which replay hands them out. Then comes whatever was still under way. A frame
     shows six entries, and of a long journal only the first and the last ten steps have frames. No code runs, and the figure needs
     no kernel. Raises `TypeError` unless ``entries`` is a journal, such as ``handle.journal()`` returns.
+
+    Args:
+        entries: a journal.
+        title: the figure's heading.
     """
     if not isinstance(entries, Sequence) or not all(isinstance(entry, JournalEntry) for entry in entries):
         raise TypeError(f"replay_steps needs a journal, as from handle.journal() or await handle.journal(), not {entries!r:.80}")

@@ -36,6 +36,9 @@ def partition_map(source: OwnerMap | Mapping[str, OwnerMap]) -> Figure:
     """Draw who owns each partition. Given several sources by title, also mark the changes from each to the next.
 
     Its records have `stage` (the title), `partition` and `owner`.
+
+    Args:
+        source: the owners to draw, or several such sources by title.
     """
     stages: dict[str, OwnerMap] = {"": source}  # type: ignore[dict-item]
     if not isinstance(source, PartitionRing) and all(isinstance(key, str) for key in source):

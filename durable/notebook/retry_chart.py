@@ -24,8 +24,13 @@ def retry_delays(
 ) -> Figure:
     """Plot a policy's first ``n`` delays: the band that it allows, the delays for some seeds, and those in a journal.
 
-    By default, ``n`` is the number of retries that the policy allows, up to 8. Its records have `wait` (from 1), `shortest_s`,
-    `longest_s`, and a delay for each seed.
+    Its records have `wait` (from 1), `shortest_s`, `longest_s`, and a delay for each seed.
+
+    Args:
+        policy: the retry policy.
+        seeds: draw the delays that each of these seeds gives.
+        recorded: a journal whose delays are drawn too.
+        n: how many delays; by default, as many as the policy allows, up to 8.
     """
     bound = 8 if policy.max_attempts is None else policy.max_attempts - 1
     kept = [[(a.next_at_ms - (a.failed_at_ms or a.started_at_ms)) / 1000 for a in entry.attempts] for entry in recorded]

@@ -24,10 +24,13 @@ def state_diagram(
     path: Sequence[Any] = (),
     columns: Mapping[Any, int] | None = None,
 ) -> Figure:
-    """The states of a table and the events that lead from one to another.
+    """Draw the states of a table, and the events that lead from one to another. Final states have a thick border.
 
-    ``current`` highlights a state, and ``path`` highlights the transitions along a sequence of states. Final states have a
-    thick border. ``columns`` overrides the automatic layout.
+    Args:
+        transitions: the next state for each pair of a state and an event.
+        current: a state to highlight.
+        path: a sequence of states, whose transitions are highlighted.
+        columns: the column of each state, in place of the automatic layout.
     """
     labels: dict[Edge, list[str]] = {}
     for (state, event), following in transitions.items():
@@ -64,7 +67,11 @@ def state_diagram(
 
 
 def status_diagram(current: Any = None) -> Figure:
-    """The statuses of an execution: `durable.runtime.transitions.TRANSITIONS`, as it stands in the code."""
+    """The statuses of an execution: `durable.runtime.transitions.TRANSITIONS`, as it stands in the code.
+
+    Args:
+        current: a status to highlight.
+    """
     from durable.journal.entries import Status
     from durable.runtime.transitions import FROM_ANY_STATUS, TRANSITIONS
 

@@ -10,8 +10,13 @@ from durable.notebook.figure import STYLE, Figure
 def steps(frames: Iterable[tuple[object, str]], title: str = "Step by step", style: str = "") -> Figure:
     """Show one picture at a time, each with a caption of one sentence. The figure needs no kernel.
 
-    The arguments are those of `bookstitch.steps.steps`. A picture is anything that a cell can display, such as another `Figure`.
-    A plain string is shown as text; wrap HTML or SVG in `bookstitch.markup.Markup`.
+    A picture is anything that a cell can display, such as another `Figure`. A plain string is shown as text; wrap HTML or SVG in
+    `bookstitch.markup.Markup`.
+
+    Args:
+        frames: pairs of a picture and its caption.
+        title: the figure's heading.
+        style: CSS for the pictures, as for `bookstitch.steps.steps`.
     """
     from bookstitch.steps import steps as stepped  # no other figure needs the book generator
 

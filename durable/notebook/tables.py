@@ -33,6 +33,10 @@ ROWS_MAX = 200
 def table(rows: Iterable[Any], *columns: str) -> Figure:
     """A table of mappings, tuples or objects with the named columns; without names, those of the first mapping.
 
+    Args:
+        rows: mappings, tuples or objects.
+        *columns: the names of the columns.
+
     >>> print(table([{"step": "charge", "runs": 1}]))
     step    runs
     charge     1
@@ -86,6 +90,10 @@ def journal_table(entries: Sequence[JournalEntry], times: bool = True) -> Figure
 
     Its records have `sequence_number`, `type`, `name`, `input`, `output`, `error`, `completed`, `attempts`, `began_s` (since the
     start of the run), `took_s` and `where`.
+
+    Args:
+        entries: a journal.
+        times: whether to show each operation's start and duration.
     """
     if not entries:
         return nothing("an empty journal")

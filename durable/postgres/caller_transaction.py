@@ -76,16 +76,29 @@ def submit(
     schema: str = "durable",
     keyring: Keyring | None = None,
 ) -> str:
-    """Start an execution when the transaction commits, and return its id. The keywords are those of ``runtime.submit``.
+    """Start an execution when the transaction commits, and return its id. See `NodeRuntime.submit`.
 
-    Raises `WorkflowAlreadyExists` as that does. An execution whose workflow no worker has waits for its code. With
-    ``check_name=True``, a name that neither this process nor any live worker has raises `NotRegistered` instead, and the
-    transaction stays usable. It never raises `Overloaded`: the request waits in its table until a worker has room.
+    Raises `WorkflowAlreadyExists` as that does. It never raises `Overloaded`: the request waits in its table until a worker has
+    room.
 
-    ``connection`` is a connection of psycopg 3 or 2, ``django.db.connection``, or SQLAlchemy's ``Session``, ``scoped_session`` or
-    ``Connection``. The commit waits for the disk even if ``synchronous_commit`` is off.
+    Args:
+        connection: a connection of psycopg 3 or 2, ``django.db.connection``, or SQLAlchemy's ``Session``, ``scoped_session`` or
+            ``Connection``.
+        check_name: raise `NotRegistered` if neither this process nor any live worker has the workflow; the transaction stays
+            usable. By default, the execution waits for its code.
+        schema: the schema that holds the store.
+        keyring: the keys of an encrypted schema; by default, those in DURABLE_KEYS.
 
-    An encrypted schema needs its ``keyring``, here and in the other verbs. Without one, they read DURABLE_KEYS.
+    Edge cases:
+
+    - The commit waits for the disk even if ``synchronous_commit`` is off. To prefer speed, run
+      ``SET LOCAL synchronous_commit = off`` after the request.
+    - A request changes nothing else in your session, so it works through a pooler in transaction mode. Only asyncpg prepares its
+      statements, as it does yours.
+    - Nobody can see the submit until its transaction commits. If another submit takes the same id with another input meanwhile,
+      both are accepted. One runs, and the worker logs the other.
+    - Passing an async connection raises a `TypeError` that names `submit_async`. If you forget to await that, the commit of a step
+      or of SQLAlchemy raises `NotAllowedHere`; with a bare driver, you get only Python's warning.
     """
     keywords = SubmitKeywords(delay=delay, at=at, timeout=timeout, labels=labels, again=again, send=send, key=key)
     return _play(runner(connection, "submit"), schema, _submit(workflow, input, workflow_id, keywords, check_name, schema, keyring))
@@ -101,14 +114,29 @@ def send(
     schema: str = "durable",
     keyring: Keyring | None = None,
 ) -> None:
-    """Send a message when the transaction commits. Raises `MailRefused` if the execution does not exist, or if it has finished
-    and there is no ``key`` to mark the message as a possible repeat.
+    """Send a message when the transaction commits. Raises `MailRefused` if the execution does not exist, or if it has finished and
+    there is no ``key`` to mark the message as a possible repeat. See `durable.postgres.submit`.
+
+    Args:
+        workflow_id: the receiver's id.
+        channel: the channel on which the workflow receives the message.
+        value: the message.
+        key: a deduplication key. Sending again with the same key does nothing.
+
+    Edge cases:
+
+    - The message counts from the moment of its insert. But a worker looks for such rows only every 0.1 seconds, so a message that
+      commits just before a deadline can be too late.
     """
     _play(runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema, keyring))
 
 
 def cancel(connection: Any, workflow_id: str, *, schema: str = "durable", keyring: Keyring | None = None) -> None:
-    """Ask an execution to stop when the transaction commits. Raises `WorkflowNotFound`."""
+    """Ask an execution to stop when the transaction commits. Raises `WorkflowNotFound`. See `durable.postgres.submit`.
+
+    Args:
+        workflow_id: the execution's id.
+    """
     _play(runner(connection, "cancel"), schema, _cancel(workflow_id, schema, keyring))
 
 
@@ -122,7 +150,12 @@ def result(
 ) -> Any:
     """Wait for a result, as ``handle.result`` does, and return it as plain JSON values.
 
-    Raises `NotAllowedHere` rather than wait in a transaction that has written something or that cannot see later commits.
+    Raises `NotAllowedHere` rather than wait in a transaction that has written something or that cannot see later commits. See
+    `durable.postgres.submit`.
+
+    Args:
+        workflow_id: the execution's id.
+        timeout: seconds after which to raise `TimeoutError`.
     """
     return _play(runner(connection, "result"), schema, _result(workflow_id, timeout, schema, keyring))
 
@@ -157,8 +190,12 @@ async def submit_async(
     schema: str = "durable",
     keyring: Keyring | None = None,
 ) -> str:
-    """`submit` for an async connection of psycopg or asyncpg, or SQLAlchemy's ``AsyncSession``, ``async_scoped_session`` or
-    ``AsyncConnection``."""
+    """Start an execution when an async transaction commits. See `durable.postgres.submit`.
+
+    Args:
+        connection: an async connection of psycopg or asyncpg, or SQLAlchemy's ``AsyncSession``, ``async_scoped_session`` or
+            ``AsyncConnection``.
+    """
     keywords = SubmitKeywords(delay=delay, at=at, timeout=timeout, labels=labels, again=again, send=send, key=key)
     script = _submit(workflow, input, workflow_id, keywords, check_name, schema, keyring)
     return await _play_async(async_runner(connection, "submit"), schema, script)
@@ -175,13 +212,21 @@ async def send_async(
     schema: str = "durable",
     keyring: Keyring | None = None,
 ) -> None:
-    """`send` for an async connection or session."""
+    """Send a message when an async transaction commits. See `durable.postgres.send`.
+
+    Args:
+        connection: as for `submit_async`.
+    """
     await _play_async(async_runner(connection, "send"), schema, _send(workflow_id, channel, value, key, schema, keyring))
 
 
 @_must_be_awaited
 async def cancel_async(connection: Any, workflow_id: str, *, schema: str = "durable", keyring: Keyring | None = None) -> None:
-    """`cancel` for an async connection or session."""
+    """Ask an execution to stop when an async transaction commits. See `durable.postgres.cancel`.
+
+    Args:
+        connection: as for `submit_async`.
+    """
     await _play_async(async_runner(connection, "cancel"), schema, _cancel(workflow_id, schema, keyring))
 
 
@@ -193,7 +238,11 @@ async def result_async(
     schema: str = "durable",
     keyring: Keyring | None = None,
 ) -> Any:
-    """`result` for an async connection or session."""
+    """Wait for a result through an async connection. See `durable.postgres.result`.
+
+    Args:
+        connection: as for `submit_async`.
+    """
     return await _play_async(async_runner(connection, "result"), schema, _result(workflow_id, timeout, schema, keyring))
 
 

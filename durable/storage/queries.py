@@ -55,7 +55,11 @@ class NodeStorage:
     def make(cls, store: Store, keyring: Keyring | None = None) -> NodeStorage:
         """The storage of a node in this store. Raises `StoreCorrupted` for a store of another format.
 
-        With a ``keyring``, every value that is written from now on is encrypted. Raises `StoreError` if a key is missing or wrong.
+        Raises `StoreError` if a key is missing or wrong.
+
+        Args:
+            store: an open storage engine, from `durable.storage.open_store`.
+            keyring: encrypts every value that is written from now on.
         """
         if keyring is not None:
             from durable.storage.encrypted import SealedStore

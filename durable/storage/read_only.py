@@ -54,6 +54,13 @@ def open_read_only(path: str | os.PathLike[str]) -> CopiedStore:
     Raises `StoreError` when there is no store, `StoreCorrupted` when its files are damaged, `StoreReadOnly`
     when this user may not read them, `ValueError` for a URL.
 
+    It links the files that never change into the temporary folder, and copies the rest. If that is on another file system, or the
+    engine is LevelDB, the whole store is copied, so point ``TMPDIR`` somewhere nearby. The copy includes unsynced rows, which a
+    power cut may still take back.
+
+    Args:
+        path: the folder.
+
     >>> from durable.storage import RocksDBStore
     >>> with tempfile.TemporaryDirectory() as folder:
     ...     owner = RocksDBStore.open(folder)

@@ -106,6 +106,9 @@ def engine_and_path(url_or_path: str | bytes | os.PathLike[str]) -> tuple[str, s
     """Return the engine that a URL names (empty if it is only a path), and the path. Raises `ValueError` if it is not the name of a
     store.
 
+    Args:
+        url_or_path: the name of a store, as `open_store` takes it.
+
     >>> engine_and_path("leveldb:///var/data"), engine_and_path("orders.db"), engine_and_path("memory:")
     (('leveldb', '/var/data'), ('', 'orders.db'), ('memory', ''))
     """

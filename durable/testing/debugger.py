@@ -119,12 +119,15 @@ class Stopped:
 
 
 def debug(journal: str, at: int | None = None, workflow: Workflow[Any, Any] | str | None = None) -> Stopped:
-    """The workflow of an exported journal, stopped when it has made operation ``at`` (a sequence number; None: at the end).
-
-    ``workflow`` is the code to run, by default what is registered under the name in the export.
+    """Replay an exported journal up to one operation, and return the stopped workflow.
 
     Raises `NonDeterminismError` if the code differs from the journal before that point, and `WorkflowError` for a position
     that the journal does not have.
+
+    Args:
+        journal: the text that `NodeRuntime.export` returned.
+        at: the sequence number of the operation after which to stop; by default, the last.
+        workflow: the code to run; by default, what is registered under the name in the export.
 
     >>> import durable
     >>> from durable.testing import run

@@ -58,7 +58,11 @@ class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
         return self
 
     def runs_max(self, name: str) -> int:
-        """The most times that any step with this name ran in one run. Raises KeyError if no such step has a body."""
+        """The most times that any step with this name ran in one run. Raises KeyError if no such step has a body.
+
+        Args:
+            name: the name of a function or a side effect.
+        """
         runs = [line.runs_max for line in self.steps if line.name == name and line.runs_max is not None]
         if not runs:
             raise KeyError(name)

@@ -57,6 +57,16 @@ def app(
         token: a secret of 16 characters or more. A browser presents it once as ``?token=...``, a program as a bearer token.
         metrics_token: another such secret, for Prometheus. As a bearer token it reads ``/metrics``, and nothing else.
         name: what the page calls the store.
+
+    Edge cases:
+
+    - All text is escaped, the browser is told to run no inline script, and a page of another origin cannot press a button. Apart
+      from updating itself, the page works without JavaScript.
+    - A list reads only the newest rows of an index. A search reads further back, in short requests, and counts that are not ready
+      show as dots. The chart covers the latest 300 failures.
+    - The page of one execution reads its whole journal, and shows a hundred steps at a time.
+    - A journal does not record that the workflow stopped waiting for a step. The page works that out for ``receive(timeout=…)`` and
+      ``ctx.first``; any other abandoned step may show as under way until the execution ends.
     """
     if not isinstance(orders, Client | Opening):
         raise TypeError(f"the page takes the result of durable.open or durable.connect, not a {type(orders).__name__}")

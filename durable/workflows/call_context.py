@@ -58,6 +58,9 @@ class Call(msgspec.Struct, eq=False):
         """Record progress: the next attempt, in this process or after a crash, finds it as ``last_heartbeat``.
 
         It is recorded in the background, so a crash may lose the newest heartbeat.
+
+        Args:
+            details: how far the work has got, as any value that can be recorded.
         """
         self._beat(self, details)
         self.last_heartbeat = details
@@ -68,6 +71,9 @@ class Call(msgspec.Struct, eq=False):
         Values are recorded in the background, in order, and before the function's result. While the store is behind, this waits in
         a thread or a process. An async function waits if it awaits the result; otherwise it gets `Overloaded` once 256 MB have
         piled up. Raises `EncodingError` or `ValueTooLarge` for a value that cannot be recorded.
+
+        Args:
+            value: any value that can be recorded.
         """
         assert self._emit is not None
         return self._emit(self, value)

@@ -42,6 +42,27 @@ class Limit:
 
     >>> Limit("stripe", at_once=5, per_minute=100).windows
     ((60.0, 100),)
+
+    Edge cases:
+
+    - ``key`` and ``priority`` take all the arguments of the function, except a method's ``self``. If either raises, the call fails
+      without running.
+    - A rate's window counts from the moment at which a body begins; with ``executor="process"``, from the start of its process.
+    - The queue keeps its order across a restart, except among calls that were made within one millisecond. A crash of a folder's
+      process forgets that `TryAgain` has held back other calls.
+    - A waiting execution with a long journal stays in memory, and counts towards ``max_waiting_in_memory``. Beyond that number it
+      is parked, and replayed for each of its turns.
+    - A queued execution accepts messages, and counts towards ``max_pending``. Until its first step has an answer, its ``ctx.now()``
+      is the time of the submit.
+    - An execution keeps its permit while it is paused or diverged, across a restart, and through ``continue_as_new``, under the key
+      of its first input. An execution that began before its workflow had a limit is not counted.
+    - Executions and calls are counted apart, even under one name. A workflow that starts itself as a child can wait for ever,
+      unless ``key`` tells the levels apart.
+    - On several machines, one worker keeps each limit's queue in the store. When another worker takes that over, a rate per second
+      or minute counts its last calls as if they had just begun, and ``per_hour`` trusts the two clocks to agree within two seconds.
+    - On several machines, the order is not strict. Calls that are made at nearly the same time may swap places, and so may calls
+      after a pause, or calls with several limits after their worker dies. The calls of one execution join the queue one after
+      another, so others can pass the end of a large ``gather``, whatever their priority.
     """
 
     name: str | None = None

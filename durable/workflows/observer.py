@@ -52,25 +52,49 @@ class Observer:
     """
 
     def submitted(self, workflow: str, workflow_id: str, parent_trace: str) -> str | None:
-        """Return a text to record as the trace of a new execution. For a child, ``parent_trace`` is the trace of its parent.
+        """Return a text to record as the trace of a new execution.
 
         The submitting process calls this, with the caller's context variables. If no trace comes from there, the process that
         accepts the execution calls it too, so it is not a way to count executions.
+
+        Args:
+            workflow: the workflow's name.
+            workflow_id: the execution's id.
+            parent_trace: for a child, the trace of its parent.
         """
         return None
 
     def continued(self, workflow: str, workflow_id: str, trace: str) -> str | None:
-        """Return the trace for the run that ``continue_as_new`` begins. ``trace`` belongs to the run that ends."""
+        """Return the trace for the run that ``continue_as_new`` begins.
+
+        Args:
+            workflow: the workflow's name.
+            workflow_id: the execution's id.
+            trace: the trace of the run that ends.
+        """
         return None
 
     def began(self, call: ObservedCall) -> None:
-        """An attempt begins. The body sees context variables that are set here, unless it runs in a process of its own."""
+        """An attempt begins. The body sees context variables that are set here, unless it runs in a process of its own.
+
+        Args:
+            call: the attempt.
+        """
 
     def ended(self, call: ObservedCall, error: BaseException | None) -> None:
-        """The attempt has returned or raised. ``error`` is a `CancelledError` if nobody waits for the attempt any more."""
+        """The attempt has returned or raised.
+
+        Args:
+            call: the attempt.
+            error: what it raised, or None. It is a `CancelledError` if nobody waits for the attempt any more.
+        """
 
     def finished(self, execution: ObservedEnd) -> None:
-        """The end of an execution is durable."""
+        """The end of an execution is durable.
+
+        Args:
+            execution: which execution has ended, and how.
+        """
 
 
 class Observers:

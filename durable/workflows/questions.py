@@ -117,11 +117,19 @@ class Question(Generic[T]):
             machine.questions[key] = None
 
     def reply(self, value: Any = None) -> None:
-        """Give the asker its answer, now or after further steps of this run. Raises `WorkflowError` the second time."""
+        """Give the asker its answer, now or after further steps of this run. Raises `WorkflowError` the second time.
+
+        Args:
+            value: the answer.
+        """
         self._answer(Reply(self._key, msgspec.Raw(self._machine.encode(value, "reply"))))
 
     def refuse(self, reason: str = "") -> None:
-        """Make the asker's ``ask`` raise `QuestionRefused` with this reason, in place of a reply. The workflow carries on."""
+        """Make the asker's ``ask`` raise `QuestionRefused` with this reason, in place of a reply. The workflow carries on.
+
+        Args:
+            reason: the text of the asker's error.
+        """
         reason = plain("reason", reason) or f"the workflow has refused the question in channel {self._channel!r}"
         self._machine.encode(reason, "reason")
         self._answer(Reply(self._key, msgspec.Raw(b"null"), reason, is_refused=True))

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import ast
 import re
 import shutil
+from collections.abc import Iterator
 
 import pytest
 from bookmaker import REPOSITORY, Book
 
 pytest.importorskip("jupyter_book", reason="the extra `book` is not installed")
 
-from press.docstrings import entry_of, origin, public_names
+from press.docstrings import Entry, entry_of, import_without, origin, parameter_lines, public_names
 
 PAGES = "".join(path.read_text("utf8") for path in (REPOSITORY / "book/chapters/api").glob("*.md"))
 [MODULES] = re.findall(r"```\{public-names\}\n(.*?)```", (REPOSITORY / "book/chapters/api.md").read_text("utf8"), re.DOTALL)
@@ -63,3 +65,27 @@ def test_the_build_runs_examples_links_names_and_stops_for_what_is_missing(book:
     assert "&lt;b&gt;42&lt;/b&gt;" in book.html("api")
     links = re.findall(r'api-link[^"]*" href="api.html#([\w.]+)"', book.html())
     assert links == ["durable.RetryPolicy", "durable.Context.sleep", "durable.ui.app"]
+
+
+def entries_on_the_pages() -> Iterator[tuple[str, Entry]]:
+    """Yield each function, constructor and method of the library that the reference shows."""
+    for names, given in re.findall(r"^```\{api\} (durable.*)\n((?::.*\n)*)", PAGES, re.MULTILINE):
+        options = {name: value.split() for name, value in re.findall(r":(\w+):(.*)", given)}
+        for name in names.split():
+            entry = entry_of(name, inherited="inherited" in options)
+            if "received" not in options:
+                yield name, entry
+            for member in entry.members:
+                if member.name in options.get("only", [member.name]) and member.name not in options.get("hide", []):
+                    yield f"{name}.{member.name}", member
+
+
+def test_each_parameter_has_its_own_line() -> None:
+    import_without("durable.storage.leveldb", "plyvel")
+    missing = {}
+    for name, entry in entries_on_the_pages():
+        [node] = ast.parse(f"def f{entry.signature or '()'}: ...").body
+        parameters = {each.arg for each in ast.walk(node) if isinstance(each, ast.arg)} - {"unknown"}  # that only catches typos
+        if lacking := parameters - parameter_lines(entry.text).keys():
+            missing[name] = lacking
+    assert missing == {}

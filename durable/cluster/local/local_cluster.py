@@ -133,13 +133,21 @@ class LocalCluster(Observations):
     # Views beyond those of `Observations`
 
     def store_url(self, node: str) -> str:
-        """Return a node's store, in the form that `durable.open` takes."""
+        """Return a node's store, in the form that `durable.open` takes.
+
+        Args:
+            node: the node's name.
+        """
         number = list(self._processes).index(self._process(node).node_id)
         engine = self._engines[min(number, len(self._engines) - 1)]
         return "memory:" if engine == "memory" else f"{engine}:{self._folder(node)}"
 
     async def view(self, node: str) -> NodeView:
-        """Ask a node for its current view, including its counts of dropped packets."""
+        """Ask a node for its current view, including its counts of dropped packets.
+
+        Args:
+            node: the node's name.
+        """
         return msgspec.convert(await self._process(node).order("view"), NodeView)
 
     # Actions
@@ -161,7 +169,11 @@ class LocalCluster(Observations):
             raise
 
     async def add(self, node: str | None = None) -> NodeId:
-        """Start another node, and return its name once it has joined."""
+        """Start another node, and return its name once it has joined.
+
+        Args:
+            node: the new node's name; by default, the next free one.
+        """
         taken = len(self._processes)
         free = (f"node-{number}" for number in range(taken + 1, 2 * taken + 2) if f"node-{number}" not in self._processes)
         name = NodeId(node or next(free))
@@ -176,19 +188,31 @@ class LocalCluster(Observations):
         return name
 
     async def kill(self, node: str) -> None:
-        """SIGKILL. Returns when the process is gone, which is before the others notice."""
+        """SIGKILL. Returns when the process is gone, which is before the others notice.
+
+        Args:
+            node: the node's name.
+        """
         self._done(f"{node} is killed")
         await self._process(node).kill()
         self._notify()
 
     async def pause(self, node: str) -> None:
-        """SIGSTOP."""
+        """Freeze a node with SIGSTOP.
+
+        Args:
+            node: the node's name.
+        """
         self._done(f"{node} stands still")
         self._process(node).pause()
         self._notify()
 
     async def resume(self, node: str) -> None:
-        """Send SIGCONT, and tell the node about any cuts and faults that it missed."""
+        """Send SIGCONT, and tell the node about any cuts and faults that it missed.
+
+        Args:
+            node: the node's name.
+        """
         process = self._process(node)
         self._done(f"{node} goes on")
         process.resume()
@@ -197,7 +221,11 @@ class LocalCluster(Observations):
         self._notify()
 
     async def restart(self, node: str) -> None:
-        """Kill the node if it is running, and start it with the same name, address and folder. Returns once it is admitted."""
+        """Kill the node if it is running, and start it with the same name, address and folder. Returns once it is admitted.
+
+        Args:
+            node: the node's name.
+        """
         before = self._process(node)
         self._done(f"{node} restarts")
         await before.kill()
@@ -206,7 +234,11 @@ class LocalCluster(Observations):
         await self._join(before.node_id)
 
     async def wipe(self, node: str) -> None:
-        """Kill a node and delete its store, as if its disk were lost. `restart` gives it an empty one."""
+        """Kill a node and delete its store, as if its disk were lost. `restart` gives it an empty one.
+
+        Args:
+            node: the node's name.
+        """
         process = self._process(node)
         self._done(f"{node} loses its disk")
         await process.kill()
@@ -214,11 +246,19 @@ class LocalCluster(Observations):
             await asyncio.to_thread(shutil.rmtree, self._folder(node), ignore_errors=True)
 
     async def stop(self, node: str) -> None:
-        """Stop a node as SIGTERM stops ``durable node``: it hands over, and stays a voter. Returns when its process is gone."""
+        """Stop a node as SIGTERM stops ``durable node``: it hands over, and stays a voter. Returns when its process is gone.
+
+        Args:
+            node: the node's name.
+        """
         await self._end_by(node, "stop")
 
     async def leave(self, node: str) -> None:
-        """Make a node leave the cluster for good. Returns when its process is gone."""
+        """Make a node leave the cluster for good. Returns when its process is gone.
+
+        Args:
+            node: the node's name.
+        """
         await self._end_by(node, "leave")
 
     async def _end_by(self, node: str, order: str) -> None:
@@ -229,7 +269,11 @@ class LocalCluster(Observations):
         self._notify()
 
     async def partition(self, groups: Sequence[Iterable[str]]) -> None:
-        """Cut the groups off from each other. Any nodes that are not listed form a group of their own."""
+        """Cut groups of nodes off from each other.
+
+        Args:
+            groups: the names in each group. Any nodes that are not listed form a group of their own.
+        """
         placed: dict[NodeId, int] = {}
         for number, group in enumerate(groups, 1):
             placed |= {self._process(node).node_id: number for node in group}
@@ -237,7 +281,12 @@ class LocalCluster(Observations):
         await self.cut((one, other) for one in names for other in names if placed.get(one, 0) != placed.get(other, 0))
 
     async def cut(self, pairs: Iterable[tuple[str, str]], deaf: Iterable[tuple[str, str]] = ()) -> None:
-        """Cut exactly these pairs of nodes, both ways. In each pair in ``deaf``, the first stops hearing the second."""
+        """Cut exactly these links.
+
+        Args:
+            pairs: nodes that stop hearing each other.
+            deaf: pairs in which only the first node stops hearing the second.
+        """
         both = [pair for one, other in pairs for pair in ((one, other), (other, one))]
         self._cuts = {(self._process(one).node_id, self._process(other).node_id): None for one, other in both}
         self._deaf = {(self._process(one).node_id, self._process(other).node_id): None for one, other in deaf}
@@ -251,6 +300,13 @@ class LocalCluster(Observations):
         """Make one node, or all of them, lose and delay outgoing packets. The defaults restore a good network.
 
         Raises `ValueError` if a probability is not between 0 and 1, or the delay is negative.
+
+        Args:
+            node: the node's name; by default, all nodes.
+            loss: the probability that a packet is lost.
+            delay_s: the longest delay of a packet, in seconds.
+            breaks: the probability that a frame closes its link.
+            seed: determines which packets are hit.
         """
         if not (0 <= loss <= 1 and 0 <= breaks <= 1 and 0 <= delay_s < float("inf")):
             raise ValueError(f"loss {loss} and breaks {breaks} must be within 0 and 1, delay_s {delay_s} not below 0")
@@ -267,7 +323,11 @@ class LocalCluster(Observations):
     # Running workflows
 
     async def client(self, node: str | None = None) -> ClusterClient:
-        """Return a new client, which the caller must close. Its seeds are all nodes, or only ``node``."""
+        """Return a new client, which the caller must close.
+
+        Args:
+            node: the client's only seed; by default, all nodes are its seeds.
+        """
         contacts = self.running if node is None else (self._process(node).node_id,)
         addresses = [str(self._processes[name].address) for name in contacts]
         given = {name: self._fields[name] for name in ("secret_key", "cluster_name", "rpc_timeout") if name in self._fields}
@@ -283,8 +343,10 @@ class LocalCluster(Observations):
         *,
         at: str | None = None,
     ) -> WorkflowHandle[Any]:
-        """Like `NodeRuntime.submit`, through a client. With ``at``, that node calls `ClusterNode.submit`, and forwards the
-        request if it is not the owner.
+        """Start an execution, through a client. See `NodeRuntime.submit`.
+
+        Args:
+            at: a node that makes the submit itself, and forwards it if it is not the owner.
         """
         client = await self._own_client()
         if at is None:
@@ -295,11 +357,16 @@ class LocalCluster(Observations):
         return client.handle(await self._process(at).order("submit", **order))
 
     async def result(self, workflow_id: str, *, at: str) -> Any:
-        """Wait for a result through `ClusterNode.handle` on the node ``at``, and return it as JSON values."""
+        """Wait for a result, and return it as JSON values.
+
+        Args:
+            workflow_id: the execution's id.
+            at: the node that asks, through `ClusterNode.handle`.
+        """
         return ANY.decode((await self._process(at).order("result", workflow_id=workflow_id)).encode(), workflow_id)
 
     async def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
-        """Like `NodeRuntime.handle`, through whichever node answers."""
+        """Return a handle that asks whichever node answers. See `NodeRuntime.handle`."""
         return (await self._own_client()).handle(workflow_id)
 
     async def _own_client(self) -> ClusterClient:

@@ -81,16 +81,27 @@ class Observations:
         """Call ``changed`` after every report and every action. Returns a function that unsubscribes it.
 
         The last call comes just before the cluster closes.
+
+        Args:
+            changed: a callable without arguments.
         """
         self._listeners.append(changed)
         return lambda: self._listeners.remove(changed) if changed in self._listeners else None
 
     def address(self, node: str) -> NodeAddress:
-        """Where a node listens."""
+        """Where a node listens.
+
+        Args:
+            node: the node's name.
+        """
         return self._process(node).address
 
     def process_id(self, node: str) -> int:
-        """A node's process id, for use with the operating system's tools."""
+        """A node's process id, for use with the operating system's tools.
+
+        Args:
+            node: the node's name.
+        """
         return self._process(node).process_id
 
     def members(self) -> dict[NodeId, dict[NodeId, Member]]:
@@ -98,7 +109,11 @@ class Observations:
         return {name: dict(process.members) for name, process in self._processes.items()}
 
     def beliefs_about(self, node: str) -> dict[NodeId, MemberStatus | None]:
-        """A node's status according to each other running node; None where it is unknown."""
+        """A node's status according to each other running node; None where it is unknown.
+
+        Args:
+            node: the node's name.
+        """
         found = {}
         for observer in self.running:
             if observer != node:
@@ -118,12 +133,20 @@ class Observations:
         return dict(sorted(found.items()))
 
     def owner(self, workflow_id: str) -> NodeId | None:
-        """The node that runs an execution, according to the latest reports; None if it has no owner."""
+        """The node that runs an execution, according to the latest reports; None if it has no owner.
+
+        Args:
+            workflow_id: the execution's id.
+        """
         found = self.owners().get(partition_of(workflow_id))
         return found[0] if found else None
 
     def epoch(self, workflow_id: str) -> int | None:
-        """The epoch counter of an execution's owner, according to the latest reports; None if it has no owner."""
+        """The epoch counter of an execution's owner, according to the latest reports; None if it has no owner.
+
+        Args:
+            workflow_id: the execution's id.
+        """
         found = self.owners().get(partition_of(workflow_id))
         return found[1] if found else None
 
@@ -132,7 +155,11 @@ class Observations:
         return len(self.owners()) == self._partitions
 
     def ring(self, node: str | None = None) -> PartitionRing:
-        """The ring of ALIVE and SUSPECT members in a node's last view. The default is the first running node."""
+        """The ring of ALIVE and SUSPECT members in a node's last view.
+
+        Args:
+            node: the node's name; by default, the first running node.
+        """
         seen = self._process(node or next(iter(self.running), "")).members.values()
         ring = PartitionRing(self._virtual_nodes, self._partitions)
         for name in sorted(one.node_id for one in seen if one.status.is_live):
@@ -161,7 +188,12 @@ class Observations:
     # Waiting
 
     async def wait_until(self, holds: Callable[[], bool], timeout_s: float = PATIENCE_S) -> None:
-        """Wait until ``holds()``, checking after every report. Raises `TimeoutError`, with all views."""
+        """Wait until ``holds()``, checking after every report. Raises `TimeoutError`, with all views.
+
+        Args:
+            holds: the condition.
+            timeout_s: the most seconds to wait.
+        """
         try:
             async with asyncio.timeout(timeout_s):
                 while not holds():
@@ -171,19 +203,37 @@ class Observations:
             raise TimeoutError(f"it did not come about within {timeout_s:g} s.\n{self._describe()}") from None
 
     async def wait_converged(self, timeout_s: float = PATIENCE_S) -> None:
-        """Return when `converged`. Raises `TimeoutError`, with all views."""
+        """Return when `converged`. Raises `TimeoutError`, with all views.
+
+        Args:
+            timeout_s: the most seconds to wait.
+        """
         await self.wait_until(self.converged, timeout_s)
 
     async def wait_believed(self, node: str, status: MemberStatus, timeout_s: float = PATIENCE_S) -> None:
-        """Wait until all other running nodes see a node in this status. Raises `TimeoutError`, with all views."""
+        """Wait until all other running nodes see a node in this status. Raises `TimeoutError`, with all views.
+
+        Args:
+            node: the name of the node in question.
+            status: what the others must believe of it.
+            timeout_s: the most seconds to wait.
+        """
         await self.wait_until(lambda: set(self.beliefs_about(node).values()) == {status}, timeout_s)
 
     async def wait_owned(self, timeout_s: float = PATIENCE_S) -> None:
-        """Wait until every partition has a running owner. Raises `TimeoutError`, with all views."""
+        """Wait until every partition has a running owner. Raises `TimeoutError`, with all views.
+
+        Args:
+            timeout_s: the most seconds to wait.
+        """
         await self.wait_until(self.owned, timeout_s)
 
     async def wait_balanced(self, timeout_s: float = PATIENCE_S) -> None:
-        """Return when `balanced`. Raises `TimeoutError`, with all views."""
+        """Return when `balanced`. Raises `TimeoutError`, with all views.
+
+        Args:
+            timeout_s: the most seconds to wait.
+        """
         await self.wait_until(self.balanced, timeout_s)
 
     # Internals

@@ -71,5 +71,9 @@ class PartitionRing(HashRing):
         self.partitions = partitions
 
     def place(self, key: str) -> int:
-        """The first hash value of the key's partition, in [0, 2**64)."""
+        """The first hash value of the key's partition, in [0, 2**64).
+
+        Args:
+            key: any text, such as a workflow id.
+        """
         return first_hash(partition_of(key, self.partitions), self.partitions)

@@ -44,6 +44,9 @@ NAMES_REMEMBERED = 256
 def hash_of(key: str) -> int:
     """The point of a key: an integer in [0, 2**64), the same on every platform and Python (unlike ``hash``).
 
+    Args:
+        key: any text, such as a workflow id.
+
     >>> hex(hash_of("workflow-123"))
     '0x853457d5a5d2d1c3'
     """
@@ -102,6 +105,9 @@ class HashRing:
     def add_node(self, node: NodeId) -> None:
         """Put a node on the ring. 1/(n+1) of the keys move, all of them to it.
 
+        Args:
+            node: the node's name.
+
         Raises:
             ValueError: the name is empty, or already on the ring.
         """
@@ -123,6 +129,9 @@ class HashRing:
 
     def remove_node(self, node: NodeId) -> None:
         """Take a node off the ring. Only its keys move, each to the node that was second for it.
+
+        Args:
+            node: the node's name.
 
         Raises:
             ValueError: the node is not on the ring.
@@ -156,6 +165,9 @@ class HashRing:
 
     def get_node(self, key: str) -> NodeId:
         """The owner of a key.
+
+        Args:
+            key: any text, such as a workflow id.
 
         Raises:
             EmptyRing: no node is on the ring.
@@ -199,6 +211,9 @@ class HashRing:
     def place(self, key: str) -> int:
         """The point on the circle from which a key's owner is looked up, in [0, 2**64). `PartitionRing` snaps
         it.
+
+        Args:
+            key: any text, such as a workflow id.
         """
         return hash_of(key)
 

@@ -73,26 +73,49 @@ class Router:
         """The highest (epoch counter, owner) reported for each partition."""
 
     def partition_of(self, workflow_id: str) -> int:
-        """The partition of an id, in [0, partitions)."""
+        """The partition of an id, in [0, partitions).
+
+        Args:
+            workflow_id: the execution's id.
+        """
         return partition_of(workflow_id, self.ring.partitions)
 
     def route(self, workflow_id: str) -> Route:
-        """The node to ask about a workflow. Raises `EmptyRing`."""
+        """The node to ask about a workflow. Raises `EmptyRing`.
+
+        Args:
+            workflow_id: the execution's id.
+        """
         return self.route_partition(self.partition_of(workflow_id))
 
     def route_partition(self, partition: int) -> Route:
-        """The node to ask about a partition. Raises `EmptyRing`."""
+        """The node to ask about a partition. Raises `EmptyRing`.
+
+        Args:
+            partition: the partition's number.
+        """
         epoch, owner = self._known.get(partition, (0, None))
         if owner is None or owner not in self.ring:
             epoch, owner = 0, self.candidates(partition, 1)[0]
         return Local(epoch) if owner == self.me else Remote(owner, epoch)
 
     def candidates(self, partition: int, count: int) -> list[NodeId]:
-        """Up to ``count`` nodes that may own a partition, in ring order and so the likeliest first. Raises `EmptyRing`."""
+        """Up to ``count`` nodes that may own a partition, in ring order and so the likeliest first. Raises `EmptyRing`.
+
+        Args:
+            partition: the partition's number.
+            count: the most nodes to return.
+        """
         return self.ring.nodes_from(first_hash(partition, self.ring.partitions), count, f"partition {partition}")
 
     def learn(self, partition: int, owner: NodeId, epoch: int) -> bool:
-        """Record a report that ``owner`` has the partition in the epoch with this counter. Returns whether that is news."""
+        """Record a report of who owns a partition. Returns whether that is news.
+
+        Args:
+            partition: the partition's number.
+            owner: the node that is said to own it.
+            epoch: the counter of that owner's epoch.
+        """
         claim = (epoch, owner)
         known = self._known.get(partition)
         if known is not None and claim <= known:

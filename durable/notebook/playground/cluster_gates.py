@@ -60,11 +60,21 @@ class Gate:
             (self._folder / name).unlink(missing_ok=True)
 
     async def came(self, times: int = 1, node: str | None = None) -> list[str]:
-        """Wait until `times` functions have arrived, on one `node` or on any. Returns the node of each that has."""
+        """Wait until functions have arrived at the gate, and return the node of each.
+
+        Args:
+            times: how many must have arrived.
+            node: count only the functions on this node.
+        """
         return await self._seen("came", times, node)
 
     async def went(self, times: int = 1, node: str | None = None) -> list[str]:
-        """Like `came`, for the functions that have gone through."""
+        """Like `came`, for the functions that have gone through.
+
+        Args:
+            times: how many must have gone through.
+            node: count only the functions on this node.
+        """
         return await self._seen("went", times, node)
 
     def _note(self, what: str) -> None:
@@ -84,7 +94,10 @@ class Gate:
 async def refused_appends(cluster: LocalCluster, nodes: int = 0, than: Mapping[str, int] | None = None) -> dict[str, int]:
     """Count, for each running node, the writes that it has refused because they came from a former owner.
 
-    With `nodes`, it first waits until that many nodes have refused more than in `than`, an earlier answer.
+    Args:
+        cluster: a running `LocalCluster`.
+        nodes: first wait until this many nodes have refused more writes than in ``than``.
+        than: an earlier answer.
     """
     before = than or {}
     async with asyncio.timeout(PATIENCE_S):

@@ -25,6 +25,10 @@ async def start_service(name: str, respond: Callable[[str, Any], tuple[int, Any]
 
         bank = await start_service("bank", lambda path, body: (200, {"paid": body}))
         await bank.ask("pay", 42)
+
+    Args:
+        name: what the notebook calls the service.
+        respond: answers each request, as above.
     """
     service = Service(name)
     service.url = f"http://{LOOPBACK}:{await service._start(__name__, respond)}"
@@ -39,7 +43,12 @@ class Service(ChildProcess):
     url: str
 
     async def ask(self, path: str, body: Any = None) -> Any:
-        """Send a request from the notebook itself, and return the reply."""
+        """Send a request from the notebook itself, and return the reply.
+
+        Args:
+            path: the ``path`` that the service's ``respond`` gets.
+            body: a JSON value.
+        """
         request = urllib.request.Request(f"{self.url}/{path}", json.dumps(body).encode())
         with await asyncio.to_thread(urllib.request.urlopen, request, timeout=PATIENCE_S) as reply:
             return json.load(reply)

@@ -33,7 +33,11 @@ class TabDisk(InMemoryStore):
 
 
 def temporary_folder(name: str = "durable-data") -> str:
-    """Return the path for a new store, for `durable.open` or `start_worker`. It is removed when the notebook ends."""
+    """Return the path for a new store, for `durable.open` or `start_worker`. It is removed when the notebook ends.
+
+    Args:
+        name: the last part of the path.
+    """
     parent = tempfile.mkdtemp(prefix="durable-demo-")
     atexit.register(_remove, parent, os.getpid())
     path = TemporaryPath(Path(parent, name))
@@ -52,6 +56,10 @@ def read_journal(store: str | os.PathLike[str], workflow_id: str) -> Journal:
     """Read the journal of an execution from a folder's files, whether or not a process has it open. No workflow runs.
 
     Raises `WorkflowNotFound`.
+
+    Args:
+        store: the folder.
+        workflow_id: the execution's id.
     """
     with closing(STAND_INS.get(os.fspath(store)) or open_read_only(store)) as files:
         storage = NodeStorage(files)

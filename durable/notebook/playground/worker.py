@@ -58,6 +58,11 @@ async def start_worker(
         await second.result("order-7")
 
     It needs the extra `notebook`. In a browser, which has no processes, the kill is simulated.
+
+    Args:
+        store: the folder.
+        *definitions: the workflows and functions that it runs.
+        name: what the notebook calls the process.
     """
     for item in definitions:
         if not isinstance(item, Workflow | Function):
@@ -78,6 +83,10 @@ def downtime(store: str | os.PathLike[str], journal: Sequence[JournalEntry] = ()
 
     Pass them to `journal_timeline` or `fan_out` as `dead`. Each ends with the first request to the next worker, or with the
     first thing that `journal` records after the kill.
+
+    Args:
+        store: the folder.
+        journal: the journal that is to be drawn.
     """
     recorded = sorted({moment for entry in journal for moment in (entry.timestamp, entry.completed_at) if moment})
     found = []
@@ -99,7 +108,13 @@ class Worker(ChildProcess):
         self.store = store
 
     async def submit(self, workflow: Workflow[Any, Any], *input: Any, workflow_id: str) -> None:
-        """Start an execution, with an input if the workflow takes one. Returns when it is on the disk."""
+        """Start an execution, with an input if the workflow takes one. Returns when it is on the disk.
+
+        Args:
+            workflow: the workflow.
+            *input: its input, if it takes one.
+            workflow_id: the execution's id.
+        """
         if len(input) > 1:
             raise TypeError(f"a workflow takes at most one input, and {len(input)} were given")
         await self._request("submit", workflow.name, workflow.version, input, workflow_id)
@@ -119,6 +134,11 @@ class Worker(ChildProcess):
 
         The name is that of a function, a channel or a child's workflow, or a kind of operation such as "sleep" or
         "checkpoint". Raises `TimeoutError` if the event does not come.
+
+        Args:
+            times: how often the event must happen.
+            timeout: the most seconds to wait.
+            **event: one event of the table.
         """
         if len(event) != 1 or not event.keys() <= EVENTS.keys() or not all(isinstance(name, str) for name in event.values()):
             raise TypeError(f"run_until takes one of {', '.join(EVENTS)} with a str, as in run_until(finished='charge')")
@@ -128,12 +148,23 @@ class Worker(ChildProcess):
         self._say(f"(stopped here: {name!r} {EVENTS[kind]}{often})")
 
     async def result(self, workflow_id: str, timeout: float | None = PATIENCE_S) -> Any:
-        """Run until an execution has finished, and return its result as plain JSON values. Raises as `WorkflowHandle.result`."""
+        """Run until an execution has finished, and return its result as plain JSON values. Raises as `WorkflowHandle.result`.
+
+        Args:
+            workflow_id: the execution's id.
+            timeout: the most seconds to wait.
+        """
         output_json = await self._request("result", workflow_id, timeout_s=timeout, awaited=f"finish {workflow_id!r}")
         return ANY.decode(output_json.encode())
 
     async def send(self, workflow_id: str, channel: str, value: Any = None) -> None:
-        """Send an execution a message. Returns when it is on the disk."""
+        """Send an execution a message. Returns when it is on the disk.
+
+        Args:
+            workflow_id: the receiver's id.
+            channel: the channel on which the workflow receives the message.
+            value: the message.
+        """
         await self._request("send", workflow_id, channel, value)
 
     async def kill(self) -> None:
