@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import partial
 
 from byo.network import Fault, Network, Plot, explore, random_fault
 from byo.program import Program
-from byo.timeline import Passed
+from byo.timeline import Belief, Passed, Timeline
 
 NOTICE = 80  # ticks until everybody must know of a death, or of a return
 HICCUP = 10  # a pause of so many ticks is not a death
@@ -19,6 +20,13 @@ RANDOM_PLOTS = 8
 class Detectors(Network):
     names, ticks = "abcde", 170
 
+    def __init__(self, program: Program, faults: Iterable[Fault], seed: int) -> None:
+        super().__init__(program, faults, seed)
+        self.beliefs: list[Belief] = []
+
+    def timeline(self) -> Timeline:
+        return replace(super().timeline(), beliefs=self.beliefs)
+
     def boot(self, name: str) -> None:
         self.install(name, "Detector", self.names)
 
@@ -28,12 +36,13 @@ class Detectors(Network):
         if self.now % 2 == 0:
             return
         away = {each.who: each for each in self.faults if each.kind == "die" or (each.kind == "pause" and is_long(each))}
-        for name, _ in self.parts:
-            if name not in self.paused:
-                alive = believed_alive(self, name)
-                for other in self.names:
-                    if other != name and (other in away or other not in alive):
-                        self.compare(other, other in alive, away.get(other))
+        beliefs = [Belief(self.now, name, believed_alive(self, name)) for name, _ in self.parts if name not in self.paused]
+        self.beliefs += beliefs
+        for _, name, alive in beliefs:
+            self.acting = name
+            for other in self.names:
+                if other != name and (other in away or other not in alive):
+                    self.compare(other, other in alive, away.get(other))
 
     def compare(self, other: str, counts_as_alive: bool, absence: Fault | None) -> None:
         """Compare what the acting node believes about another one with the truth."""
@@ -55,11 +64,11 @@ def is_long(pause: Fault) -> bool:
     return pause.end - pause.start > HICCUP
 
 
-def believed_alive(network: Network, name: str) -> set[str]:
+def believed_alive(network: Network, name: str) -> frozenset[str]:
     alive = network.tell(name, "Detector", "alive")
     if not isinstance(alive, set | frozenset | list | tuple):
         network.fail(f"returns `{alive!r:.60}` from `alive`. It should be a set of names.")
-    return {each for each in alive if isinstance(each, str)}
+    return frozenset(each for each in alive if isinstance(each, str))
 
 
 def plots() -> Iterator[Plot]:
@@ -74,4 +83,9 @@ def plots() -> Iterator[Plot]:
 
 
 def search(program: Program) -> Passed:
-    return explore(partial(Detectors, program), plots())
+    """Play every plot. A detector that passes is shown how the news of a death has spread."""
+    passed = explore(partial(Detectors, program), plots())
+    shown = Detectors(program, [Fault("die", "c", 9)], 0)
+    shown.ticks = 9 + NOTICE
+    shown.play()
+    return Passed(passed.runs, shown.timeline())

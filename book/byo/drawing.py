@@ -1,6 +1,7 @@
 """A timeline as a picture, for a page or a notebook. Its styles are inline, and it takes the colour of the text around it.
 
 Time runs downwards. Part I has three lanes: the process, the disk and the outside world. Part II has a lane for each node.
+Stage 10 is about beliefs, so it has a bar for each node instead, and there time runs to the right.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from html import escape
 from byo.timeline import WORDS_CHARS_MAX, Event, Kind, Timeline, clipped, printable
 
 BLUE, GREEN, RED, GREY = "#2b8cc9", "#009e73", "#d55e00", "#8888"  # each shows on a light and on a dark page
+STATES = {"alive": "background:#009e7333", "paused": "background:#e69f00;color:#000", "dead": "background:#b84300;color:#fff"}
 PROCESS, DISK, WORLD, LANES_WIDTH = 12, 46, 80, 98  # the lanes of part I, in pixels from the left
 MIDDLE = 10  # of a row's first line
 ARROWS: dict[Kind, tuple[int, int, str]] = {
@@ -36,7 +38,10 @@ def words(text: str) -> str:
 
 
 def picture(timeline: Timeline) -> str:
-    inner = cluster(timeline) if timeline.nodes else "".join(processes(timeline))
+    if timeline.doubted():
+        inner = "".join(beliefs(timeline))
+    else:
+        inner = cluster(timeline) if timeline.nodes else "".join(processes(timeline))
     return f'<div class="byo-timeline" style="font-size:13px;line-height:20px;margin:.4em 0 .9em">{inner}</div>'
 
 
@@ -92,6 +97,35 @@ def label(x: float, y: float, text: str) -> str:
     return f'<text x="{x:g}" y="{y:g}" text-anchor="middle" font-size="11" fill="currentColor">{escape(text)}</text>'
 
 
+def beliefs(timeline: Timeline) -> Iterator[str]:
+    """Yield what was true of a node, and under it what each of the others believed. Then the events, and the last packets."""
+    ticks = timeline.ticks + max(2, timeline.ticks // 8)  # the last state gets room for its word
+    for about in timeline.doubted():
+        for node in sorted(timeline.nodes, key=lambda each: each != about):
+            parts = ""
+            for start, end, state in timeline.stretches(node, about):
+                width = 100 * ((ticks if end == timeline.ticks else end) - start) / ticks
+                look = f"width:{width:.1f}%;overflow:hidden;white-space:nowrap;text-indent:3px;font-size:12px;{STATES[state]}"
+                parts += f'<span title="{state} from tick {start}" style="{look}">{state}</span> '
+            yield (
+                bar(f"{about} really is", parts, "font-weight:650;margin:8px 0")
+                if node == about
+                else bar(f"{node} thinks {about} is", parts)
+            )
+    marks = range(0, timeline.ticks, 5 if ticks <= 40 else 20)
+    yield bar("tick", "".join(f'<span style="position:absolute;left:{100 * tick / ticks:.1f}%">{tick}</span> ' for tick in marks))
+    yield from (row(f"{event.time:g}", "", event) for event in timeline.abridged())
+    if packets := "".join(row(str(each.sent), "", each.event()) for each in timeline.telling_packets()):
+        yield f"<details><summary>The last packets</summary>{packets}</details>"
+
+
+def bar(name: str, parts: str, look: str = "margin:3px 0") -> str:
+    return (
+        f'<div style="display:flex;gap:8px;{look}"><span style="flex:0 0 80px;text-align:right;white-space:nowrap">{name}</span> '
+        f'<span style="flex:1;min-width:0;display:flex;position:relative">{parts}</span></div>'
+    )
+
+
 def cluster(timeline: Timeline) -> str:
     """Return the nodes and their packets, and the list of events beside them."""
     rows = "".join(row(f"{event.time:g}", "", event) for event in timeline.abridged())
@@ -104,7 +138,7 @@ def cluster(timeline: Timeline) -> str:
 
 
 def network(timeline: Timeline) -> str:
-    last = int(max(event.time for event in timeline.events)) + 1
+    last = timeline.ticks
     scale = min(TICK_HEIGHT_MAX, HEIGHT_MAX / last)
     x = {node: NODES_LEFT + at * NODES_WIDTH / (len(timeline.nodes) - 1) for at, node in enumerate(timeline.nodes)}
 
@@ -114,7 +148,7 @@ def network(timeline: Timeline) -> str:
     shapes = [label(14, y(tick) + 4, str(tick)) for tick in range(0, last, 10)]
     for node, left in x.items():
         shapes += [label(left, 12, node), f'<path d="M{left:g} {y(0)}V{y(last)}" stroke="currentColor"/>']
-    for node, start, end in timeline.outages:
+    for node, start, end, _ in timeline.outages:
         shapes.append(f'<path d="M{x[node]:g} {y(start)}V{y(end)}" stroke="{RED}" stroke-width="14" opacity=".25"/>')
     for packet in timeline.packets[-PACKETS_MAX:]:
         left, right = x[packet.sender], x[packet.receiver]

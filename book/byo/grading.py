@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from byo.stages import CLUSTER, ENGINE, STAGES, progress
-from byo.timeline import clipped, first_sentence, printable
+from byo.timeline import clipped, printable
 from byo.workspace import Unreadable, read, starter
 
 PARTS = {"engine": (ENGINE,), "cluster": (CLUSTER,), "finale": (ENGINE, CLUSTER)}
@@ -25,14 +25,22 @@ STAGE_COUNTS = {part: sum(stage.files == files for stage in STAGES.values()) for
 BEFORE_FINALE = {"engine": 7, "cluster": 4}  # the stages that it needs; its workflow has no branches
 SIGNS = {ENGINE: re.compile(r"^def run\b", re.MULTILINE), CLUSTER: re.compile(r"^class (Ring|Detector|Replica)\b", re.MULTILINE)}
 MAGIC = re.compile(r"\s*%%check +(\S+) *(?=\r?\n)")
+NOTE_CHARS_MAX = 140  # in the table
 SUFFIXES = (".py", ".ipynb")
 NOT_WORK = {"__pycache__", "__MACOSX", "byo", "venv"}  # the download for students has the checker in it
+
+
+class Note(NamedTuple):
+    """Why a part got no further."""
+
+    whole: str  # for the CSV file
+    brief: str = ""  # for the table, if the whole is a long story
 
 
 class Grade(NamedTuple):
     name: str
     passed: dict[str, int]  # the number of stages, for each part
-    notes: list[str]  # why each part got no further
+    notes: list[Note]
 
 
 def entries(path: Path) -> list[Path]:
@@ -73,7 +81,7 @@ def programs(path: Path) -> Iterator[tuple[str, str]]:
             yield magic[1], cell[magic.end() :]
 
 
-def sources_of(submission: Path, notes: list[str]) -> dict[str, str]:
+def sources_of(submission: Path, notes: list[Note]) -> dict[str, str]:
     """Return a submission's engine and cluster. An untouched starting file does not count, nor do two rival versions."""
     versions: dict[str, dict[str, tuple[Path, str]]] = {ENGINE: {}, CLUSTER: {}}
     for path in files_of(submission):
@@ -82,7 +90,7 @@ def sources_of(submission: Path, notes: list[str]) -> dict[str, str]:
                 if (plain := "\n".join(text.strip().splitlines())) != starter(name).strip():
                     versions[name].setdefault(plain, (path, text))
         except Unreadable as error:
-            notes.append(f"{str(error).replace(str(path), path.name)}.")
+            notes.append(Note(f"{str(error).replace(str(path), path.name)}."))
     sources = {}
     for name, found in versions.items():
         chosen = [each for each in found.values() if each[0].name.lower() == name] or list(found.values())
@@ -90,7 +98,7 @@ def sources_of(submission: Path, notes: list[str]) -> dict[str, str]:
             sources[name] = chosen[0][1]
         elif chosen:
             where = ", ".join(path.relative_to(submission.parent).as_posix() for path, _ in chosen)
-            notes.append(f"There are {len(chosen)} versions of {name}, and none was graded: {where}.")
+            notes.append(Note(f"There are {len(chosen)} versions of {name}, and none was graded: {where}."))
     return sources
 
 
@@ -100,15 +108,15 @@ def grade(submission: Path, limit_s: float) -> Grade:
     for part, files in PARTS.items():
         may_try = part != "finale" or all(result.passed[each] >= count for each, count in BEFORE_FINALE.items())
         if may_try and all(name in sources for name in files):
-            for passed, said in verdicts(part, sources, limit_s):
+            for passed, note in verdicts(part, sources, limit_s):
                 result.passed[part] += passed
-                result.notes.extend([] if passed else [said])
+                result.notes.extend([] if passed else [note])
     if not sources and not result.notes:
-        result.notes.append("No engine or cluster was found, apart from any starting files.")
+        result.notes.append(Note("No engine or cluster was found, apart from any starting files."))
     return result
 
 
-def verdicts(part: str, sources: dict[str, str], limit_s: float) -> Iterator[tuple[bool, str]]:
+def verdicts(part: str, sources: dict[str, str], limit_s: float) -> Iterator[tuple[bool, Note]]:
     """Check one part in a new process, and yield each verdict as it comes. So a part that hangs keeps the stages before."""
     context = multiprocessing.get_context("spawn")
     receiver, sender = context.Pipe(duplex=False)
@@ -119,14 +127,14 @@ def verdicts(part: str, sources: dict[str, str], limit_s: float) -> Iterator[tup
     try:
         for _ in range(STAGE_COUNTS[part]):
             if not receiver.poll(max(0, deadline - time.monotonic())):
-                yield False, f"The {part} was stopped after {limit_s:g} s."
+                yield False, Note(f"The {part} was stopped after {limit_s:g} s.")
                 return
-            passed, said = receiver.recv()
-            yield passed, said
+            passed, note = receiver.recv()
+            yield passed, note
             if not passed:
                 return
     except (EOFError, OSError):
-        yield False, f"The process that checked the {part} ended without a verdict."
+        yield False, Note(f"The process that checked the {part} ended without a verdict.")
     finally:
         process.kill()
         process.join()
@@ -137,16 +145,16 @@ def report(part: str, sources: dict[str, str], sender: Any) -> None:
     """Send each verdict through a pipe, whose class differs from system to system."""
     with Path(os.devnull).open("w", encoding="utf8") as void, redirect_stdout(void), redirect_stderr(void), suppress(BaseException):
         for verdict in progress(PARTS[part], sources):
-            sender.send((verdict.passed, verdict.said))
+            sender.send((verdict.passed, Note(verdict.said) if verdict.passed else Note(verdict.said, verdict.brief())))
 
 
 def table(grades: Iterable[Grade], width: int) -> Iterator[str]:
-    """Yield the lines of a table whose first column is ``width`` characters wide. Each note is cut to its beginning."""
+    """Yield the lines of a table whose first column is ``width`` characters wide. Long notes are cut short."""
     yield f"{'submission':{width}}  {'  '.join(f'{part:7}' for part in PARTS)}  notes"
     for name, passed, notes in grades:
         counts = "  ".join(f"{f'{passed[part]}/{STAGE_COUNTS[part]}':7}" for part in PARTS)
-        brief = " ".join(f"{first_sentence(note)}." for note in notes)
-        yield f"{printable(name):{width}}  {counts}  {clipped(printable(brief), 200)}".rstrip()
+        brief = " ".join(clipped(note.brief or note.whole, NOTE_CHARS_MAX) for note in notes)
+        yield f"{printable(name):{width}}  {counts}  {printable(brief)}".rstrip()
 
 
 def save(grades: Iterable[Grade], path: Path) -> None:
@@ -155,7 +163,9 @@ def save(grades: Iterable[Grade], path: Path) -> None:
         writer = csv.writer(file)
         writer.writerow(["submission", *PARTS, "total", "notes"])
         for name, passed, notes in grades:
-            writer.writerow([as_text(name), *passed.values(), sum(passed.values()), as_text(" ".join(notes))])
+            writer.writerow(
+                [as_text(name), *passed.values(), sum(passed.values()), as_text(" ".join(note.whole for note in notes))]
+            )
 
 
 def as_text(cell: str) -> str:

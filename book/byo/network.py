@@ -86,7 +86,7 @@ class Network(Run):
 
     def timeline(self) -> Timeline:
         away = [fault for fault in self.faults if fault.kind in ("pause", "alone", "die") and fault.start <= self.now]
-        outages = [Outage(fault.who, fault.start, fault.end or FOR_EVER) for fault in away]
+        outages = [Outage(fault.who, fault.start, fault.end or FOR_EVER, fault.kind) for fault in away]
         return Timeline(self.events, self.names, self.packets, outages, self.link)
 
     # --- the reader's code

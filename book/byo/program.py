@@ -11,7 +11,8 @@ import traceback
 import uuid
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sized
-from types import ModuleType
+from functools import partial
+from types import ModuleType, SimpleNamespace
 from typing import Any, NoReturn
 
 from byo.timeline import Failed, Kind, clipped
@@ -23,14 +24,17 @@ PRINTS_MAX = 300  # in one run
 
 def importable() -> set[str]:
     """Return the names of the modules that only compute. A page gets just the modules that an import statement names."""
-    import __future__, abc, ast, base64, binascii, bisect, collections, contextlib, copy, dataclasses, enum  # noqa: E401, F401, I001
-    import functools, hashlib, heapq, inspect, itertools, json, math, operator, pickle, pprint, random, re  # noqa: E401, F401
-    import string, struct, textwrap, traceback, types, typing, uuid, zlib  # noqa: E401, F401
+    import __future__, abc, array, ast, base64, binascii, bisect, codecs, collections, contextlib  # noqa: E401, F401, I001
+    import contextvars, copy, csv, dataclasses, decimal, enum, fractions, functools, graphlib, hashlib  # noqa: E401, F401
+    import heapq, hmac, inspect, io, itertools, json, math, numbers, operator, pickle, pprint, random, re  # noqa: E401, F401
+    import statistics, string, struct, textwrap, traceback, types, typing, uuid, warnings, weakref, zlib  # noqa: E401, F401
 
     return set(locals())
 
 
 MODULES = importable()
+OPENERS = {"io": ("open", "open_code", "FileIO"), "codecs": ("open",)}
+"""The names in those modules that would open a real file."""
 
 
 class Stop(BaseException):
@@ -114,6 +118,18 @@ def guarded(tree: ast.Module) -> ast.Module:
     return ast.fix_missing_locations(tree)
 
 
+class OffLimits:
+    """A module that does more than compute, or a name from it. Importing it is harmless, and using it ends the run."""
+
+    def __init__(self, refuse: Callable[[], NoReturn]) -> None:
+        self._refuse = refuse
+
+    def _use(self, *_: object, **__: object) -> NoReturn:
+        self._refuse()
+
+    __getattr__ = __call__ = __getitem__ = __iter__ = __bool__ = __mro_entries__ = _use
+
+
 class Guards:
     """The builtins that one process gets in place of Python's own."""
 
@@ -128,7 +144,7 @@ class Guards:
             "__import__": self.import_copy,
             "hash": self.salted_hash,
             "print": self.print,
-            "open": lambda *_, **__: self.run.fail("opens a real file. The only disk here is the one that the checker gives you."),
+            "open": self.open,
             "input": lambda *_: self.run.fail("calls `input`, and nobody is there to answer."),
         }
 
@@ -146,18 +162,25 @@ class Guards:
             self.turn(line)
             yield item
 
-    def import_copy(self, name: str, _globals: Any = None, _locals: Any = None, names: Any = (), level: int = 0) -> ModuleType:
+    def open(self, *_: object, **__: object) -> NoReturn:
+        self.run.fail("opens a real file. The only disk here is the one that the checker gives you.")
+
+    def refuse(self, module: str) -> NoReturn:
+        self.run.fail(
+            f"uses `{module}`. Keep everything in one file, and use only modules that compute, such as `json` and `zlib`: "
+            "time, files and the network come from the checker."
+        )
+
+    def import_copy(self, name: str, _globals: Any = None, _locals: Any = None, names: Any = (), level: int = 0) -> object:
         if name not in self.program.imports:  # a library imports it on the reader's behalf
             return __import__(name, None, None, names, level)
         if name.partition(".")[0] not in MODULES:
-            self.run.fail(
-                f"imports `{name}`. Keep everything in one file, and import only modules that compute, such as `json` and `zlib`: "
-                "time, files and the network come from the checker."
-            )
+            stand_in = OffLimits(partial(self.refuse, name))
+            return SimpleNamespace(**dict.fromkeys(names, stand_in)) if names and "*" not in names else stand_in
         real = __import__(name, None, None, names, level)
         if real not in self.copies:
             copy = self.copies[real] = ModuleType(real.__name__)
-            vars(copy).update(vars(real))
+            vars(copy).update(vars(real) | dict.fromkeys(OPENERS.get(real.__name__, ()), self.open))
             if real is random:
                 dice = random.Random(self.seed)
                 vars(copy).update({each: getattr(dice, each) for each in random.__all__ if hasattr(dice, each)})

@@ -60,6 +60,11 @@ class Verdict:
         said = textwrap.fill(printable(self.said), COLUMNS, break_on_hyphens=False)
         return f"{said}\n\n{self.timeline.text(full=full)}" if self.timeline else said
 
+    def brief(self) -> str:
+        """Return the stage of a verdict that is not passed, and what went wrong in the end, without the story."""
+        cause = self.timeline.events[-1].words if self.timeline else self.said.partition(" goes wrong. ")[2]
+        return f"Stage {self.stage}: {cause.removesuffix('.')}."
+
     def picture(self) -> str:
         """Return the timeline as HTML, or "" if there is none."""
         return drawing.picture(self.timeline) if self.timeline else ""

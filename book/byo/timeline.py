@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Literal, NamedTuple
 
 EVENTS_SHOWN = 60
@@ -52,6 +53,23 @@ class Outage(NamedTuple):
     node: str
     start: int
     end: int
+    kind: str  # of its fault
+
+
+class Stretch(NamedTuple):
+    """The ticks in which a node is in one state, or is believed to be."""
+
+    start: int
+    end: int
+    state: str  # "alive", "paused" or "dead"
+
+
+class Belief(NamedTuple):
+    """Whom a node counts as alive, from this tick until it is asked again."""
+
+    tick: int
+    node: str
+    alive: frozenset[str]
 
 
 @dataclass(frozen=True)
@@ -63,6 +81,29 @@ class Timeline:
     packets: Sequence[Packet] = ()
     outages: Sequence[Outage] = ()
     link: Sequence[str] = ()  # the two nodes that a failure is about, if it is about two
+    beliefs: Sequence[Belief] = ()  # in stage 10
+
+    def doubted(self) -> Sequence[str]:
+        """Return the nodes that the beliefs are about: the one that a failure names, or else those that were away."""
+        return (self.link[1:] or sorted({outage.node for outage in self.outages})) if self.beliefs else ()
+
+    def stretches(self, node: str, about: str) -> list[Stretch]:
+        """Return what a node has believed about another one over time or, about itself, what was true."""
+        states = {}
+        for tick in range(self.ticks):
+            away = [each.kind for each in self.outages if each.node == node and each.start <= tick < each.end]
+            held = [about in each.alive for each in self.beliefs if each.node == node and each.tick <= tick]
+            if node == about:
+                states[tick] = "dead" if "die" in away else "paused" if away else "alive"
+            elif "die" not in away:
+                states[tick] = "dead" if held and not held[-1] else "alive"
+        runs = [(state, list(ticks)) for state, ticks in groupby(states, states.__getitem__)]
+        return [Stretch(ticks[0], ticks[-1] + 1, state) for state, ticks in runs]
+
+    @property
+    def ticks(self) -> int:
+        """The length of a run of part II."""
+        return int(max([event.time for event in self.events] + [belief.tick for belief in self.beliefs])) + 1
 
     def abridged(self) -> list[Event]:
         """Return the events, without the middle of a long run. Faults are never left out."""
@@ -92,6 +133,10 @@ class Timeline:
             lines = ["         you  disk world", *(f"{each.time:>6g} s  {LANES[each.kind]}  {each.words}" for each in events)]
         if not full:
             lines = [clipped(line, WORDS_CHARS_MAX) for line in lines]
+        for about in self.doubted():
+            for node in sorted(self.nodes, key=lambda each: each != about):
+                states = ", ".join(f"{each.state} from tick {each.start}" for each in self.stretches(node, about))
+                lines.append(f"{node} is {states}" if node == about else f"{node} believes {about} {states}")
         if 0 < len(packets) < len(self.packets):
             which = f" between {' and '.join(self.link)}" if self.link else ""
             lines.append(f"These are the last packets{which}. `python -m byo check --full` shows all {len(self.packets)}.")

@@ -99,7 +99,7 @@ MISTAKES = {
     "the sleep starts again": Mistake(5, "late", {DUE: "self.world.now() + seconds"}),
     "a duration is used as a time": Mistake(5, "early", {DUE: "seconds"}),
     "waits for a duration": Mistake(5, "not a duration", {WAIT: "self.world.wait(seconds)"}),
-    "the real clock": Mistake(5, "imports `time`", {WAIT: "import time; time.sleep(seconds)"}),
+    "the real clock": Mistake(5, "uses `time`", {WAIT: "import time; time.sleep(seconds)"}),
     "a busy wait": Mistake(5, "clock", {WAIT: "pass"}),
     "acknowledges before it writes": Mistake(6, "lost", {KNOWN: f"self.world.ack(id)\n            {KNOWN}"}),
     "never acknowledges": Mistake(6, "never been acknowledged", {"self.world.ack(id)": "pass"}),

@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 
 import pytest
 from byo import STAGES, Verdict, judge, network, replicas, workspace
+from byo.grading import NOTE_CHARS_MAX
 from byo.program import Program
 from byo.timeline import Failed
 from mistakes import MISTAKES, edited, solution
@@ -107,7 +108,12 @@ def test_the_finale_needs_every_part(files: dict[str, str], words: str) -> None:
         ("def f(): f()\nf()", "RecursionError"),
         ("raise SystemExit(3)", "SystemExit: 3"),
         ("input()", "nobody is there"),
-        ("import os", "imports `os`"),
+        ("import os\nos.getpid()", "uses `os`"),
+        ("from os import environ\nenviron['HOME']", "uses `os`"),
+        ("from time import *", "uses `time`"),
+        ("from pathlib import Path\nclass Mine(Path): pass", "uses `pathlib`"),
+        ("import io\nio.open('journal')", "opens a real file"),
+        ("from codecs import open\nopen('journal')", "opens a real file"),
     ],
     ids=lambda value: ascii(value)[:20],
 )
@@ -116,6 +122,43 @@ def test_a_broken_file_gets_a_verdict(stage: int, source: str, words: str, capfd
     assert not verdict.passed
     assert words in verdict.said
     assert capfd.readouterr() == ("", "")
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "import os, os.path, nowhere\nfrom time import sleep",
+        "import sys\nif __name__ == '__main__': sys.exit()",
+        "import csv, io\nassert next(csv.reader(io.StringIO('a,b'))) == ['a', 'b']",
+        "import decimal, fractions, statistics\nassert statistics.mean([decimal.Decimal(1)]) == fractions.Fraction(1)",
+    ],
+    ids=["unused", "used elsewhere", "text", "numbers"],
+)
+def test_an_import_that_reaches_nothing_outside_costs_no_stage(lines: str) -> None:
+    verdict = verdict_on(1, f"{solution(1)}\n{lines}\n")
+    assert verdict.passed, verdict
+
+
+@pytest.mark.parametrize(
+    ("stage", "source", "words"),
+    [
+        (1, "def helper()", "Stage 1: `engine.py` has a syntax error at line 1"),
+        (1, "x / 0", "Stage 1: process 1 crashes at line 1, `x / 0`, with NameError"),
+        (2, solution(1), "paid twice"),
+        (9, "x / 0", "NameError"),
+        (10, solution(9), "Stage 10: a counts c as dead"),
+    ],
+    ids=["syntax", "crash", "wrong idea", "ring", "detector"],
+)
+def test_the_note_in_a_teacher_s_table_names_the_cause(stage: int, source: str, words: str) -> None:
+    assert words in verdict_on(stage, source).brief()[:NOTE_CHARS_MAX]
+
+
+def test_the_verdict_on_a_detector_shows_the_truth_and_what_each_node_believes() -> None:
+    verdict = verdict_on(10, solution(9))
+    assert "c is alive from tick 0, paused from tick 9\na believes c alive from tick 0, dead from tick" in verdict.text()
+    words = " ".join("".join(ElementTree.fromstring(verdict.picture()).itertext()).split())
+    assert words.startswith("c really is alive paused a thinks c is alive dead b thinks c is alive")
 
 
 @pytest.mark.parametrize("stage", [1, 10])
