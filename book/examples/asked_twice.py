@@ -15,9 +15,9 @@ async def basket(ctx: Context) -> list[str]:
 
 
 async def main() -> None:
-    async with durable.open("memory:") as node:
+    async with durable.open("memory:") as runtime:
         for _ in range(2):
-            handle = await node.submit(basket, workflow_id="basket-7")
+            handle = await runtime.submit(basket, workflow_id="basket-7")
             await handle.send("items", "tea", key="line-1")
             await handle.send("items", "cake")
         await handle.send("items", "check out")

@@ -7,7 +7,7 @@ LEDGER = Path("ledger.txt")
 
 
 def charge(order: str, cents: int, key: str = "") -> str:
-    """Take money for an order. With a key, a request that comes again is recognised."""
+    """Take money for an order. With a key, a repeated request takes nothing."""
     lines = LEDGER.read_text().splitlines() if LEDGER.exists() else []
     if key and any(line.endswith(key) for line in lines):
         print(f"bank: this request again; nothing more is taken for {order}")

@@ -17,7 +17,8 @@ class Order:
 
 @durable.function(retry=RetryPolicy(max_attempts=5))
 def charge(order: Order) -> str:
-    return bank.charge(order.id, order.cents, key=durable.current_call().idempotency_key)
+    key = durable.current_call().idempotency_key
+    return bank.charge(order.id, order.cents, key=key)
 
 
 @durable.function
@@ -38,7 +39,11 @@ async def process_order(ctx: Context, order: Order) -> str:
 async def main() -> None:
     async with durable.open("orders.db") as runtime:
         order = Order("order-7", 4200)
-        handle = await runtime.submit(process_order, order, workflow_id="order-7")
+        handle = await runtime.submit(
+            process_order,
+            order,
+            workflow_id="order-7",
+        )
         print("result:", await handle.result())
 
 

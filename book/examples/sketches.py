@@ -10,6 +10,19 @@ def sketch(label: str, lanes: list[str], *rows: Row) -> Figure:
     return sequence([("", row) for row in rows], lanes, label, unit="")
 
 
+def a_column() -> Figure:
+    return sketch(
+        "A shop is killed after the bank has taken the money; the next process finds the order new, and charges it again",
+        ["database", "shop", "bank"],
+        Arrow("database", "shop", "order-7 is new"),
+        Arrow("shop", "bank", "take 42.00"),
+        KILLED,
+        Arrow("database", "shop", "order-7 is new"),
+        Arrow("shop", "bank", "take 42.00"),
+        Note("bank", "paid twice", BAD),
+    )
+
+
 def a_queue() -> Figure:
     return sketch(
         "A queue delivers a task twice, because its worker died before acknowledging it",
@@ -34,6 +47,18 @@ def first_workflow() -> Figure:
         Arrow("you", "run.py", "start again"),
         Arrow("folder", "run.py", "charged, and the address"),
         Note("run.py", "ships"),
+    )
+
+
+def log_and_store() -> Figure:
+    return sketch(
+        "An execution appends a batch to the log, which writes it to the store, syncs, and then answers",
+        ["execution", "log", "store"],
+        Arrow("execution", "log", "append"),
+        Arrow("log", "store", "write"),
+        Arrow("log", "store", "sync"),
+        Arrow("log", "execution", "it is durable"),
+        Note("execution", "effects run"),
     )
 
 

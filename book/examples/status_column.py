@@ -6,10 +6,11 @@ import bank
 
 
 def advance(db: sqlite3.Connection) -> None:
-    for order, cents, status in db.execute("SELECT id, cents, status FROM orders").fetchall():
+    orders = db.execute("SELECT id, cents, status FROM orders").fetchall()
+    for order, cents, status in orders:
         if status == "new":
             bank.charge(order, cents)
-            db.execute("UPDATE orders SET status = 'paid' WHERE id = ?", (order,))
+            db.execute("UPDATE orders SET status='paid' WHERE id=?", (order,))
             db.commit()
             print(f"shop: {order} is paid")
 

@@ -17,7 +17,7 @@ async def order(ctx: Context) -> str:
 
 
 if __name__ == "__main__":
-    with durable.open("orders.db") as orders:
-        orders.submit(order_v1, workflow_id="order-1")
-        orders.submit(order_v1, workflow_id="order-2")
-        orders.submit("order", workflow_id="order-3")
+    with durable.open("orders.db") as runtime:
+        runtime.submit(order_v1, workflow_id="order-1")
+        runtime.submit(order_v1, workflow_id="order-2")
+        runtime.submit("order", workflow_id="order-3")

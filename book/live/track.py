@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import byo
+from byo.stages import progress
 
 
-def judge(stage: str, sources: dict[str, str]) -> dict[str, str]:
-    """Check a stage, and return the verdict as `exercise.js` shows it."""
+def judge(stage: str, sources: dict[str, str]) -> dict[str, object]:
+    """Check a stage. Return the verdict as `exercise.js` shows it, and for `passed.js` the stages that were passed on the way."""
     verdict = byo.judge(int(stage), sources)
-    return {"outcome": "right" if verdict.passed else "wrong", "said": verdict.said, "picture": verdict.picture()}
+    passed = [each.stage for each in progress(byo.STAGES[int(stage)].files, sources, int(stage)) if each.passed]
+    return {"outcome": "right" if verdict.passed else "wrong", "said": verdict.said, "picture": verdict.picture(), "passed": passed}
 
 
 def verdict(stage: int, sources: dict[str, str]) -> tuple[int, bool, str, str, str]:

@@ -189,8 +189,10 @@ class TwoShops(Figure):
             parts.append(tag("rect", x=self._x(gap.began), y=0, width=width, height=height, class_="shop-nobody"))
         if wait := journal.get("wait"):
             parts.append(self._bar("wait", wait.asked, min(now, wait.answered or now), "shop-timer"))
+        done: set[str] = set()
         for work in outside.work:
-            parts += self._work(work)
+            parts += self._work(work, is_twice=work.is_new and work.step in done)
+            done |= {work.step} if work.did else set()
         if journal:
             parts += [
                 self._mark(step, gap.ended, "M2 0l4 4 7 -9", "shop-tick") for gap in self.gaps if gap.ended for step in gap.replayed
@@ -199,8 +201,8 @@ class TwoShops(Figure):
         parts += [tag("line", x1=self._x(at), x2=self._x(at), y1=-6, y2=height + 6, class_=look) for at, look in lines]
         return tag("svg", *parts, class_="shop-lanes", width="100%", height=height, aria_hidden="true")
 
-    def _work(self, work: Work) -> list[Markup]:
-        """Draw a step: blue until the world has done it, red until the shop knows. A cross marks the kill that has ended it."""
+    def _work(self, work: Work, *, is_twice: bool) -> list[Markup]:
+        """Draw a step: blue until the world has done it, then red. It turns green when the shop knows, unless it was done twice."""
         killed = next((gap.began for gap in self.gaps if gap.began >= work.began and not work.ended), None)
         end = work.ended or killed or self.street.now
         if work.step == "wait":
@@ -208,7 +210,8 @@ class TwoShops(Figure):
         else:
             parts = [self._bar(work.step, work.began, work.did or end, "shop-asks")]
         if work.did:
-            parts.append(self._bar(work.step, work.did, end, "shop-unknown" if work.is_new else "shop-unknown shop-again"))
+            look = "shop-known" if work.ended and not is_twice else "shop-unknown"
+            parts.append(self._bar(work.step, work.did, end, look if work.is_new else f"{look} shop-again"))
             share = (end - work.did) / self.span_s
             words = ("−42" if work.step == "charge" else "sent") if work.is_new else "±0"
             if share > 0.075:

@@ -45,7 +45,7 @@ class LocalLog:
             self._syncer.inline = True
 
     def append(self, partition: int, batch: Batch) -> asyncio.Future[None]:
-        """Return a future that completes when the batch is durable. All appends in a group get the same one."""
+        """Return the group's future, which is done when the batch is durable."""
         group = self._group
         if group is None:
             loop = asyncio.get_running_loop()
@@ -71,7 +71,7 @@ class LocalLog:
         return self._confirmed
 
     def _flush(self) -> None:
-        """Write the group and fsync it. The syncer calls ``store.sync()``, on the loop or in a thread, and then `_synced`."""
+        """Write the group, and have the syncer fsync it and call `_synced`."""
         group, writes = self._group, self._writes
         if group is None:
             return

@@ -14,7 +14,7 @@ PROGRAM_LINES_MAX = 40
 SCEPTIC = "For the sceptical reader"
 
 OUTPUT = ".terminal, .cell_output"
-NOT_READ = "script, style, svg, .live-picture, .bookstitch-thumbnail, .headerlink, .linenos, .toctree-wrapper"
+NOT_READ = "script, style, svg, .live-picture, .steps-picture, .bookstitch-thumbnail, .headerlink, .linenos, .toctree-wrapper"
 WORDS_A_MINUTE = {OUTPUT: 250, "pre, table": 180, "article": 230}
 """Reading speed by selector. A word counts under the first one that matches."""
 

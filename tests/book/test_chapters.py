@@ -8,12 +8,14 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from bookmaker import contents
 
 ROOT = Path(__file__).resolve().parents[2]
 CHAPTERS = sorted((ROOT / "book" / "chapters").rglob("*.md"))
+STORY = sorted((ROOT / "book" / "chapters").glob("0[1-6]-*.md"))
 EXAMPLES = sorted((ROOT / "book" / "examples").glob("*.py"))
 each_chapter = pytest.mark.parametrize("chapter", CHAPTERS, ids=lambda path: path.stem)
 DIRECTIVE = re.compile(r"^```\{(\w+)\}[ \t]*([^\n]*)\n((?::[^\n]*\n)*)(.*?)^```", re.MULTILINE | re.DOTALL)
@@ -54,6 +56,16 @@ def test_what_is_quoted_is_there(chapter: Path) -> None:
 @each_chapter
 def test_a_whole_program_is_there(chapter: Path) -> None:
     assert [path for path, _, _ in directives(chapter, "whole") if not (chapter.parent / path).is_file()] == []
+@pytest.mark.parametrize("chapter", STORY, ids=lambda path: path.stem)
+def test_the_listings_of_the_story_fit_80_columns(chapter: Path) -> None:
+    reader = pytest.importorskip("sphinx.directives.code", reason="the extra `book` is not installed").LiteralIncludeReader
+    listings = re.findall(r"^```(?:python|sh)\n(.*?)^```", chapter.read_text("utf8"), re.MULTILINE | re.DOTALL)
+    for path, options, _ in directives(chapter, "literalinclude"):
+        given = {name: None if name == "dedent" else value.strip('"') for name, value in options.items()}
+        listings.append(reader(str(chapter.parent / path), given, SimpleNamespace(source_encoding="utf8")).read()[0])
+    for name, _, _ in directives(chapter, "exercise"):
+        listings += [path.read_text("utf8") for path in (ROOT / "book/live" / name.replace(".", "/")).glob("s*.py")]
+    assert [line for listing in listings for line in listing.splitlines() if len(line) > 80] == []
 
 
 def test_every_page_is_in_the_table_of_contents() -> None:

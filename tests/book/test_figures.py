@@ -51,13 +51,18 @@ def test_a_goal_is_reached_by_its_trail_and_stays_reached(name: str) -> None:
 
 
 def test_the_words_of_the_page_play_what_they_say() -> None:
-    links = re.findall(r"\{play\}`([^<]*) <two-shops\?([^>]*)>`", (LIVE / "two-shops.md").read_text("utf8"))
+    links = re.findall(r"\{play\}`([^<]*) <two-shops\?([^>]*)>`", (LIVE.parent / "chapters" / "index.md").read_text("utf8"))
     played = {}
     for words, moment in links:
         given = parse_qs(moment)
         played[words] = goals(Stage(SHOPS, 1, given["do"][0], int(given["at"][0])))
     assert played["killed while they wait"]["wait"]
     assert played["killed five times"]["five"]
+
+
+@pytest.mark.parametrize(("trail", "red"), [("", 0), ("2600k", 0), ("1450k", 3)], ids=["no kill", "harmless", "paid twice"])
+def test_only_a_lost_answer_and_a_second_payment_stay_red(trail: str, red: int) -> None:
+    assert Stage(SHOPS, 1, trail, 20_000).shown()["html"].count("shop-unknown") == red
 
 
 def test_the_picture_is_the_same_however_time_is_cut() -> None:

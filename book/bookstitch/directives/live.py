@@ -12,7 +12,7 @@
 
 takes the class `TwoShops` of `shops.py` in the folder `bookstitch_live` (see `stage`), does `k` after 1.45 s, lets time pass until
 7.9 s, and puts the picture into the page. So the page tells its story without scripts, and in print. The button loads Python into
-the page (see `bundle`); nothing is loaded until it is pressed.
+the page (see `bundle`); nothing is loaded until it is pressed. With `:paused:`, time then waits for the reader.
 
     Compare {play}`killed while they wait <two-shops?do=2600k&at=4000>`.
 
@@ -98,6 +98,7 @@ class Live(Running):
     option_spec: ClassVar[dict[str, Any] | None] = {
         **dict.fromkeys((*required, "do"), directives.unchanged_required),
         **dict.fromkeys(("seed", "at"), directives.nonnegative_int),
+        "paused": directives.flag,
     }
 
     def made(self) -> list[nodes.Node]:
@@ -108,7 +109,8 @@ class Live(Running):
         shown = cached_call(self, "live-figure", f"{programs.__name__}.played", self.arguments[0], *moment, folder=folder)
         if leak := find_leak(shown["html"] + shown["said"], settings.root, settings.leaks):
             raise ValueError(f"it shows {leak}")
-        return [self.figure(name, shown, {"figure": self.arguments[0], "seed": seed, "size": self.size()})]
+        data = {"figure": self.arguments[0], "seed": seed, "size": self.size(), "paused": "" if "paused" in self.options else None}
+        return [self.figure(name, shown, data)]
 
     def figure(self, name: str, shown: dict[str, Any], data: dict[str, object]) -> nodes.Node:
         """Return the part of the page that is there before the button is pressed."""

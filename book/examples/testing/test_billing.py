@@ -10,7 +10,7 @@ from durable.testing import crash_everywhere, run
 
 @pytest.fixture(autouse=True)
 def bank(monkeypatch):
-    """Replace the function's body with a fake. Its name and its retry policy stay."""
+    """Replace the function's body with a fake. Its retry policy stays."""
     fake = Mock(return_value="paid")
     monkeypatch.setattr(charge, "body", fake)
     return fake

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import closing
+from itertools import groupby
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -70,6 +71,18 @@ def one_step() -> Figure:
 def effect_waits() -> Figure:
     """The moment that sums up the barrier."""
     return list(one_step_frames())[2][0]
+
+
+def partitions() -> Figure:
+    """Three orders' rows in the real store, each order in a range of its own."""
+    rows = Recording(shop.pay_and_ship, orders=dict.fromkeys(("order-7", "order-8", "order-9"), 0)).latest.rows
+    commands = [(key, row) for key, row in sorted(rows.items()) if row.kind == "command"]
+    ranges = [
+        Place(f"Partition {number}", f"keys that begin with {number}", [Thing(f"{row.order}: {row.name}") for _, row in found])
+        for number, found in groupby(commands, lambda pair: int.from_bytes(pair[0][:2]))
+    ]
+    assert len(ranges) == 3, "the caption expects three orders in three partitions"
+    return picture(*ranges, narrow_px=0)
 
 
 def group_picture(now: Moment, way: str = "") -> Figure:

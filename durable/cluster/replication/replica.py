@@ -162,11 +162,17 @@ class Replica:
         return self.adopted(epoch)
 
     def is_whole(self, transfer: Transfer) -> bool:
-        """R3. Whether the staged log may be swapped in. It must hold everything that the epoch or generation began with."""
+        """R3. Whether the staged log may be swapped in.
+
+        It must hold everything that the epoch or generation began with.
+        """
         return transfer.end >= transfer.floor
 
     def rank(self, promise: Promise) -> tuple[Epoch, int]:
-        """R2. Rank a voter's log by epoch, then by length. The best of a majority holds every entry that may be committed."""
+        """R2. Rank a voter's log by epoch, then by length.
+
+        The best of a majority holds every entry that may be committed.
+        """
         return promise.log_epoch, promise.last
 
     def quorum(self) -> int:

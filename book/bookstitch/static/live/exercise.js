@@ -1,6 +1,7 @@
 // Exercises. The reader's code goes to the page's Python as text, and the verdict comes back as text.
 // An extension may give an exercise named files (`data-file`), which all pages of the book share, and a function that judges them
 // (`data-judge`). That function gets the exercise's name and the files, and may add a picture, as HTML, to its verdict.
+// A book's own scripts hear of each verdict by the event "verdict".
 (() => {
   if (!livePython) return;                             // a page from a file: task, code and solution can be read
   const { ask, end, progress, make } = livePython;
@@ -187,12 +188,15 @@
       }
     }
 
-    show({ outcome, said, printed, picture }) {
+    show(verdict) {
+      const { outcome, said, printed, picture } = verdict;
       const words = said.split("`").map((part, at) => at % 2 ? make("code", {}, part) : part);
       this.said.className = `exercise-said ${outcome}`;
       this.said.replaceChildren(make("p", {}, make("b", {}, outcome === "right" ? "Right. " : "Not yet. "), ...words));
       if (printed) this.said.append(make("pre", { tabindex: 0, "aria-label": "What the code printed" }, printed));
       if (picture) this.said.insertAdjacentHTML("beforeend", picture);
+      this.said.scrollIntoView({ block: "nearest" });
+      this.box.dispatchEvent(new CustomEvent("verdict", { bubbles: true, detail: verdict }));
     }
   }
 

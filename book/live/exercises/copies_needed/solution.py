@@ -1,4 +1,4 @@
 def copies_needed(self):
-    """Return on how many disks an entry must be until it counts as committed."""
+    """Return how many disks must have an entry before it is committed."""
     # self.members are the nodes that keep this journal.
     return len(self.members) // 2 + 1

@@ -9,4 +9,4 @@ async def question(ctx: Context, customer: str) -> None:
     asked = ctx.now()
     await ctx.call(mail, customer, f"Your question has the number {number}.")
     await ctx.sleep(3600)
-    await ctx.call(mail, customer, f"Here is the answer to {number}, asked at {asked}.")
+    await ctx.call(mail, customer, f"Our answer to {number}, asked at {asked}.")
