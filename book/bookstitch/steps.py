@@ -16,6 +16,7 @@ from bookstitch.markup import Markup, tag
 from bookstitch.stitching.raw_html import contained, renamed
 
 SHEET = re.compile(r"<style\b[^>]*>(.*?)</style>", re.DOTALL)
+NUMBERED = re.compile(r"\b[A-Za-z]{1,12}-\d{1,4}\b")  # a name such as node-1, which a line must not break
 CANNOT_BE_NESTED = re.compile(r"@(?:keyframes|font-face|import|property)|:root|<!\[CDATA\[")
 
 
@@ -108,4 +109,5 @@ def _without_sheets(pictures: list[str], name: str) -> tuple[list[str], list[str
 def _frame(name: str, picture: str, caption: str) -> Markup:
     """Only the style sheet reveals the picture. An untrusted notebook drops style sheets, and so shows just the captions."""
     hidden = tag("div", Markup(picture), class_=f"steps-picture {name}", style="display:none")
-    return tag("div", hidden, tag("div", with_code(caption), class_="steps-caption"), class_="steps-frame")
+    words = Markup(NUMBERED.sub(r'<span class="steps-name">\g<0></span>', with_code(caption)))
+    return tag("div", hidden, tag("div", words, class_="steps-caption"), class_="steps-frame")

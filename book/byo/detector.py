@@ -85,7 +85,7 @@ def plots() -> Iterator[Plot]:
 def search(program: Program) -> Passed:
     """Play every plot. A detector that passes is shown how the news of a death has spread."""
     passed = explore(partial(Detectors, program), plots())
-    shown = Detectors(program, [Fault("die", "c", 9)], 0)
-    shown.ticks = 9 + NOTICE
+    shown = Detectors(program, [Fault("die", "c", 20)], 0)
+    shown.ticks = 20 + NOTICE
     shown.play()
     return Passed(passed.runs, shown.timeline())

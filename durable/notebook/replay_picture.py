@@ -59,6 +59,7 @@ STYLE = """
 .rp{grid-template-columns:minmax(0,1.3fr) minmax(0,1fr);gap:8px 22px;--tall:38px}
 .rp-code{grid-column:1/3;--tall:47px;--short:24px}
 .rp-line{font-size:min(13px,3.4cqw)}
+.rp-world .rp-row{font-size:13px;line-height:1.03}
 .rp-arrow::before{width:24px}
 .rp-journal .rp-arrow::before{content:none}
 :is(.rp-journal,.rp-world) .rp-unused{display:none}}

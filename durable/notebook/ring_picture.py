@@ -26,7 +26,7 @@ NAMES_MAX, DOTS_MAX, BADGES_MAX = 16, 200, 16
 STYLE = """
 .ring{display:flex;flex-wrap:wrap;gap:4px 12px;align-items:center;max-width:46rem;font-size:14px;line-height:1.25}
 .ring>div{flex:1 1 290px;min-width:0}
-.durable-fig .ring svg.durable-svg{width:100%;height:auto;max-width:360px;margin:auto}
+.ring svg.durable-svg,.durable-fig .ring svg.durable-svg{display:block;width:100%;height:auto;max-width:360px;margin:auto}
 .ring-band,.ring-slices{fill:none;stroke-width:20}.ring-band{stroke:#8884}.ring-slices{stroke:#009e73}
 .ring-pin{stroke:currentColor;stroke-opacity:.45}.ring-dot{fill:#888}
 .ring-key text{opacity:.75}.ring-key.ring-marked text{opacity:1}.ring-marked .ring-name{font-weight:700}
@@ -40,6 +40,8 @@ STYLE = """
 .ring-node{flex:0 0 auto;min-width:66px;max-width:45%;overflow-wrap:anywhere}
 .ring-node small{display:block;font-size:12px}
 .ring-chips{display:flex;flex-wrap:wrap;gap:3px;min-width:0}
+.ring-chips:has(.ring-share){flex:1}.ring-share{height:16px;border-radius:3px;background:#8886}
+.ring-share.ring-marked{background:#009e73}
 .ring-chip{font-size:12px;line-height:18px;padding:0 4px;border-radius:5px;border:1.5px solid #0000;background:#8883;
  overflow-wrap:anywhere}
 .ring-chip.ring-marked{background:#8cd3c0;border-color:#009e73;color:#000;font-weight:650;position:relative;z-index:1}
@@ -139,6 +141,9 @@ def _shelves(scene: Scene) -> str:
     rows = []
     for node in scene.nodes:
         chips = [one for look in ("", "marked", "next") for one in _chips(scene, held.get((node, look), []), look)]
+        if not scene.keys and node in now:
+            look = _classes("share", "marked" if node in scene.focus else "")
+            chips = [tag("div", " ", class_=look, style=f"width:{now[node]:.1%}")]
         if node in scene.gone:
             rows.append(shelf(node, "gone", chips, "gone"))
         elif node not in now:

@@ -52,7 +52,7 @@ def _probe(run: Recording) -> Frames:
         return diagram.draw({N3: Card("a helper"), N4: Card("a helper")} | cards, [said.arrow(words) for said, words in arrows])
 
     ping = run.sends(N1, Ping, N2)
-    yield draw((ping, "Ping: are you there?")), "It is node-2's turn, so node-1 sends it a ping."
+    yield draw((ping, "Ping: are you there?")), "It is node-2's turn to be probed, so node-1 sends it a ping."
     ack = run.sends(N2, Ack, N1, numbered(ping.message.sequence))
     yield draw((ack, "Ack: yes."), news=True), "Node-2 answers with an ack, and that is how nearly every probe ends."
     run.run(0.1)
@@ -132,12 +132,16 @@ def self_doubt() -> Figure:
 
 
 def _self_doubt() -> Frames:
-    diagram, helpers = Diagram(diamond(N1, N3, N4, N2)), (N3, N4)
+    diagram, helpers = Diagram(diamond(N1, N3, N4, N2), lines=2), (N3, N4)
 
     def draw(run: Recording, said: Sequence[Said] = (), words: str = "", deaf: bool = False) -> Markup:
         score = run.self_doubt(N1)
-        chip = Chip(f"self-doubt: {score}", "doubt" if score else "")
-        cards = {N1: Card("hears nothing" if deaf else "in good health", [chip], "sick" if deaf else "")}
+        chips = [Chip(f"self-doubt: {score}", "doubt" if score else "")]
+        if score:
+            chips.append(Chip(f"timeouts: {score + 1}-fold", "doubt"))
+        elif run.believes([N1], N2, "SUSPECT"):
+            chips.append(Chip("suspects node-2", "doubt"))
+        cards = {N1: Card("hears nothing" if deaf else "in good health", chips, "sick" if deaf else "")}
         cards[N2] = Card("in good health") if run.machine(N2).running else Card("dead", look="dead")
         return diagram.draw(cards | dict.fromkeys(helpers, Card("a helper")), [one.arrow(words) for one in said])
 

@@ -99,11 +99,12 @@ def silences() -> Figure:
 
 
 def _silences() -> Frames:
-    diagram = Diagram({CLIENT: (LEFT, 0), N1: (RIGHT, 0)}, lines=2)
+    diagram = Diagram({CLIENT: (LEFT, 0), N1: (RIGHT, 0), N2: (RIGHT, 1)})
+    silence = Card("sees", [Chip("no answer", "doubt")])
     for accident, caption in [
         ("request", "In the first run the request is lost, so nothing is done, and the client hears nothing."),
         ("answer", "In the second the order is accepted, but the answer is lost, and the client hears nothing."),
-        ("owner", "In the third the owner copies the order to the others and dies, and again the client hears nothing."),
+        ("owner", "In the third the owner copies the order to node-2 and dies, and again the client hears nothing."),
     ]:
         with Recording(3, workflows=True) as run:
             client = run.client()
@@ -121,9 +122,12 @@ def _silences() -> Frames:
             run.run(1.0)
             written = run.node(N2).copy(ORDER).last > 0
             assert not submitted.done() and written == (accident != "request")
-            owner = role(run, N1, [Chip("has order-7", "good") if written else Chip("has nothing", "none")])
+            chips = [Chip("has order-7", "good") if written else Chip("has nothing", "none")]
+            owner = role(run, N1, chips)
             owner = owner._replace(note=owner.note.partition(",")[0])
-            yield diagram.draw({CLIENT: Card("sees", [Chip("no answer", "doubt")]), N1: owner}, [arrow]), caption
+            yield diagram.draw({CLIENT: silence, N1: owner, N2: Card("follower", chips)}, [arrow]), caption
+    unknown = Card("", [Chip("has order-7?", "none")])
+    yield diagram.draw({CLIENT: silence, N1: unknown, N2: unknown}), "For the client, all three runs look the same. It can't tell."
 
 
 def asking_twice() -> Figure:
@@ -290,19 +294,26 @@ def _envelope(run: Recording) -> Frames:
     def received() -> list[int]:
         return [run.storages[N3].last_from_sender(key) for key, _ in run.storages[N3].scan(last_number)]
 
+    def is_copied() -> bool:
+        return bool(run.node(N2).copy(ORDER).last >= written)
+
     def draw(*arrows: Arrow) -> Markup:
         cards = {N1: Card("dead", look="dead")}
         for name in (one for one in (N1, N2) if run.machine(one).running):
             chips = outbox(name) or [Chip("empty outbox", "none")]
             owns = PARTITION in run.node(name).owned()
-            cards[name] = Card("runs the order", chips, "owner") if owns else Card("keeps a replica")
+            cards[name] = (
+                Card("runs the order", chips, "owner") if owns else Card("keeps a replica", [Chip("envelope 1")] * is_copied())
+            )
         chips = [chip for number in received() for chip in (Chip("1 parcel", "good"), Chip(f"last number: {number}"))]
         return diagram.draw(cards | {N3: Card("the warehouse", chips or [Chip("no parcel", "none")])}, arrows)
 
     stock = run.call(N3, run.node(N3).submit(warehouse, workflow_id=receiver))
     run.spawn(N1, run.node(N1).submit(paid_order, receiver, workflow_id=ORDER))
     run.until(lambda: outbox(N1))
-    yield draw(), "The order's step puts the message into its outbox, in an envelope with the number 1."
+    written = run.node(N1).copy(ORDER).last
+    assert is_copied()
+    yield draw(), "The order's step puts the message into its outbox, as envelope 1. That is copied to node-2, like every row."
     posted = run.sends(N1, Post, N3)
     yield draw(posted.arrow("Envelope 1: pack it.")), "Once that is committed, node-1 sends the envelope, and keeps a copy."
     run.until(received)

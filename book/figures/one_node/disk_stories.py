@@ -147,9 +147,10 @@ def recovery_picture(now: Moment, end: Thing | None, *, is_dead: bool = False, w
     active = [order for order in statuses if order not in parked]
     assert (parked, active) == (["order-1", "order-2", "order-3"], ["order-4"])
     running = [Thing(order, "new", f"running-{order}", order) for order in now.started if order not in parked or way]
-    asked = sum(request.key.startswith("order-4") for request in now.requests)
+    keys = [request.key for request in now.requests if request.key.startswith("order-4")]
+    bank = Thing(f"order-4: asked {times(len(keys))}, charged {times(len(set(keys)))}", "words")
     return picture(
-        Place("The bank", "", [Thing(f"order-4: asked {times(asked)}", "words")], way="↑ the same key" * (way == "asks")),
+        Place("The bank", "", [bank], way="↑ the same key" * (way == "asks")),
         Place("Memory", "no power" if is_dead else "", running, "dead" if is_dead else "", "↑ replay" * (way == "replay")),
         Place("Disk: active", "has work to do", [Thing(order, "safe", order) for order in active], "solid"),
         Place("Disk: asleep", "waits for a timer", [Thing(order) for order in parked], "solid"),
@@ -173,12 +174,18 @@ def recovery_frames() -> Frames:
         "The power fails. Memory is gone, and only half of the last write is on the disk.",
     )
     assert after_a_power_cut(cut.disk, unsynced) == cut.disk, "the captions expect the torn end to go, and nothing else"
-    yield recovery_picture(dead, None), "A new process cuts that end off. No fsync had covered it, so nobody was told of order 5."
+    yield (
+        recovery_picture(dead, None),
+        "A new process cuts that end off. Order 5 was never confirmed, so its caller will submit it again.",
+    )
     run = Recording(shop.subscription, dead, orders={"order-4": 1}, park_after=1)
     yield recovery_picture(run.until("top"), None, way="replay"), "It replays only the active order, and leaves the sleepers alone."
     now = run.until("asked charge")
     assert now.started == ("order-4",) and now.requests[-1] in cut.requests
-    yield recovery_picture(now, None, way="asks"), "Order 4 has no answer from the bank, so it asks again, with the same key."
+    yield (
+        recovery_picture(now, None, way="asks"),
+        "Order 4 has no answer from the bank, so it asks again. The key is the same, so the customer pays once.",
+    )
 
 
 def recovery() -> Figure:

@@ -8,7 +8,8 @@ from datetime import timedelta
 from typing import Any
 
 import shop
-from listing import lines, source
+from listing import lines, source, times
+from places import Place, Thing, picture
 from recording import Moment, Recording
 
 from durable import Workflow
@@ -124,15 +125,27 @@ def asked_twice() -> Figure:
     return list(key_frames())[4][0]
 
 
+def row_picture(now: Moment, states: Sequence[str] = ("", "", ""), way: str = "") -> Figure:
+    """Draw the three entries of `process_order`, each with the rows that are on the disk."""
+    asked = [Thing(f"charged {times(len(now.requests))}" if now.requests else "has heard nothing", "words")]
+    places = [Place("The bank", "the outside world", asked, way=way)]
+    for number, line in enumerate(source(shop.process_order)[1:]):
+        rows = [row for row in now.rows_in("durable") if row.number == number]
+        things = [Thing(f"{row.kind}: {row.words or row.name}", "safe", f"{row.kind} {number}") for row in rows]
+        things += [Thing(states[number], "words")] * bool(states[number])
+        places.append(Place(f"Entry {number}", line.partition("await ")[2], things, "solid"))
+    return picture(*places)
+
+
 def row_frames() -> Frames:
-    story = Story(shop.process_order, ["bank", "clock", "post"])
-    story.until("durable command charge")
-    yield story.show(1, "records"), "The command of entry 0 goes to the disk first. The bank has heard nothing yet."
-    yield story.until("asked charge").show(1, "asks"), "Only now is the bank asked."
-    story.until("durable completion charge")
-    yield story.show(1, "answers"), "The bank's answer is the completion. Entry 0 now has both of its rows."
-    yield story.until("durable command sleep").show(2, "records"), "The sleep is entry 1, and it too begins with a command."
-    yield story.kill(), "A kill leaves three states: `charge` is over, the sleep was under way, and `ship` has never begun."
+    until = Recording(shop.process_order).until
+    yield row_picture(until("durable command charge")), "The command of entry 0 goes to the disk first."
+    yield row_picture(until("asked charge"), way="↑ the request"), "Only now is the bank asked."
+    answered = row_picture(until("durable completion charge"), way="↓ the answer")
+    yield answered, "The bank's answer is the completion. Entry 0 now has both of its rows."
+    yield row_picture(asleep := until("durable command sleep")), "The sleep is entry 1, and it too begins with a command."
+    left = row_picture(asleep.after_a_kill(), ("is over", "was under way", "has never begun"))
+    yield left, "Now the process is killed. The rows tell the next process how far each operation got."
 
 
 def two_rows() -> Figure:
@@ -214,7 +227,7 @@ class SagaStory(Story):
 
 
 def saga_frames() -> Frames:
-    story = SagaStory(shop.careful_order, ["warehouse", "bank", "lorry", "bank", "warehouse"])
+    story = SagaStory(shop.careful_order, ["warehouse", "bank", "lorry", "same bank", "same warehouse"])
     story.until("durable completion reserve")
     yield story.show(2, "answers"), "A shelf is reserved, and the next line puts `release` on the saga's list."
     yield story.until("durable completion charge").show(4, "answers"), "The customer pays, and `refund` goes on top of the list."
@@ -222,7 +235,7 @@ def saga_frames() -> Frames:
     story.until("durable command refund")
     yield story.show(8, "asks"), "The exception leaves the block, so the saga works through its list, newest first."
     yield story.until("durable completion refund").show(8, "answers"), "The customer has her money back."
-    story.until("durable command release")
+    yield story.until("durable command release").show(9, "records"), "Next on the list is `release`, and its command is recorded."
     yield story.kill(), "The process is killed before the shelf is released. The list was only in its memory."
     story.restart().until("line 6")
     yield story.show(4, "replays"), "A new process replays the first two steps, and so builds the same list again."
@@ -237,7 +250,7 @@ def saga() -> Figure:
 
 
 def parking_frames() -> Frames:
-    story = Story(shop.subscription, ["bank", "clock", "bank"], park_after=1)
+    story = Story(shop.subscription, ["bank, month 1", "clock", "bank, month 2"], park_after=1)
     story.process = "The process"
     story.until("durable command sleep")
     yield story.show(2, "records"), "The first month is paid, and the subscription goes to sleep."
@@ -259,30 +272,26 @@ def parking() -> Figure:
 
 
 CRASHES = [
-    (
-        "batched command charge",
-        1,
-        "Crash 1, before the command is written.",
-        "The next process makes the call: one run of the body.",
-    ),
-    ("durable command charge", 1, "Crash 2, just after the command.", "The next process finds no answer, and asks: one run."),
-    ("batched completion charge", 2, "Crash 3, before the completion is written.", "The same journal, so it asks again: two runs."),
-    ("durable completion charge", 1, "Crash 4, just after the completion.", "The next process replays the answer: one run."),
+    ("batched command charge", 1, "before the command is written", "finds an empty journal, and asks the bank for the first time"),
+    ("durable command charge", 1, "just after the command", "finds no answer, and asks the bank for the first time"),
+    ("batched completion charge", 2, "before the completion is written", "finds the same journal as in run 2, so it asks again"),
+    ("durable completion charge", 1, "just after the completion", "replays the answer, and leaves the bank alone"),
 ]
-"""The event after which each crash comes, how often the body then runs, and the two captions."""
+"""The event after which each crash comes, how often the body then runs, and the words of its two captions."""
 
 
 def crash_frames() -> Frames:
-    for event, runs, crash, sequel in CRASHES:
+    for run, (event, runs, crash, sequel) in enumerate(CRASHES, 1):
         story = Story(shop.pay_and_ship, ["bank", "post"])
         story.until(event)
-        yield story.kill(), crash
+        story.process = f"Run {run}, first process"
+        yield story.kill(), f"Run {run} starts from an empty folder, and crashes {crash}."
         is_recorded = event == "durable completion charge"
-        story.restart()
+        story.restart().process = f"Run {run}, second process"
         story.until("got payment" if is_recorded else "durable completion charge")
-        yield story.show(1, "replays" if is_recorded else "answers"), sequel
+        yield story.show(1, "replays" if is_recorded else "answers"), f"The next process {sequel}. The body ran {times(runs)}."
         story.expect(*["charge"] * runs, "ship")
 
 
 def crashes() -> Figure:
-    return steps(crash_frames(), "The four crashes around one call")
+    return steps(crash_frames(), "Four runs, four crashes around one call")

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from itertools import pairwise, zip_longest
+
 from bookstitch.display import Fragment
 from drawing import Label, figure
 from recorder import NODE_1, NODE_2, NODE_3, Run, keeping, without
 
-from durable.cluster.replication.messages import Ack, Append, Heartbeat, PreVoted, Refused
+from durable.cluster.replication.messages import Ack, Append, Heartbeat, Message, PreVote, PreVoted, Refused
 from durable.sim.experiments.broken_replicas import ResumesEpoch
 from durable.sim.experiments.replica_shell import Disk
+from durable.sim.experiments.replicas import Said
 
 
 def a_zombie() -> Fragment:
@@ -53,7 +57,9 @@ def r6() -> Fragment:
     bad.until(lambda: bad.sent(Ack) and bad.paid("Cy"))
     assert bad.log(NODE_1) == ["Ada", "Ben"]
     bad.show(
-        "Node-2 sends Cy's payment as entry 2, and commits it, because node-1 has an entry 2 of that epoch: Ben's.", Append, Ack
+        "Node-2 sends Cy as entry 2. Node-1 says that it has entry 2, but means Ben. Node-2 takes that for Cy, and commits.",
+        Append,
+        Ack,
     )
     bad.kill(NODE_2)
     bad.heal()
@@ -63,7 +69,7 @@ def r6() -> Fragment:
     good.rewind(bad, "Back to step {step}, but this time a restart ends the epoch.")
     good.start(NODE_2)
     assert good.row(NODE_2).role == "follower"
-    good.show("Node-2 restarts as a follower, and must win an election like anybody else.")
+    good.show("Node-2 restarts as a follower that has forgotten what is committed, and must win an election like anybody else.")
     good.until(lambda: good.owns(NODE_2) and good.log(NODE_2) == ["Ada", "Ben"])
     good.show("The election compares the logs, so node-2 begins epoch 2 with Ben's entry.")
     good.pay(NODE_2, "Cy")
@@ -107,32 +113,46 @@ def r7() -> Fragment:
     return figure("R7. May a node with an empty disk vote?", bad.frames + good.frames)
 
 
-def a_silence() -> Fragment:
-    run = Run()
+class Silence(Run):
+    """Shows where the time has gone since the last heartbeat, and no logs."""
 
-    def heartbeats() -> int:
-        return sum(said.source == NODE_2 for said in run.sent(Heartbeat))
+    STRETCHES = ("noticing", "taking turns", "the election")
 
-    def show(caption: str, *kinds: type[Heartbeat | PreVoted], silent_s: int = 0) -> None:
-        run.banner = Label(f"{run.now - began:.3f} seconds")
+    def __init__(self) -> None:
+        super().__init__()
+        self.marks: list[float] = []
+        """When each stretch began."""
+
+    def sent(self, *kinds: type[Message]) -> list[Said]:
+        """Leave out all heartbeats but the owner's."""
+        return [said for said in super().sent(*kinds) if said.source == NODE_2 or not isinstance(said.message, Heartbeat)]
+
+    def timed(self, caption: str, *kinds: type[Message], silent_s: int = 0) -> None:
         labels = dict.fromkeys((NODE_1, NODE_3), Label(f"{silent_s} s without a heartbeat")) if silent_s else {}
-        run.show(caption, *kinds, labels=labels)
+        self.show(caption, *kinds, labels=labels)
+        seconds = [end - start for start, end in pairwise([*self.marks, self.now])]
+        times = tuple(zip_longest(self.STRETCHES, seconds, fillvalue=0.0))
+        self.frames[-1] = replace(self.frames[-1][0], times=times), caption
 
-    run.until(lambda: heartbeats() == 2)
-    began = run.now
-    show("Once a second, the owner sends its followers a heartbeat.", Heartbeat)
+
+def a_silence() -> Fragment:
+    run = Silence()
+    run.until(lambda: len(run.sent(Heartbeat)) == 2)
+    run.marks.append(run.now)
+    run.timed("Once a second, the owner sends its followers a heartbeat.", Heartbeat)
     run.wait(0.1)
     run.crash(NODE_2)
-    show("Node-2 is killed, and nothing tells the others.")
+    run.timed("Node-2 is killed, and nothing tells the others.")
     run.wait(0.9)
-    show("One missing heartbeat means little, since messages get lost.", silent_s=1)
+    run.timed("One missing heartbeat means little, since messages get lost.", silent_s=1)
     run.wait(2.0)
     assert run.owner() is None
-    show("After three, the followers give up on the owner.", silent_s=3)
+    run.timed("After three, the followers give up on the owner.", silent_s=3)
+    run.marks.append(run.now)
     run.until(lambda: run.sent(PreVoted))
-    asked = run.now
-    show("Node-1 waits for its turn, and then asks whether it would have a chance.", PreVoted)
+    run.timed("Two candidates at once would block each other, so they take turns. Node-1 goes first.", PreVote, PreVoted)
+    run.marks.append(asked := run.now)
     run.until(lambda: run.owns(NODE_1))
     assert run.now - asked < 0.05
-    show(f"The election itself is over in {(run.now - asked) * 1000:.0f} milliseconds.")
+    run.timed(f"The election itself takes {(run.now - asked) * 1000:.0f} milliseconds. Most of the time went into noticing.")
     return figure("Where does the time go?", run.frames)

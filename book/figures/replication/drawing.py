@@ -5,7 +5,7 @@ A whole log has one colour, because an epoch belongs to a log here, and not to e
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -19,6 +19,8 @@ from durable.notebook.styles import PALETTE, ink
 STYLE = Path(__file__).with_name("drawing.css").read_text("utf8")
 ROW_PX = 84
 """The height of a row and its margin, as in the style sheet."""
+TIME_SPAN_S = 4
+"""The seconds that fit into a bar of `Scene.times`."""
 COLOURS = PALETTE[:4]
 
 
@@ -70,6 +72,10 @@ class Scene:
     heads: tuple[str, str] = ("", "log")
     outside: tuple[str, tuple[Label, ...]] | None = None
     banner: Label | None = None
+    wall: int = 0
+    """The number of rows above a split in the network, or 0."""
+    times: tuple[tuple[str, float], ...] = ()
+    """Stretches of time, with their seconds. A scene that has any draws them in place of the logs."""
 
 
 def figure(title: str, frames: Sequence[tuple[Scene, str]]) -> Fragment:
@@ -87,7 +93,7 @@ def still(scene: Scene, words: str) -> Fragment:
 def _sizes(scenes: Sequence[Scene]) -> str:
     rows = [row for scene in scenes for row in scene.rows]
     wide = any(len(entry) > 5 for row in rows for entry in row.entries)
-    return f"--places:{max(2, *(len(row.entries) for row in rows))}" + ";--stretch:1.7" * wide
+    return f"--places:{max(2, *(len(row.entries) for row in rows))}" + ";--stretch:2" * wide
 
 
 def _box(classes: str, *inner: object, **attributes: object) -> Markup:
@@ -104,14 +110,30 @@ def _picture(scene: Scene, sizes: str) -> Markup:
             "rl-rows",
             *(_row(row, givers.get(row.name)) for row in scene.rows),
             tag("svg", *wires, width=40, height=len(names) * ROW_PX, aria_hidden="true"),
+            _box("rl-wall", tag("span", "network split"), style=f"top:{scene.wall * ROW_PX - 4}px") if scene.wall else Markup(),
         ),
     ]
+    if scene.times:
+        return _box("rl rl-bare", *_times(scene.times), parts[1], style=sizes)
     if scene.banner:
         parts.insert(0, _label(scene.banner, "rl-banner"))
     if scene.outside:
         head, labels = scene.outside
         parts.append(_box("rl-outside", tag("span", head), _box("rl-chips", *(_label(one, "rl-chip") for one in labels))))
     return _box("rl", *parts, style=sizes)
+
+
+def _times(times: Sequence[tuple[str, float]]) -> Iterator[Markup]:
+    """A bar for each stretch, which begins where the one above it ends."""
+    began = 0.0
+    for name, seconds in times:
+        bar = (
+            _box("rl-bar", style=f"margin-left:{began / TIME_SPAN_S:.1%};width:{seconds / TIME_SPAN_S:.1%}")
+            if seconds
+            else Markup()
+        )
+        yield _box("rl-time", tag("span", name), _box("rl-track", bar), tag("b", f"{seconds:.2f} s" if seconds else ""))
+        began += seconds
 
 
 def _label(label: Label, classes: str, owner: str = "") -> Markup:
@@ -159,6 +181,9 @@ def _wire(arrow: Arrow, arrows: Sequence[Arrow], names: list[str]) -> Markup:
     turn = 8 if target > source else -8
     answered = any((other.source, other.target) == (arrow.target, arrow.source) for other in arrows)
     x, inset = (15, -turn) if answered and target < source else (24, turn)  # the way up goes round the way down
+    passing = [other for other in arrows if other.source == arrow.source and (names.index(other.target) - source) * turn > 0]
+    if len({other.arrives for other in passing}) == 2:  # a cross must not lie on the wire of a message that arrives
+        x = 15 if arrow.arrives else 29
     begin, end = source * ROW_PX + 39 + inset, target * ROW_PX + 39 - inset
     leaves = f"M39 {begin}H{x + 8}q-8 0 -8 {turn}"
     if not arrow.arrives:

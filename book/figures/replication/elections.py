@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from bookstitch.display import Fragment
-from drawing import Label, figure, still
+from drawing import Label, Row, figure, still
 from recorder import NODE_1, NODE_2, NODE_3, Run, keeping, without
 
 from durable.cluster.membership.member import NodeId
@@ -17,13 +19,20 @@ def compared(run: Run, winner: NodeId, loser: NodeId) -> dict[NodeId, Label]:
     return {winner: Label(f"{best}: wins", "good"), loser: Label(other)}
 
 
+class Promising(Run):
+    """Colours only the promises: the reader has not yet heard that a log has an epoch."""
+
+    def row(self, node: NodeId) -> Row:
+        return replace(super().row(node), epoch=0, colour=0)
+
+
 def shut_out() -> Fragment:
-    run = Run()
+    run = Promising()
     run.show("Node-2 is the owner in epoch 1, and all three replicas have promised to follow that epoch.")
     run.cut_off(NODE_2)
     run.show("Node-2 is cut off from the others.")
     run.until(lambda: run.sent(Prepare))
-    run.show("Node-1 wants to take over, so it picks epoch 2, and asks for promises.", Prepare)
+    run.show("Node-1 wants to take over, so it picks epoch 2, and asks for promises. Only node-3 hears it.", Prepare)
     run.until(lambda: run.sent(Promise))
     run.show("Node-3 promises, and with node-1 itself that makes a majority.", labels={NODE_3: Label("I promise.", "speech")})
     run.until(lambda: run.owns(NODE_1))
@@ -46,7 +55,9 @@ def _an_election() -> Run:
     run.until(lambda: "Ben" in run.log(NODE_1) and "Ben" in run.log(NODE_2))
     run.show("Ben pays, and node-2 sends that out as an entry, but only node-1 receives it.", Append, more=True)
     run.until(lambda: run.paid("Ben"))
-    run.show("Two of three have the entry, so node-2 commits it, and tells Ben that he has paid.", Ack)
+    run.show(
+        "Two of three have the entry, so node-2 commits it, and tells Ben. The followers' bars stay: they don't know yet.", Ack
+    )
     run.kill(NODE_2)
     run.show("Node-2 dies, and it was the only node that knew Ben's entry to be committed.")
     run.until(lambda: run.sent(PreVoted))
@@ -57,7 +68,7 @@ def _an_election() -> Run:
     run.show("Node-3 promises too: that is a majority, so epoch 1 can commit nothing more.", Promise)
     run.show("Node-1 compares the logs: both are from epoch 1, so the longer one wins.", labels=compared(run, NODE_1, NODE_3))
     run.until(lambda: run.sent(Sync))
-    run.show("The winning log, with Ben in it, becomes the log of epoch 2.", Sync)
+    run.show("The winning log, with Ben in it, becomes the log of epoch 2, and takes that epoch's colour.", Sync)
     run.until(lambda: run.log(NODE_3) == ["Ada", "Ben"])
     run.show("Node-3 fetches the entry that it lacks, and adopts the new log.", Piece, more=True)
     run.until(lambda: run.owns(NODE_1))
@@ -156,7 +167,8 @@ def r3() -> Fragment:
         run.crash(NODE_2)
         run.start(NODE_2)
         run.until(lambda run=run: run.sent(Sync))
-        run.show("Node-2 restarts and is elected again, in epoch 2, so node-3 must adopt its log, piece by piece.", Sync)
+        run.show("Node-2 restarts, which makes it forget how far it had committed, and is elected again, in epoch 2.", more=True)
+        run.show("Node-3 can't tell whether its entries after Ada are the right ones, so it must fetch them, piece by piece.", Sync)
 
     bad.until(lambda: bad.log(NODE_3) == ["Ada", "Ben"])
     dropped = {NODE_3: Label("has dropped Cy for now", "bad")}

@@ -14,7 +14,7 @@ from durable.cluster.replication.messages import Ack, Append, PlanReady
 from durable.sim.experiments.broken_replicas import ChoosesVotersAlone, MovesEarly
 from durable.sim.experiments.replicas import P
 
-VOTER_SETS = ("1 2 3", "1 2 3 7", "2 3")
+VOTER_SETS = ("1, 2, 3", "1, 2, 3, 7", "2, 3")
 """The voter sets of the story of R9, in the order of their colours. The first is that of the founders."""
 
 
@@ -26,7 +26,7 @@ def join(run: Run) -> None:
 class Moving(Run):
     """Shows the replica set in which each node counts its majorities."""
 
-    heads = ("replica set", "log")
+    heads = ("replica set", "log, as this node sees it")
     nodes = (NODE_1, NODE_3, NODE_2, NODE_7)
 
     def row(self, node: NodeId) -> Row:
@@ -51,12 +51,12 @@ def r8() -> Fragment:
         run.cut_off(NODE_2, NODE_7)
         run.show("Just before the move, the network splits: nodes 2 and 7 can reach only each other.")
 
-    bad.until(lambda: bad.row(NODE_2).fact == "1 2 7" and "close" in bad.log(NODE_2))
-    bad.show("Node-2 appends the closing entry, and switches to the new replica set without waiting for the old one.")
+    bad.until(lambda: bad.row(NODE_2).fact == "1, 2, 7" and "close" in bad.log(NODE_2))
+    bad.show("Node-2 appends a closing entry, which says “this log ends here”, and switches to the new set without waiting.")
     bad.until(lambda: bad.owns(NODE_7))
     bad.pay(NODE_7, "Ben")
     bad.until(lambda: bad.paid("Ben"))
-    bad.show("Nodes 2 and 7 are a majority of the new set, so they elect an owner, and commit Ben's payment.", Ack)
+    bad.show("The new set needs an owner. Nodes 2 and 7 are a majority of it, so they elect node-7, and commit Ben's payment.", Ack)
     bad.until(lambda: bad.owns(NODE_1))
     bad.show("Nodes 1 and 3 are a majority of the old set, so they elect an owner too.")
     bad.pay(NODE_1, "Cy")
@@ -83,9 +83,9 @@ def r8() -> Fragment:
 
 
 class Voting(Run):
-    """Shows the voter set's own log, in which each box is one version, and where each node thinks that the partition lives."""
+    """Shows the voter set's own log, in which each box is one version, and where each node thinks that an order lives."""
 
-    heads = ("replica set", "log of voter sets")
+    heads = ("order is on", "log of who votes")
     nodes = (NODE_1, NODE_7, NODE_2, NODE_3)
     partition = VOTER_SET_PARTITION
 
@@ -118,21 +118,26 @@ def r9() -> Fragment:
         join(run)
         run.until(lambda run=run: run.core(NODE_7).voter_set)
         assert run.row(NODE_1).role == "owner"
-        run.show("The voters are nodes 1, 2 and 3, node-1 owns the log that says so, and node-7 asks to join.")
+        run.show("Nodes 1, 2 and 3 are the voters. That list is kept in a log, which node-1 owns, and node-7 asks to join.")
+        where = Label(f"Ada's order is on nodes {run.row(NODE_2).fact}.", "speech")
+        run.show(
+            "From the newest list, each node works out which nodes keep an order. All four agree.",
+            labels=dict.fromkeys(run.nodes, where),
+        )
         run.until(lambda run=run: any(said.message.partitions for said in run.sent(PlanReady)))
         run.cut_off(NODE_1, NODE_7)
         run.show("The network splits, and leaves node-1 with only the newcomer.")
 
-    bad.until(lambda: bad.voters(NODE_7) == "1 2 3 7")
-    bad.show("Node-1 lets node-7 in without a vote, so for these two, the second voter set is 1, 2, 3 and 7.")
+    bad.until(lambda: bad.voters(NODE_7) == "1, 2, 3, 7")
+    bad.show("Node-1 lets node-7 in without a vote. By their second list, Ada's order belongs on nodes 1, 2 and 7.")
     remove_node_1(bad)
-    bad.show("An operator gives node-1 up for dead, and the others remove it: their second voter set is 2 and 3.")
+    bad.show("The other side removes node-1, which seems dead. By their second list, the order belongs on nodes 2 and 3.")
     bad.heal()
     bad.wait(30)
-    assert (bad.row(NODE_1).fact, bad.row(NODE_2).fact) == ("1 2 7", "2 3")
-    labels = {NODE_7: Label("looks for it on 1, 2 and 7", "bad"), NODE_2: Label("looks for it on 2 and 3", "bad")}
+    assert (bad.row(NODE_1).fact, bad.row(NODE_2).fact) == ("1, 2, 7", "2, 3")
+    labels = {NODE_7: Label("sends Ada to nodes 1, 2, 7", "bad"), NODE_2: Label("sends Ada to nodes 2, 3", "bad")}
     bad.show(
-        "The network heals, but neither list is newer, so the nodes go on disagreeing about where the partition lives.",
+        "The network heals, but neither list is newer, so the two sides disagree for good about who keeps Ada's order.",
         labels=labels,
     )
 
@@ -142,11 +147,12 @@ def r9() -> Fragment:
     remove_node_1(good)
     good.show("The others remove node-1, which they may, because they are two of the three voters.")
     good.heal()
-    good.until(lambda: good.voters(NODE_1) == good.voters(NODE_7) == "2 3")
-    good.show("The network heals, and all four agree on who votes, and so on where the partition lives.")
+    good.until(lambda: good.voters(NODE_1) == good.voters(NODE_7) == "2, 3")
+    agreed = {node: Label(f"sends Ada to nodes {good.row(node).fact}", "good") for node in (NODE_7, NODE_2)}
+    good.show("The network heals, and all four agree on who votes, and so on who keeps Ada's order.", labels=agreed)
     return figure("R9. Who decides who votes?", bad.frames + good.frames)
 
 
 def remove_node_1(run: Voting) -> None:
     run.replicas.tell(NODE_2, lambda core: core.ask_out(run.now, NODE_1))
-    run.until(lambda: run.voters(NODE_2) == run.voters(NODE_3) == "2 3")
+    run.until(lambda: run.voters(NODE_2) == run.voters(NODE_3) == "2, 3")

@@ -31,7 +31,7 @@ class Run:
     ``replica`` may be a class that breaks a rule. ``banner`` stands above every picture.
     """
 
-    heads = ("promised", "log")
+    heads = ("promised", "log, as this node sees it")
     nodes = (NODE_1, NODE_2, NODE_3)
     """The rows, from top to bottom."""
     partition = P
@@ -200,7 +200,9 @@ class Run:
         said_by |= labels or {}
         rows = tuple(replace(self.row(node), label=said_by.get(node)) for node in self.nodes)
         arrows = tuple(Arrow(one.source, one.target, one.arrives, isinstance(one.message, m.Append | m.Piece)) for one in latest)
-        self.frames.append((Scene(rows, arrows, self.heads, self.outside(), self.banner), caption))
+        sides = [node in self._cut_off for node in self.nodes]
+        wall = sides.index(not sides[0]) if len(self._cut_off) > 1 else 0
+        self.frames.append((Scene(rows, arrows, self.heads, self.outside(), self.banner, wall), caption))
         if not more:
             self.skip()
 
@@ -218,7 +220,7 @@ class Run:
         shell = self.replicas.shells[node]
         if shell.core is None:
             return self._last_rows[node]
-        trouble = "frozen" if shell.paused else "cut off" if node in self._cut_off else ""
+        trouble = "frozen" if shell.paused else "cut off" if self._cut_off == (node,) else ""
         replica = shell.core.replicas.get(P)
         if replica is None:
             return Row(node, "no vote", (), 0, trouble=trouble)
@@ -260,7 +262,7 @@ def role(replica: Replica) -> str:
 
 
 def numbers(nodes: Iterable[str]) -> str:
-    return " ".join(sorted(node.removeprefix("node-") for node in nodes))
+    return ", ".join(sorted(node.removeprefix("node-") for node in nodes))
 
 
 def name_of(entry: bytes) -> str:
