@@ -69,6 +69,14 @@ def violations(page: Any, selector: str) -> list[str]:
     return [f"{rule['id']}: {node['html'][:120]}: {node['failureSummary']}" for rule in found for node in rule["nodes"]]
 
 
+def violations_in_all_frames(page: Any) -> list[str]:
+    """Lay every figure out as a strip, and return what axe finds. On a long page, this is far quicker than a run for each frame."""
+    page.add_style_tag(
+        content=".steps .steps-frame { grid-area: auto !important; visibility: visible !important; opacity: 1 !important }"
+    )
+    return violations(page, ".steps")
+
+
 def step_through(page: Any, *, axe: bool = True, pictures: Path | None = None) -> list[list[str]]:
     """Step every figure of an open page to its end and back, and return the captions of each.
 

@@ -56,6 +56,8 @@ def test_what_is_quoted_is_there(chapter: Path) -> None:
 @each_chapter
 def test_a_whole_program_is_there(chapter: Path) -> None:
     assert [path for path, _, _ in directives(chapter, "whole") if not (chapter.parent / path).is_file()] == []
+
+
 @pytest.mark.parametrize("chapter", STORY, ids=lambda path: path.stem)
 def test_the_listings_of_the_story_fit_80_columns(chapter: Path) -> None:
     reader = pytest.importorskip("sphinx.directives.code", reason="the extra `book` is not installed").LiteralIncludeReader
