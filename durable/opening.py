@@ -3,8 +3,8 @@
     async with durable.open("orders.db") as runtime: ...
     runtime = await durable.open("orders.db")           # in a notebook, whose cells cannot share a block
 
-    with durable.open("orders.db") as orders: ...       # without async code: every call blocks until it is answered
-    orders = durable.open("orders.db").start()
+    with durable.open("orders.db") as runtime: ...      # without async code: every call blocks until it is answered
+    runtime = durable.open("orders.db").start()
 
 Without async code, the runtime has an event loop in a thread of its own (`durable.runtime.background_thread`). All such openings of
 one folder in this process share one runtime, which ends when the last of them is closed. So a module may be imported under two
@@ -99,8 +99,8 @@ class Opening(Displayed, BlockingClient):
     def start(self) -> Opening:
         """Open the store without waiting for the first call, so that work that is due starts running.
 
-        Functions may run before this returns, so call it when everything that they use is there. If they use ``orders`` itself,
-        write ``orders = durable.open(...)`` first, and ``orders.start()`` in another line. Starting twice is fine.
+        Functions may run before this returns, so call it when everything that they use is there. If they use the runtime itself,
+        write ``runtime = durable.open(...)`` first, and ``runtime.start()`` in another line. Starting twice is fine.
         """
         self._begin()
         return self

@@ -17,6 +17,7 @@ addEventListener("DOMContentLoaded", () => {
   const asked = words(new URLSearchParams(location.search).get("q") ?? "");
   Scorer.score = ([, title, anchor, , score]) => {
     const isNamed = !anchor && asked.every(word => words(title).some(each => each.startsWith(word)));
-    return isNamed ? score + 100 : score;
+    const isOtherTerm = anchor.startsWith("#term-") && score < 100;   // a longer term that contains the query
+    return isNamed ? score + 100 : isOtherTerm ? score / 10 : score;
   };
-});
+}, { capture: true });   // before the search begins

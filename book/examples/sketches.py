@@ -109,3 +109,28 @@ def two_workers() -> Figure:
         Arrow("PostgreSQL", "worker B", "order-7 is charged"),
         Arrow("worker B", "PostgreSQL", "order-7 is shipped"),
     )
+
+
+def a_transaction() -> Figure:
+    return sketch(
+        "A transfer is rolled back when its worker dies, and then commits together with its result",
+        ["worker", "PostgreSQL"],
+        Arrow("worker", "PostgreSQL", "begin; move 30"),
+        KILLED,
+        Note("PostgreSQL", "rolls back", DOUBT),
+        Arrow("worker", "PostgreSQL", "begin; move 30"),
+        Arrow("worker", "PostgreSQL", "record the result; commit"),
+        Note("PostgreSQL", "has both"),
+    )
+
+
+def three_nodes() -> Figure:
+    return sketch(
+        "A node copies each step to the others, one of which continues the order after its death",
+        ["node-1", "node-2", "node-3"],
+        Arrow("node-1", "node-2", "order-7 waits"),
+        Arrow("node-1", "node-3", "order-7 waits"),
+        Note("node-1", "is killed", BAD),
+        Arrow("node-3", "node-2", "my vote"),
+        Note("node-2", "ships order-7"),
+    )

@@ -90,7 +90,7 @@ class WorkflowHandle(Displayed, Generic[R]):
         return (await self.metadata()).status
 
     async def metadata(self) -> WorkflowMetadata:
-        """Raises `WorkflowNotFound`."""
+        """Return the execution's status, input, result and times. Raises `WorkflowNotFound`."""
         return await self._client._desk.ask(Metadata(self.workflow_id))
 
     async def journal(self) -> Journal:

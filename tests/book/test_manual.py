@@ -27,9 +27,8 @@ def test_a_page_has_a_whole_program_and_ends_with_its_edge_cases(name: str) -> N
     if "{code-cell}" not in text:  # a notebook is its own program
         assert "```{whole}" in text
         assert "```{terminal}" in text or "```console" in text
-    if short(name) != "patterns":  # it is a list of recipes
-        assert re.findall(r"^## (.*)", text, re.MULTILINE)[-1] == "Edge cases"
-        assert text.endswith(" |\n")
+    assert re.findall(r"^## (.*)", text, re.MULTILINE)[-1] == "Edge cases"
+    assert text.endswith(" |\n")
 
 
 def test_the_first_page_leads_to_every_page_in_order() -> None:
