@@ -32,6 +32,7 @@ from durable.journal.entries import Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import Journal, entries
 from durable.runtime.inspection import export
 from durable.storage.queries import NodeStorage
+from durable.world import SystemClock
 
 if TYPE_CHECKING:
     pass
@@ -114,7 +115,11 @@ def _show(options: argparse.Namespace) -> int:
         *(("", line) for line in further),
         ("created", when(one.created_at)),
         *([("begins", when(one.begins_at))] if one.begins_at else []),
-        *([("times out", when(one.times_out_at))] if one.times_out_at else []),
+        *(
+            [("overdue since" if one.is_overdue(SystemClock().now_ms()) else "times out", when(one.times_out_at))]
+            if one.times_out_at
+            else []
+        ),
         *(("label", f"{name}={value}") for name, value in one.labels.items()),
         ("updated", when(one.updated_at)),
         ("owner", one.owner),

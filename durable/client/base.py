@@ -36,7 +36,7 @@ from durable.client.handle import WorkflowHandle
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
 from durable.client.requests import Count, Declare, Export, Listing, Purge, Search, Submit, VersionsInUse
 from durable.client.submit_options import SubmitKeywords, with_options
-from durable.client.versions import Versions
+from durable.client.versions import Versions, summed
 from durable.errors import DurableError, NotRegistered, WorkflowError
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
@@ -168,10 +168,13 @@ class Client:
         """Return the schedules in the store, by name. Raises a `ClusterError` if part of a cluster does not answer."""
         from durable.client import scheduling
 
+        return await scheduling.described(self._desk, await self._schedule_executions())
+
+    async def _schedule_executions(self) -> Executions:
         found = await self.list(workflow=SCHEDULE_WORKFLOW, limit=100_000)
         for error in found.missing.values():
             raise error
-        return await scheduling.described(self._desk, found)
+        return found
 
     async def schedule(
         self,
@@ -303,11 +306,14 @@ class Client:
         return await self._desk.ask(Count(None))
 
     async def versions(self) -> Versions:
-        """Return the versions and patches that unfinished executions still need. Code that is not listed can be retired.
+        """Return the versions and patches that unfinished executions and schedules need. Code that is not listed can be retired.
 
         It reads every unfinished execution. Raises a `ClusterError` if part of a cluster does not answer.
         """
-        return Versions(await self._desk.ask(VersionsInUse(None)))
+        from durable.client import scheduling
+
+        of_schedules = await scheduling.versions_needed(self._desk, await self._schedule_executions())
+        return summed([*await self._desk.ask(VersionsInUse(None)), *of_schedules])
 
     async def retry(
         self,

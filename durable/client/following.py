@@ -74,7 +74,8 @@ class StreamItem(NamedTuple, Generic[T]):
     """A value that a function has emitted with ``current_call().emit(value)``."""
 
     position: int
-    """Its place in the execution's stream, counted from 1 without gaps. Pass it as ``after`` to resume."""
+    """Its place in the execution's stream, counted without gaps: from 1, or on from a purged stream of its id. Pass it as
+    ``after`` to resume."""
     value: T
     name: str
     """The function that emitted it."""
@@ -85,7 +86,8 @@ class StreamItem(NamedTuple, Generic[T]):
     attempt: int
     """Grows whenever the call's body begins again. Unlike `Call.attempt`, it also counts attempts that a crash interrupted."""
     is_restart: bool
-    """True for the first value of a repeated attempt: the earlier values of this call come from attempts that did not finish."""
+    """True for the first value of a repeated attempt: the earlier values of this call come from attempts that did not finish.
+    False if the attempt has read `Call.last_heartbeat`, and so resumes where the one before left off."""
 
 
 class StreamPage(msgspec.Struct, frozen=True, array_like=True):

@@ -132,7 +132,8 @@ class WorkflowHandle(Displayed, Generic[R]):
     def stream(self, after: int = 0, *, type: Any = Any) -> AsyncGenerator[StreamItem, None]:
         """Yield the values that the execution's functions emit.
 
-        It skips nothing, and ends when the execution has finished or diverged. Raises `WorkflowNotFound`.
+        It skips nothing, and ends when the execution has finished or diverged. Raises `WorkflowNotFound`, and
+        `WorkflowError` if values behind ``after`` were purged, or if a finished stream has no such position.
 
         Args:
             after: the position of the last item that you already have.

@@ -134,6 +134,9 @@ class Submit(Change[None], frozen=True, tag="submit"):
     is_default: bool = False
     """Whether a caller without the workflow's code gave no input. The owner then uses the workflow's default, if it has one."""
     options: Options | None = None
+    planned_version: int = 0
+    """For a run of a schedule, which has no ``version``: the one that the schedule was made with. It runs if the input does not fit
+    a newer one."""
 
     @property
     def repeat_id(self) -> str:

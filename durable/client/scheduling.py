@@ -16,11 +16,12 @@ from durable.client.arguments import check_text, checked_moment
 from durable.client.desk import Desk
 from durable.client.listing import Schedules
 from durable.client.requests import Metadata, ReplyTo, Submit
+from durable.client.versions import VersionInUse
 from durable.errors import WorkflowAlreadyExists, WorkflowError, WorkflowNotFound
 from durable.journal.entries import WorkflowMetadata
 from durable.ports import Entropy
-from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
-from durable.workflows.schedules import LATEST_PLAN, Bookmark, Declaration, Schedule
+from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
+from durable.workflows.schedules import LATEST_PLAN, Bookmark, Declaration, Schedule, Timetable
 from durable.world import loop_clock_ms
 
 AT_ONCE = 100
@@ -32,10 +33,21 @@ _YEAR_3000_S = 32_503_680_000
 
 
 async def described(desk: Desk, executions: Sequence[WorkflowMetadata]) -> Schedules:
-    plans: list[bytes | None] = []
-    for first in range(0, len(executions), AT_ONCE):
-        plans += await asyncio.gather(*(_latest_plan(desk, one) for one in executions[first : first + AT_ONCE]))
-    return Schedules(sorted(map(Schedule.of, executions, plans), key=lambda each: each.name))
+    return Schedules(sorted(map(Schedule.of, executions, await _latest_plans(desk, executions)), key=lambda each: each.name))
+
+
+async def versions_needed(desk: Desk, executions: Sequence[WorkflowMetadata]) -> list[VersionInUse]:
+    """Return the version that the next run of each schedule would take, with the code that this process has.
+
+    Without that code, it is the version that the schedule was made with.
+    """
+    found, executions = [], [one for one in executions if not one.status.finished]
+    for one, latest_json in zip(executions, await _latest_plans(desk, executions), strict=True):
+        plan = Bookmark.of(one, latest_json).plan
+        input_json = plan.input_at(Timetable().label(one.updated_at // 1000), "UTC")  # any time fits if this one does
+        _, version, _ = REGISTRY.for_new_run(plan.workflow, plan.module, plan.version, input_json, newest=True)
+        found.append(VersionInUse(plan.workflow, version, 1, one.workflow_id, one.created_at))
+    return found
 
 
 async def trigger(desk: Desk, entropy: Entropy, name: str, at: datetime | None) -> str:
@@ -66,6 +78,13 @@ async def backfill(desk: Desk, name: str, since: datetime, until: datetime | Non
     return [request.workflow_id for request in requests if await _start(desk, request)]
 
 
+async def _latest_plans(desk: Desk, executions: Sequence[WorkflowMetadata]) -> list[bytes | None]:
+    plans: list[bytes | None] = []
+    for first in range(0, len(executions), AT_ONCE):
+        plans += await asyncio.gather(*(_latest_plan(desk, one) for one in executions[first : first + AT_ONCE]))
+    return plans
+
+
 async def _latest_plan(desk: Desk, one: WorkflowMetadata) -> bytes | None:
     with suppress(WorkflowError):  # it has stopped, and was never changed
         return await desk.ask(ReplyTo(one.workflow_id, 0.0, LATEST_PLAN))
@@ -85,7 +104,8 @@ async def _plan_of(desk: Desk, name: str) -> Declaration:
 def _run_of(plan: Declaration, at: int, suffix: str = "") -> Submit:
     """The owner checks the input and chooses the version, because the plan may be older than the code."""
     label = plan.times.label(at)
-    return Submit(plan.workflow, None, plan.input_at(label, plan.times.zone), f"{plan.name}/{label}{suffix}", plan.module)
+    input_json = plan.input_at(label, plan.times.zone)
+    return Submit(plan.workflow, None, input_json, f"{plan.name}/{label}{suffix}", plan.module, planned_version=plan.version)
 
 
 async def _start(desk: Desk, request: Submit) -> bool:

@@ -24,7 +24,10 @@ class PatchInUse(msgspec.Struct, frozen=True):
 
 
 class VersionInUse(msgspec.Struct, frozen=True):
-    """A version of a workflow that unfinished executions have recorded. That includes paused and diverged ones."""
+    """A version of a workflow that unfinished executions have recorded. That includes paused and diverged ones.
+
+    A schedule counts as one execution of the version that its next run would take.
+    """
 
     workflow: str
     version: int

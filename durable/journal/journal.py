@@ -3,7 +3,8 @@
 Every journal has these invariants:
 
 1. Row 0 is the `Start`, and there is no other.
-2. Rows are appended, and never changed or removed while the run lasts. A retry may rewrite a run that has ended.
+2. Rows are appended, and never changed or removed while the run lasts. A retry may rewrite a run that has ended, and the
+   start is rewritten if a higher version continues the run.
 3. Commands are numbered 0, 1, 2, … in the order of their rows.
 4. A completion comes after the command that it answers, and a command has at most one.
 5. An instant operation (state, patch, checkpoint, first) has no completion: its row says everything.

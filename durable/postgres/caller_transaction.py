@@ -21,6 +21,8 @@ import math
 import time
 from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from datetime import datetime, timedelta
+from hashlib import blake2b
+from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from durable.client.arguments import check_id, check_name, checked_seconds
@@ -54,6 +56,10 @@ Script = Generator[tuple[str, Sequence[Any]] | float, Any, T]
 _ENTROPY = SystemEntropy()
 _INSERT_DURABLY = f"with added as ({INSERT}) select set_config('synchronous_commit', {SYNCHRONOUS}, true)"
 """One statement, because on a connection in autocommit mode that is the whole transaction."""
+_CLAIM_DURABLY = f"""
+    with added as ({INSERT} on conflict (token) do nothing returning 1)
+    select count(*), set_config('synchronous_commit', {SYNCHRONOUS}, true) from added"""
+"""It waits for the end of a transaction that has inserted the same token."""
 _WOULD_HANG = """
     select current_setting('transaction_isolation') <> 'read committed' and now() <> statement_timestamp() as is_frozen,
            pg_current_xact_id_if_assigned() is not null as has_written"""
@@ -95,7 +101,8 @@ def submit(
       ``SET LOCAL synchronous_commit = off`` after the request.
     - A request changes nothing else in your session, so it works through a pooler in transaction mode. Only asyncpg prepares its
       statements, as it does yours.
-    - Nobody can see the submit until its transaction commits. If another submit takes the same id with another input meanwhile,
+    - Like an insert into a unique index, it waits for another open transaction that has submitted the same id.
+    - ``runtime.submit`` cannot see the submit until its transaction commits. If it takes the same id with another input meanwhile,
       both are accepted. One runs, and the worker logs the other.
     - Passing an async connection raises a `TypeError` that names `submit_async`. If you forget to await that, the commit of a step
       or of SQLAlchemy raises `NotAllowedHere`; with a bare driver, you get only Python's warning.
@@ -288,8 +295,26 @@ def _submit(
     if not reading.knows(request):
         if checks_name and request.version is None and not reading.exists(request.workflow_id):
             yield from _check_name(request)
-        yield from _leave(request.repeatable(_ENTROPY), cipher)
+        request = request.repeatable(_ENTROPY)
+        if workflow_id is None or reading.exists(workflow_id) or (request.options is not None and request.options.again):
+            yield from _leave(request, cipher)
+        else:
+            yield from _claim(request, cipher)
     return request.workflow_id
+
+
+def _claim(request: Submit, cipher: Cipher) -> Script[None]:
+    """Leave a submit under a token that a rival transaction would choose too, so that the unique index picks one of them.
+
+    That is not the token of `durable.postgres.id_reservations`, or an open transaction could hold up a worker's whole log.
+    """
+    workflow_id = request.workflow_id
+    for attempt in count():  # the row of a refused submit keeps its token
+        token = blake2b(f"{attempt} {workflow_id}".encode(), digest_size=16, person=b"transaction").digest()
+        queued = QueuedRequest.of(request, token, keys.partition_of(workflow_id), workflow_id)
+        [(is_added, _)] = yield _CLAIM_DURABLY, queued.sealed(cipher)
+        if is_added or (yield from _read(workflow_id, cipher)).knows(request):
+            return
 
 
 def _check_name(request: Submit) -> Script[None]:

@@ -1,7 +1,7 @@
 """`Reading`: the committed state of some executions at one instant, straight from the database. It needs no worker.
 
 An execution exists as soon as its submit has committed. Until a worker takes that request, it is PENDING with an empty journal.
-So is a finished execution that is to run ``again``.
+So is the next run of a finished execution that is to run ``again``; it has the stream and the replies of the earlier runs.
 """
 
 from __future__ import annotations
@@ -37,23 +37,29 @@ class Reading(NodeStorage):
         writes, self._queued = columns.decode(loaded, cipher)
         super().__init__(store := InMemoryStore())
         store.write(writes)
+        self._untaken: set[str] = set()
+        """The ids whose current run exists only as a submit."""
         for workflow_id, queued in self._queued.items():
             key = keys.of(keys.partition_of(workflow_id), keys.STATUS, workflow_id)
             if queued.answer is not None:
                 continue
             asked = msgpack.decode(queued.body, type=Submit)
             options = asked.options or Options()
-            if not self.has(key) or (options.again and self._has_finished(workflow_id)):
-                status = StatusRow(asked.workflow, Status.PENDING, _NOT_BORN, 0, queued.at, queued.at, "")
+            ended = self._finished(workflow_id) if options.again else None
+            if ended is not None or not self.has(key):
+                self._untaken.add(workflow_id)
+                incarnation, run = (_NOT_BORN, 0) if ended is None else (ended.incarnation, ended.run + 1)
+                status = StatusRow(asked.workflow, Status.PENDING, incarnation, run, queued.at, queued.at, "")
                 what = asked.workflow, asked.version or 1, asked.input_json
                 terms = Terms(options.labels, options.timeout_ms).counted_from(max(queued.at, asked.at_ms))
-                start = Start(*what, queued.at, PYTHON, _NOT_BORN, module=asked.module, encoding=ENCODING, terms=terms)
-                store.write([(key, pack(status)), (journal_prefix(workflow_id, _NOT_BORN, 0) + keys.number(0), pack(start))])
+                start = Start(*what, queued.at, PYTHON, incarnation, run, module=asked.module, encoding=ENCODING, terms=terms)
+                store.write([(key, pack(status)), (journal_prefix(workflow_id, incarnation, run) + keys.number(0), pack(start))])
 
-    def _has_finished(self, workflow_id: str) -> bool:
+    def _finished(self, workflow_id: str) -> StatusRow | None:
         with suppress(JournalCorrupted):  # the callers that ask about this id are told
-            return (row := self.status(workflow_id)) is not None and row.status.finished
-        return False
+            if (row := self.status(workflow_id)) is not None and row.status.finished:
+                return row
+        return None
 
     def existing(self, workflow_id: str) -> StatusRow:
         """Return where an execution stands. Raises `WorkflowNotFound`, or the error with which a worker refused its submit."""
@@ -71,7 +77,8 @@ class Reading(NodeStorage):
 
     def is_queued(self, workflow_id: str) -> bool:
         """Whether no worker has taken its submit yet. Raises like `existing`."""
-        return self.existing(workflow_id).incarnation == _NOT_BORN
+        self.existing(workflow_id)
+        return workflow_id in self._untaken
 
     def has_refused(self, workflow_id: str, body: bytes) -> bool:
         """Whether a worker has refused the submit with this body."""

@@ -291,7 +291,7 @@ class PostgresDesk:
         async def look() -> StreamPage | None:
             row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may emit and then finish
             rows = await head_row(self._connection, head := keys.stream_head(workflow_id, row.incarnation))
-            rows += await value_rows(self._connection, head, streams.wanted(after, self._reading(rows).number_at(head) or 0))
+            rows += await value_rows(self._connection, head, streams.wanted(self._reading(rows), head, after))
             return streams.page(self._reading(rows), workflow_id, row, after)
 
         return await self._poll(look, timeout_s)
@@ -510,7 +510,9 @@ class WorkerDesk(PostgresDesk):
         if isinstance(request, Submit):
             self._local.places.release(workflow_id)
         if isinstance(request, Submit) and request.version is None and request.workflow not in REGISTRY.workflows:
-            request = replace(request, version=1)  # it has been accepted, so it waits for its code: a deploy may be under way
+            request = replace(
+                request, version=request.planned_version or 1
+            )  # it has been accepted, so it waits for its code: a deploy may be under way
         with self._cache.holding([workflow_id]):
             await self._cache.bring_all([workflow_id])
             return await request.of(self._local)

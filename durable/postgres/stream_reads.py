@@ -18,8 +18,8 @@ _ROWS = """
 
 
 async def head_row(connection: ReconnectingConnection, head: bytes) -> list[tuple[str, str]]:
-    """Return the head of a stream, in the form that `durable.postgres.snapshot_reads.Reading` takes."""
-    return await connection.run(_ROWS, [[head], keys.parse_id(head), BYTES_MAX])
+    """Return the head and the base of a stream, in the form that `durable.postgres.snapshot_reads.Reading` takes."""
+    return await connection.run(_ROWS, [[head, keys.stream_base(head)], keys.parse_id(head), BYTES_MAX])
 
 
 async def value_rows(connection: ReconnectingConnection, head: bytes, positions: range) -> list[tuple[str, str]]:

@@ -11,7 +11,7 @@ from contextvars import Context
 from durable.errors import ValueTooLarge
 from durable.journal import failures, forks, keys
 from durable.journal.codec import pack
-from durable.journal.entries import ENCODING, Address, Row, Start, Status, StatusRow
+from durable.journal.entries import ENCODING, Address, Row, Start, Status, StatusRow, Verdict
 from durable.runtime import deadlines, purging
 from durable.runtime.execution import Execution, Folded, child_base
 from durable.runtime.state import NodeState
@@ -69,7 +69,7 @@ def create(engine: NodeState, start: Start, workflow_id: str, *, is_unused: bool
         execution = _in_memory(Folded, engine, start, workflow_id, start.timestamp)
     batch = engine.batches.of(execution.partition)
     if not is_unused:
-        purging.unearth(engine, workflow_id, batch)
+        purging.unearth(engine, workflow_id, start.incarnation, batch)
     _index(execution, batch)
     execution.append(start, batch)
     execution.status_write(batch, start.timestamp)
@@ -118,7 +118,7 @@ def fork(engine: NodeState, new_id: str, at: int, rows: list[Row], request_key: 
         )
     execution = _in_memory(Folded, engine, forked, new_id, now_ms)
     batch = execution.parking = engine.batch(execution)  # it is read from its rows, so they must be there
-    purging.unearth(engine, new_id, batch)
+    purging.unearth(engine, new_id, incarnation, batch)
     _index(execution, batch)
     batch.writes.extend((prefix + keys.number(index), data) for index, data in enumerate(packed))
     engine.accept(execution, request_key)
@@ -140,4 +140,4 @@ def next_run(execution: Execution, machine: WorkflowMachine, outcome: Outcome, b
         f"continue_as_new: the input, the last checkpoint and the keyed state take {size:,} bytes with what is deleted, and are "
         f"recorded at once, but this node's limit is {bytes_max:,}. Keep large data in a file or an object store and pass its name."
     )
-    return Outcome(Status.FAILED, error=failures.record(problem))
+    return Outcome(Status.FAILED, error=failures.with_verdict(failures.record(problem), Verdict.IMPOSED))

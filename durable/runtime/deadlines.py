@@ -2,7 +2,7 @@
 
 The deadline is in the start row (`Terms`), and has a timer that belongs to no operation and outlasts ``continue_as_new``. When it
 fires, the execution is cancelled, so that its code can clean up. A run that ends as cancelled after its deadline has FAILED, with a
-`TimeoutError`.
+`TimeoutError`. While its code is missing or does not fit, the execution is *overdue*: see `durable.runtime.cancellation`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections import deque
 from msgspec.structs import replace
 
 from durable.journal import failures, keys
-from durable.journal.entries import CANCEL, Failure, Start, Status, StatusRow, Verdict
+from durable.journal.entries import CANCEL, Failure, Start, Status, Verdict
 from durable.runtime.execution import Execution
 from durable.runtime.operations import Answer
 from durable.runtime.state import NodeState
@@ -41,8 +41,17 @@ def enforce(engine: NodeState, execution: Execution, at_ms: int) -> None:
     """Cancel an execution whose deadline, ``at_ms``, has passed. The cancel takes its turn by that time, however late this is."""
     is_cancelled = execution.cancelled or (execution.machine is not None and execution.machine.cancel_requested)
     if not is_cancelled:
-        engine.answer(execution, Answer(CANCEL, recorded=lambda: None, at_ms=at_ms))
+        engine.answer(execution, Answer(CANCEL, recorded=_tell_nobody, at_ms=at_ms))
         execution.inbox = deque(sorted(execution.inbox, key=lambda answer: answer.at_ms))
+
+
+def is_cause_of(cancel: Answer) -> bool:
+    """Whether a cancel comes from `enforce`."""
+    return cancel.recorded is _tell_nobody
+
+
+def _tell_nobody() -> None:
+    """Nobody waits for the cancel of a deadline to be recorded."""
 
 
 def close(execution: Execution, outcome: Outcome, batch: PartitionBatch, now_ms: int) -> Outcome:
@@ -51,18 +60,18 @@ def close(execution: Execution, outcome: Outcome, batch: PartitionBatch, now_ms:
         batch.writes.append((keys.timer(execution.partition, at_ms, execution.workflow_id, 0, keys.DEADLINE), None))
         if at_ms <= now_ms and outcome.status is Status.CANCELLED and outcome.error is None:  # a terminate has its own error
             return Outcome(Status.FAILED, error=_failure(execution.start))
-        if outcome.status is Status.FAILED and outcome.error is not None:
+        if outcome.status is Status.FAILED and outcome.error is not None and outcome.error.verdict != Verdict.IMPOSED:
             return Outcome(Status.FAILED, error=failures.with_verdict(outcome.error, Verdict.RAISED))
     return outcome
 
 
-def has_ended(start: Start, row: StatusRow) -> bool:
+def has_ended(start: Start, error: Failure | None, ended_ms: int) -> bool:
     """Whether the timeout is why a run has failed."""
-    if not of(start) or row.error is None:
+    if not of(start) or error is None:
         return False
-    if not row.error.verdict:  # a row from before version 0.3, whose wording can no longer change
-        return row.error.message.startswith("the execution timed out: its timeout is ") and row.updated_at >= of(start)
-    return row.error.verdict == Verdict.TIMED_OUT
+    if not error.verdict:  # a row from before version 0.3, whose wording can no longer change
+        return error.message.startswith("the execution timed out: its timeout is ") and ended_ms >= of(start)
+    return error.verdict == Verdict.TIMED_OUT
 
 
 def _failure(start: Start | None) -> Failure:

@@ -245,7 +245,8 @@ class PostOffice:
         if mailbox.unread >= engine.config.mailbox_max:
             return mailbox_full(mailbox, channel)
         batch = engine.batch(receiver)
-        message_acceptance.admit(receiver, Mail(channel, value_json, sender, receiver.time_of(at_ms), key, None, submit), batch)
+        at_ms = receiver.time_of(at_ms) + receiver.cancelled  # it must not overtake a cancel of the same millisecond
+        message_acceptance.admit(receiver, Mail(channel, value_json, sender, at_ms, key, None, submit), batch)
         if receiver.machine is None or channel in receiver.receivers:
             receiver.woken = True
             receiver.set_active(batch, True)  # it is parked, and must read its mail even after a crash
@@ -359,7 +360,7 @@ class PostOffice:
         if (child := engine.find(child_id)) is not None:
             engine.accept(child, request_key)  # its result is still to come
             engine.scheduler.wake(child)  # so that it is parked again
-        elif not engine.at_rest(child_id) or (row := engine.storage.status(child_id)) is None:
+        elif not engine.at_rest(child_id, to_retry=True) or (row := engine.storage.status(child_id)) is None:
             raise Overloaded(f"{child_id!r} is still delivering its result")
         elif envelope.name == RUN_AGAIN and row.status is not Status.COMPLETED:
             try:

@@ -5,6 +5,7 @@ the execution       with ``again``                     without it
 =================== ================================== ==========================================
 does not exist      it starts, and gets the message    the same, unless its id was purged lately
 has not finished    it gets the message                the same, if its input is the same
+is cleaning up      a new run follows, and gets it     the same, if its input is the same
 has finished        a new run starts, and gets it      the message is refused
 =================== ================================== ==========================================
 
@@ -13,45 +14,52 @@ One batch holds the start, the message and a *receipt* for the submit's key, by 
 A new run keeps the incarnation, as after ``continue_as_new``. So it has the unread messages and the keys of the old run, and new
 idempotency keys.
 
-A run may end without having read a message. So a message that joins a run carries its submit (`Mail.submit`), and the batch that
-ends the run also carries out the oldest such submit, as if it had only just arrived. Each is carried out once at most, so a
-workflow that never reads its messages does not run for ever. A cancel withdraws those that came before it
-(`message_acceptance.withdraw_submits`).
+A run may end without having read a message. So a message carries its submit (`Mail.submit`), and the batch that ends the run also
+carries out the oldest such submit, as if it had only just arrived. A submit is carried out again only if its message has moved up
+in its channel since the last time. So a message behind others gets its turn, and a workflow that never reads does not run for ever.
+
+A submit without a message that finds the run cleaning up waits in the same way, in the channel `_NEXT_RUN`. A cancel withdraws the
+submits that came before it (`message_acceptance.withdraw_submits`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from msgspec import msgpack
 from msgspec.structs import replace
 
 from durable.client.requests import Options, Submit
-from durable.errors import JournalCorrupted
+from durable.errors import JournalCorrupted, NotRegistered, ReplayError
 from durable.journal import keys
-from durable.journal.entries import Mail, StatusRow
-from durable.runtime import creation, message_acceptance, operations, purging, submits, time_index
-from durable.runtime.delivery import PostOffice, mailbox_full
+from durable.journal.entries import EnvelopeKind, Mail, StatusRow
+from durable.runtime import cancellation, creation, deadlines, message_acceptance, operations, purging, submits, time_index
+from durable.runtime.delivery import FROM_OUTSIDE, PostOffice, mailbox_full
 from durable.runtime.execution import Execution, child_base
 from durable.runtime.mailbox import Mailbox
 from durable.runtime.state import NodeState
+from durable.runtime.write_barrier import PartitionBatch
 from durable.workflows import questions
+from durable.workflows.replayer import replay_registered
 
 RUNS_PER_SWEEP = 64
 """Old receipts are looked for only after this many runs, because that reads all of them."""
+_NEXT_RUN = "\0next run\0"
+"""A channel that no workflow reads. It holds one message at most."""
 _OF_ONE_RUN = keys.JOURNAL, keys.ATTEMPT, keys.HEARTBEAT, keys.CRASHES
 """The tables whose keys begin with a workflow id, an incarnation and a run."""
 
 
-def is_ending(engine: NodeState, workflow_id: str) -> bool:
-    """Whether the execution's end or purge is not durable yet. Until then, the store cannot say what it has left."""
-    execution = engine.live.get(workflow_id)
-    return execution.status.finished if execution else workflow_id in engine.ownerships[keys.partition_of(workflow_id)].buried
+def must_wait(engine: NodeState, workflow_id: str, options: Options) -> bool:
+    """Whether a submit needs rows that are not durable yet: those of an end, of a purge, or for `_is_cleaning_up`."""
+    if (execution := engine.live.get(workflow_id)) is not None:
+        return execution.status.finished or (execution.parking is not None and options.again and options.message is None)
+    return workflow_id in engine.ownerships[keys.partition_of(workflow_id)].buried
 
 
 def accept(engine: NodeState, post: PostOffice, request: Submit, options: Options) -> None:
-    """Act on a submit, unless it is a repetition. The execution must not be `is_ending`. If this raises, nothing was written."""
+    """Act on a submit, unless it is a repetition. Call it once `must_wait` is over. If this raises, nothing was written."""
     workflow_id = request.workflow_id
     receipt = None if options.key is None else keys.submitted(workflow_id) + options.key.encode()
     execution = engine.live.get(workflow_id)
@@ -77,10 +85,43 @@ def _join(engine: NodeState, post: PostOffice, execution: Execution, request: Su
     if execution.machine is None:
         engine.scheduler.wake(execution)  # so that it is parked again
     if options.message is not None:
-        later = replace(request, options=Options(options.labels, options.timeout_ms))
-        submit = msgpack.encode(later) if options.again else b""
+        submit = _for_later(request, options) if options.again else b""
         if refused := post.accept(execution, request.workflow_id, *options.message, "", None, options.accepted_ms, submit):
             raise refused
+    elif options.again and _is_cleaning_up(engine, execution):
+        mailbox, batch = execution.open_mailbox(), engine.batch(execution)
+        if (waiting := mailbox.oldest([_NEXT_RUN])) is None or not waiting.submit:  # otherwise it joins the run that follows
+            _clear_next_run(mailbox, batch)
+            mail = Mail(_NEXT_RUN, b"null", "", execution.now_ms(), submit=_for_later(request, options))
+            message_acceptance.admit(execution, mail, batch)
+
+
+def _for_later(request: Submit, options: Options) -> bytes:
+    return msgpack.encode(replace(request, options=Options(options.labels, options.timeout_ms)))
+
+
+def _clear_next_run(mailbox: Mailbox, batch: PartitionBatch) -> None:
+    if mailbox.oldest([_NEXT_RUN]) is not None:
+        batch.writes.append(mailbox.remove(_NEXT_RUN))
+
+
+def _is_cleaning_up(engine: NodeState, execution: Execution) -> bool:
+    """Whether a run has given up its work: it is cancelled, past its deadline, or `WorkflowMachine.is_cleaning_up`."""
+    workflow_id, start = execution.workflow_id, creation.start_of(engine, execution.workflow_id)
+    assert start is not None
+    if execution.cancelled or 0 < deadlines.of(start) <= execution.now_ms():
+        return True
+    if execution.machine is not None:
+        return execution.machine.is_cleaning_up
+    if engine.storage.has(operations.outbox_key(execution, EnvelopeKind.CANCEL, FROM_OUTSIDE)):
+        return True  # it was cancelled while its folder had no host
+    with suppress(NotRegistered, ReplayError):
+        if execution.rows != 1 and len(rows := engine.storage.rows(workflow_id, execution.incarnation, execution.run)) > 1:
+            if cancellation.is_recorded(rows):
+                return True
+            with closing(replay_registered(start, rows, workflow_id, 0, engine.config.value_bytes_max)) as machine:
+                return machine.is_cleaning_up
+    return False
 
 
 def _start(engine: NodeState, request: Submit, options: Options) -> Execution:
@@ -97,18 +138,25 @@ def _start(engine: NodeState, request: Submit, options: Options) -> Execution:
     if options.again:
         batch.writes.append((keys.reusable(workflow_id), b""))
     if options.message is not None:
-        message_acceptance.admit(execution, Mail(*options.message, "", execution.time_of(options.accepted_ms)), batch)
+        mail, mailbox = Mail(*options.message, "", execution.time_of(options.accepted_ms)), execution.open_mailbox()
+        if mailbox.oldest([mail.channel]) is not None:  # earlier runs have left messages, which this run may read instead
+            mail = replace(mail, submit=_for_later(request, options), waited_behind=mailbox.first(mail.channel))
+        message_acceptance.admit(execution, mail, batch)
     return execution
 
 
 def start_for_unread(engine: NodeState, ended: Execution, row: StatusRow) -> None:
     """Begin another run if a message that carries its submit is unread. ``row`` is the end of the run, in the open batch."""
-    mailbox = ended.open_mailbox()
-    if (found := next(mailbox.with_submits(), None)) is not None:
-        arrival, mail = found
-        engine.batch(ended).writes.append(mailbox.rewrite(arrival, replace(mail, submit=b"")))
-        asked = _unanswered(engine, ended.workflow_id, row) if ended.machine is None else ended.machine.questions
-        _next_run(engine, msgpack.decode(mail.submit, type=Submit), row, mailbox, asked).requests.update(ended.requests)
+    mailbox, batch = ended.open_mailbox(), engine.batch(ended)
+    for arrival, mail in mailbox.with_submits():
+        if (first := mailbox.first(mail.channel)) == mail.waited_behind:  # its run has read nothing from that channel
+            batch.writes.append(mailbox.rewrite(arrival, replace(mail, submit=b"")))
+        else:
+            batch.writes.append(mailbox.rewrite(arrival, replace(mail, waited_behind=first)))
+            asked = _unanswered(engine, ended.workflow_id, row) if ended.machine is None else ended.machine.questions
+            _next_run(engine, msgpack.decode(mail.submit, type=Submit), row, mailbox, asked).requests.update(ended.requests)
+            return
+    _clear_next_run(mailbox, batch)  # a cancel has withdrawn it
 
 
 def _unanswered(engine: NodeState, workflow_id: str, row: StatusRow) -> list[str]:
@@ -133,6 +181,7 @@ def _next_run(engine: NodeState, request: Submit, row: StatusRow, mailbox: Mailb
     )
     execution = creation.create(engine, start, workflow_id, is_unused=True)
     execution.mailbox = mailbox
+    _clear_next_run(mailbox, batch)
     execution.may_be_awaited = True  # a waiter may have come too late to hear of the old run
     for question in unanswered:
         operations.keep_reply(execution, questions.lost(question), batch)

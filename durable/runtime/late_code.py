@@ -1,7 +1,8 @@
 """Resumes executions when the code that they need is registered.
 
-An execution waits if its workflow is not registered here, and stops if the code does not match its journal. Either may be
-able to continue with the next definition of that name, from a late import or a notebook cell that is run again.
+An execution waits if its workflow is not registered here, or only in lower versions. It stops if the code does not match its
+journal. Either may be able to continue with the next definition of that name, from a late import or a notebook cell that is run
+again.
 """
 
 from __future__ import annotations

@@ -97,7 +97,7 @@ class LocalDesk:
             if request.options is None or not request.options.needs_key:
                 submits.accept(engine, request)
             else:
-                while id_reuse.is_ending(engine, workflow_id):
+                while id_reuse.must_wait(engine, workflow_id, request.options):
                     await engine.batches.barrier(partition)
                     self._check(workflow_id)
                 id_reuse.accept(engine, engine.post, request, request.options)
@@ -313,7 +313,9 @@ class LocalDesk:
         partition = self._check(workflow_id)
         request = keys.request(workflow_id, b"\0retry\0" + request_id.encode())
         async with self._refusing(partition):
-            if (row := await self._at_rest(workflow_id, lambda: engine.has_accepted(workflow_id, request))) is not None:
+            if (
+                row := await self._at_rest(workflow_id, lambda: engine.has_accepted(workflow_id, request), to_retry=True)
+            ) is not None:
                 manual_retry.retry(engine, workflow_id, row, request, from_start=from_start, force=force)
         await self._recorded(partition, request_id)
 
@@ -331,7 +333,7 @@ class LocalDesk:
                     raise error
         await self._recorded(partition, workflow_id)
 
-    async def _at_rest(self, workflow_id: str, is_repeated: Callable[[], bool]) -> StatusRow | None:
+    async def _at_rest(self, workflow_id: str, is_repeated: Callable[[], bool], *, to_retry: bool = False) -> StatusRow | None:
         """Return where an execution stands, once it is `Engine.at_rest` or unfinished. None if the request was accepted before."""
         engine = self._engine
         for _ in range(round(REST_S / REST_LOOK_S)):
@@ -342,11 +344,14 @@ class LocalDesk:
             if (row := engine.storage.status(workflow_id)) is None:
                 raise not_found(workflow_id)
             status = (engine.live.get(workflow_id) or row).status
-            if not status.finished or engine.at_rest(workflow_id):
+            if not status.finished or engine.at_rest(workflow_id, to_retry=to_retry):
                 return replace(row, status=status)
             await asyncio.sleep(REST_LOOK_S)
         raise WorkflowError(
-            f"{workflow_id!r} has a result or a message that has not arrived yet; its receiver may be paused. Nothing was changed."
+            f"{workflow_id!r} still has a function running, which holds its place in a limit. Nothing was changed."
+            if workflow_id in engine.winding_down
+            else f"{workflow_id!r} has a result or a message that has not arrived yet; its receiver may be paused. Nothing was "
+            "changed."
         )
 
     @asynccontextmanager
@@ -363,7 +368,9 @@ class LocalDesk:
 
         engine = self._engine
         partition = self._check(workflow_id)
-        if overrides or not engine.config.declare_schedules or workflow_id not in REGISTRY.schedules:
+        if not overrides and engine.config.declare_schedules and workflow_id in REGISTRY.schedules:
+            schedule_sync.warn_if_overruled(workflow_id, plan_json)
+        else:
             plan = schedule_sync.sent_plan(workflow_id, plan_json, engine.config.value_bytes_max)
             if plan is None and schedule_sync.is_schedule(engine, workflow_id):
                 with suppress(WorkflowNotFound):  # it had ended, and a rival has deleted it to make it again

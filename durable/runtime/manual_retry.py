@@ -67,7 +67,7 @@ def _same_run(engine: NodeState, workflow_id: str, row: StatusRow, now_ms: int, 
     replays = partial(_replays, workflow_id, engine.config.value_bytes_max)
     start = rows[0]
     assert isinstance(start, Start)
-    was_cancelled = row.status is Status.CANCELLED or deadlines.has_ended(start, row)
+    was_cancelled = row.status is Status.CANCELLED or deadlines.has_ended(start, row.error, row.updated_at)
     plan = reopen(workflow_id, rows, None if was_cancelled else row.error, force=force, replays=replays)
     writes: list[Write] = [(prefix + keys.number(index), pack(kept)) for index, kept in enumerate(plan.kept, plan.cut)]
     writes += [(prefix + keys.number(index), None) for index in range(plan.cut + len(plan.kept), len(rows))]

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from durable.errors import JournalCorrupted, MailRefused, WorkflowAlreadyExists, WorkflowError
 from durable.journal import keys
-from durable.journal.codec import encode_value, value_type
+from durable.journal.codec import RowType, encode_value, value_type
 from durable.journal.entries import CANCEL
 from durable.runtime import creation, purging
 from durable.runtime.operations import Answer
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("durable")
 LOOK_S = 0.05
 """How often to check whether an ended schedule is out of the way."""
+_RUN_ROW = RowType(tuple[str, str])
 
 
 def install(engine: NodeState, post: PostOffice, workflow_id: str) -> None:
@@ -61,6 +62,17 @@ def sent_plan(workflow_id: str, plan_json: bytes | None, value_bytes_max: int) -
     return replace(plan if plan.version else plan.checked(value_bytes_max), is_sent=True)
 
 
+def warn_if_overruled(workflow_id: str, plan_json: bytes | None) -> None:
+    """Another process has declared a schedule that this one declares too. Say so if the two differ."""
+    own = REGISTRY.schedules[workflow_id]
+    sent: Declaration | None = None if plan_json is None else value_type(Declaration).decode(plan_json, workflow_id)
+    if (sent and replace(sent, module="")) != (own and replace(own, module="")):
+        log.warning(
+            "another process declares %r %s, but this process runs it and keeps its own declaration. The other one takes effect "
+            "when this process stops.", workflow_id, "as ended" if sent is None else "differently",
+        )  # fmt: skip
+
+
 def is_schedule(engine: NodeState, workflow_id: str) -> bool:
     start = creation.start_of(engine, workflow_id)
     return start is not None and start.workflow == keep_time.name
@@ -84,7 +96,7 @@ def bring_in(engine: NodeState, post: PostOffice, workflow_id: str, plan: Declar
         if execution is not None:
             engine.answer(execution, Answer(CANCEL, recorded=lambda: log.info("%r has ended", workflow_id)))
     elif start is None:
-        input_json = keep_time.encode_input(Bookmark(plan, engine.now_ms(partition) // 1000))
+        input_json = keep_time.encode_input(Bookmark(plan, engine.now_ms(partition) // 1000, inherited=_inherited(engine, plan)))
         creation.create(engine, creation.new_start(engine, keep_time.name, 1, input_json, workflow_id), workflow_id)
     elif execution is not None and not execution.cancelled:
         if refused := post.accept(execution, workflow_id, NEW_PLAN, encode_value(plan), ""):
@@ -96,3 +108,10 @@ def bring_in(engine: NodeState, post: PostOffice, workflow_id: str, plan: Declar
             list(purging.bury(engine, workflow_id, row, "declared again"))
         return False
     return True
+
+
+def _inherited(engine: NodeState, plan: Declaration) -> str:
+    """Return the id of the run that an ended schedule of the same name and workflow has left under way, or ""."""
+    left = engine.storage.get(keys.purged_schedule(SCHEDULE_ID + plan.name))
+    workflow, run_id = ("", "") if left is None else _RUN_ROW.unpack(left)
+    return run_id if workflow == plan.workflow else ""

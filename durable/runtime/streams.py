@@ -3,6 +3,9 @@
 Each value is a row, which goes into the partition's batch like any other write. So it is durable before the result of its call,
 and the next owner continues the numbering. The *head* row holds the last position. Another row for each call holds the last
 attempt that has emitted, by which a repeat is recognised even if a crash has left no other trace of that attempt.
+An attempt that has read the heartbeat of an earlier one is no repeat: it resumes.
+
+Positions outlast a purge: the next stream of that id counts on from the last one (`durable.runtime.purging.unearth`).
 
 Values are only ever read by position. PostgreSQL can therefore keep them out of a worker's memory: see `durable.postgres.columns`.
 """
@@ -10,6 +13,7 @@ Values are only ever read by position. PostgreSQL can therefore keep them out of
 from __future__ import annotations
 
 from durable.client.following import StreamPage
+from durable.errors import WorkflowError
 from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import OPEN, Emitted, StatusRow
@@ -37,7 +41,7 @@ class StreamWriter:
             key, run = head + keys.number(call.sequence_number), keys.number(call.run)
             stored = self._engine.storage.get(key) or b""  # an attempt begins only when the rows of the one before are durable
             last = channel.attempt or (int.from_bytes(stored[len(run) :], "big") if stored.startswith(run) else 0)
-            channel.attempt, channel.is_fresh, is_restart = max(call.attempt, last + 1), False, last > 0
+            channel.attempt, channel.is_fresh, is_restart = max(call.attempt, last + 1), False, last > 0 and not call._resumes
             batch.writes.append((key, run + keys.number(channel.attempt)))
         position = self._heads[execution] = (self._heads.get(execution) or self._engine.storage.number_at(head) or 0) + 1
         name = execution.calls[call.sequence_number].operation.name
@@ -54,17 +58,28 @@ class StreamWriter:
         self._heads = {execution: last for execution, last in self._heads.items() if execution.partition != partition}
 
 
-def wanted(after: int, last: int) -> range:
-    """Return the positions that a page may hold. A negative ``after`` counts back from ``last``, the end of the stream."""
-    after = max(0, last + after) if after < 0 else after
+def wanted(storage: NodeStorage, head: bytes, after: int) -> range:
+    """Return the positions that a page may hold. A negative ``after`` counts back from the end of the stream."""
+    base, last = storage.number_at(keys.stream_base(head)) or 0, storage.number_at(head) or 0
+    after = max(base, last + after if after < 0 else after)
     return range(after + 1, min(last, after + ROWS_MAX) + 1)
 
 
 def page(storage: NodeStorage, workflow_id: str, row: StatusRow, after: int) -> StreamPage | None:
-    """Return the values after a position, or None if there are none yet and more may come."""
+    """Return the values after a position, or None if there are none yet and more may come.
+
+    Raises `WorkflowError` if a reader at that position has missed values, or comes from another stream.
+    """
     head = keys.stream_head(workflow_id, row.incarnation)
     last, size = storage.number_at(head) or 0, 0
-    positions, values = wanted(after, last), list[Emitted]()
+    positions, values = wanted(storage, head, after), list[Emitted]()
+    if 0 < after < positions.start - 1:
+        raise WorkflowError(
+            f"the values {after + 1:,} to {positions.start - 1:,} in the stream of {workflow_id!r} were purged. To read the "
+            "others, begin without a position."
+        )
+    if after > last and row.status.finished:
+        raise WorkflowError(f"the stream of {workflow_id!r} ends at {last:,}, so it has no position {after:,}")
     for position in positions:
         if size >= BYTES_MAX or (value := storage.emitted(head, position)) is None:
             break

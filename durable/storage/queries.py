@@ -247,7 +247,7 @@ class NodeStorage:
     def _stream_pages(self, prefix: bytes) -> Iterator[list[bytes]]:
         """The keys of emitted values follow from the heads of their streams. A database's worker cannot scan for them."""
         for head, last in [row for row in self._reader.scan(prefix) if len(row[0]) == len(prefix) + _INCARNATION_BYTES]:
-            positions = range(1, int.from_bytes(last, "big") + 1)
+            positions = range((self.number_at(keys.stream_base(head)) or 0) + 1, int.from_bytes(last, "big") + 1)
             for begin in range(0, len(positions), PAGE):
                 yield [keys.stream_value(head, each) for each in positions[begin : begin + PAGE]]
 

@@ -56,7 +56,7 @@ class ExecutionPage:
         if one.status.finished:
             yield "took", duration(one.updated_at - one.created_at)
         elif one.times_out_at:
-            yield "times out", when(one.times_out_at, visit.now_ms)
+            yield "overdue since" if one.is_overdue(visit.now_ms) else "times out", when(one.times_out_at, visit.now_ms)
         if one.run:
             yield "run", f"{one.run + 1:,}"
         if one.parent:

@@ -22,10 +22,10 @@ def stream_section(page: StreamPage | None) -> Markup | None:
     by_attempt: dict[tuple[int, int, int], list[Emitted]] = {}
     for each in page.values:
         by_attempt.setdefault((each.run, each.sequence_number, each.attempt), []).append(each)
-    latest = {(run, number): attempt for run, number, attempt in by_attempt}
+    restarted = {(each.run, each.sequence_number): each.attempt for each in page.values if each.is_restart}
     parts = []
     for (run, number, attempt), values in by_attempt.items():
-        is_replaced = attempt != latest[run, number]
+        is_replaced = attempt < restarted.get((run, number), 0)
         about = f" · run {run + 1:,}" * (page.values[-1].run > 0) + f" · step {number}"
         about += f" · attempt {attempt:,}" * (attempt > 1 or is_replaced) + " · replaced" * is_replaced
         parts.append(join(el("h3", brief(values[0].name, 60), el("span", about)), el("pre", _text(values), tabindex=0)))

@@ -36,8 +36,7 @@ class Call(msgspec.Struct, eq=False):
     """The call's place in the journal."""
     attempt: int
     """Counts from 1. An attempt that a crash interrupts is not counted."""
-    last_heartbeat: Any
-    """The details of the newest `heartbeat`, even from an earlier attempt; None if there was none."""
+    _heartbeat: Any
     _beat: Callable[[Call, Any], None]
     epoch: int = 0
     """Grows whenever the execution's partition gets a new owner. A service can use it to reject a former owner."""
@@ -48,6 +47,19 @@ class Call(msgspec.Struct, eq=False):
     """Made for the first value that it emits."""
     _heard_s: float | None = None
     """When the body last showed that it is alive, by the event loop's clock. None until it has begun."""
+    _has_beaten: bool = False
+    """Whether this attempt has recorded a heartbeat of its own."""
+    _resumes: bool = False
+    """Whether the body has read the heartbeat of an earlier attempt."""
+
+    @property
+    def last_heartbeat(self) -> Any:
+        """The details of the newest `heartbeat`, even from an earlier attempt; None if there was none.
+
+        A body that reads those of an earlier attempt is taken to resume from there, so its stream is not marked as a restart.
+        """
+        self._resumes |= self._heartbeat is not None and not self._has_beaten
+        return self._heartbeat
 
     @property
     def idempotency_key(self) -> str:
@@ -63,7 +75,7 @@ class Call(msgspec.Struct, eq=False):
             details: how far the work has got, as any value that can be recorded.
         """
         self._beat(self, details)
-        self.last_heartbeat = details
+        self._heartbeat, self._has_beaten = details, True
 
     def emit(self, value: Any) -> Awaitable[None]:
         """Append a value to the execution's stream, which `WorkflowHandle.stream` reads. It counts as a sign of life too.

@@ -48,6 +48,8 @@ class Progress(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
     heartbeat_json: bytes | None = None
     emitted_json: bytes | None = None
+    resumes: bool = False
+    """With an emitted value: whether the body has read the heartbeat of an earlier attempt."""
 
 
 class CallReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

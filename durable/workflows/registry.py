@@ -39,7 +39,7 @@ class Registry:
     code.
 
     Every version of a workflow stays registered. An execution runs the version that it has recorded, or the newest if that one is
-    missing. The newest is the one with the highest number, and it is the one in ``workflows``.
+    missing, but never a lower one. The newest is the one with the highest number, and it is the one in ``workflows``.
 
     Two modules may use the same name and version. ``workflows`` and ``functions`` hold the last one that was registered, as Python
     keeps the last definition of a name. But if a caller passes a workflow itself and not only its name, that workflow runs, because
@@ -105,7 +105,7 @@ class Registry:
 
     def workflow(self, wanted: Workflow[Any, Any] | str | Any, module: str = "", version: int | None = None) -> Workflow[Any, Any]:
         """Return the workflow itself, or the one with this name. ``module`` and ``version`` are those that were recorded with an
-        execution, if any."""
+        execution, if any. Raises `NotRegistered`, also if there are only lower versions."""
         if isinstance(wanted, Workflow):
             self.check_found(wanted)
             return wanted
@@ -115,8 +115,16 @@ class Registry:
         if len(self._of_modules[Workflow, found.name]) > 1:
             versions = self.versions(found.name, module)
             found = versions[version if version in versions else max(versions)]
+        if version is not None and found.version < version:
+            raise NotRegistered(
+                f"version {version} of the workflow {found.name!r} is not registered; the newest is {found.version}"
+            )
         self._tell(found, module)
         return found
+
+    def has(self, name: str, module: str, version: int) -> bool:
+        """Whether there is code for an execution that has recorded this version."""
+        return any(each >= version for each in self.versions(name, module))
 
     def versions(self, name: str, module: str = "") -> dict[int, Workflow[Any, Any]]:
         """Return the versions of the workflow that has this name in ``module``, or else of the newest one with this name."""
@@ -131,10 +139,11 @@ class Registry:
     def for_new_run(self, name: str, module: str, version: int, input_json: bytes, *, newest: bool) -> tuple[str, int, bytes]:
         """Return the module, version and input with which a run is recorded, so that it stays with the code that begins it.
 
-        It gets the newest version if ``newest`` is set or its own version is missing, provided that its input fits.
+        It gets the newest version if ``newest`` is set or its own version is missing, provided that its input fits. It never
+        gets a lower version.
         """
         versions = self.versions(name, module)
-        if versions and version != max(versions) and (newest or version not in versions):
+        if versions and version < max(versions) and (newest or version not in versions):
             chosen = versions[max(versions)]
             has_none = input_json == b"null" and not (version in versions and versions[version].takes_input)
             with suppress(WorkflowError):

@@ -233,8 +233,8 @@ BUGS = [
         "limits",
         "a finished execution keeps its place",
         "runtime/engine.py",
-        "        self.leave_limits(execution)\n",
-        "",
+        "else:\n            self.leave_limits(execution)\n",
+        "else:\n            pass\n",
         "unit/runtime/test_workflow_limits.py::test_an_execution_keeps_its_place_while_it_sleeps_and_the_others_are_pending",
     ),
     Bug(

@@ -68,6 +68,25 @@ async def fails_once(_: int) -> None:
         raise OSError("down")
 
 
+def count_on(resumes: int) -> None:
+    call = current_call()
+    for number in range((resumes and call.last_heartbeat) or 0, 4):
+        if (number, call.attempt) == (2, 1):
+            raise OSError("down")
+        call.emit(number)
+        call.heartbeat(number + 1)
+
+
+@durable.function("stream-resumes-thread", retry=RetryPolicy(initial_delay=0.01))
+def resumes_in_thread(resumes: int) -> None:
+    count_on(resumes)
+
+
+@durable.function("stream-resumes-process", executor="process", retry=RetryPolicy(initial_delay=0.01))
+def resumes_in_process(resumes: int) -> None:
+    count_on(resumes)
+
+
 @durable.workflow("stream-of")
 async def stream_of(ctx: Context, what: tuple[str, int]) -> None:
     await ctx.call(*what)
@@ -95,7 +114,9 @@ def test_every_value_arrives_once_and_in_order(store, function):
     handle = start(store, function, 2_500)  # more than a page, and more than the window
     assert [(item.position, item.value) for item in handle.stream()] == [(n + 1, n) for n in range(2_500)]
     assert [item.value for item in handle.stream(after=2_498)] == [2_498, 2_499]
-    assert list(handle.stream(after=2_500)) == list(handle.stream(after=2**63 - 1)) == []
+    assert list(handle.stream(after=2_500)) == []
+    with pytest.raises(durable.WorkflowError, match="ends at 2,500"):
+        list(handle.stream(after=2**63 - 1))
 
 
 def test_a_reader_gets_values_while_the_function_runs(store):
@@ -129,6 +150,33 @@ def test_an_attempt_that_a_restart_interrupted_is_marked(store):
     assert [item.position for item in rest] == list(range(2, 2 + len(rest)))
     assert [(item.value, item.is_restart) for item in rest[-2:]] == [("before", True), ("after", False)]
     assert rest[-1].attempt > first.attempt
+
+
+@pytest.mark.parametrize(
+    ("function", "resumes"),
+    [(resumes_in_thread, 0), (resumes_in_thread, 1), pytest.param(resumes_in_process, 1, marks=pytest.mark.slow)],
+    ids=repr,
+)
+def test_an_attempt_that_resumes_from_a_heartbeat_is_no_restart(store, function, resumes):
+    handle, shown = start(store, function, resumes), []
+    for item in handle.stream():
+        shown = [item.value] if item.is_restart else [*shown, item.value]
+    assert shown == [0, 1, 2, 3]
+    page = store.run(lambda client: client.handle(handle.workflow_id)._stream_page(0, 0.0))
+    assert ("replaced" in stream_section(page)) == (not resumes)
+
+
+def test_positions_count_on_after_a_purge(store):
+    def answer(count):
+        (handle := store.client.submit(stream_of, (on_loop.name, count), "chat", again=True)).result(60)
+        return handle
+
+    for count in (2, 0):
+        answer(count).forget()
+    handle = answer(3)
+    assert marks(handle.stream(after=2)) == marks(handle.stream()) == [(3 + n, n, 1, False) for n in range(3)]
+    with pytest.raises(durable.WorkflowError, match=r"values 2 to 2 .* were purged"):
+        list(handle.stream(after=1))
 
 
 def test_a_stream_ends_with_a_failure_and_continues_after_a_retry(store):

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import patch
+
 import pytest
 from support.postgres_servers import Schema, wait_for
 
 import durable
 from durable import Context, Status, postgres
 from durable.client.requests import Submit
+from durable.workflows.registry import REGISTRY
 
 pytestmark = pytest.mark.slow
 
@@ -15,6 +19,17 @@ pytestmark = pytest.mark.slow
 @durable.workflow("submits-one")
 async def takes_one(ctx: Context, value: int) -> list[int]:
     return [value, await ctx.receive("in", int)]
+
+
+@durable.function("submits-receipt")
+async def receipt(cents: int) -> None:
+    await durable.current_call().emit(cents)
+
+
+@durable.workflow("submits-pay")
+async def pay(ctx: durable.Context, cents: int) -> int:
+    await ctx.call(receipt, cents)
+    return cents
 
 
 def test_submits_wait_for_a_worker_in_order(db: Schema) -> None:
@@ -68,3 +83,40 @@ def test_a_name_that_no_worker_has_is_refused_unless_the_caller_insists(db: Sche
         wait_for(lambda: db.one("select 'submits-later' = any(workflows) from durable.workers"), "the worker announces it")
         client._wait(lambda each: each._desk.ask(Submit("submits-later", None, b"null", "d")))
         assert [client.handle(name).result(90) for name in "abcd"] == list("abcd")
+
+
+@pytest.mark.parametrize("keywords", [{}, {"send": ("in", 1)}])
+@pytest.mark.parametrize(("first_ends", "cents", "paid"), [("commit", 999, None), ("commit", 100, 100), ("rollback", 999, 999)])
+def test_two_open_transactions_do_not_both_get_one_id(db: Schema, first_ends: str, cents: int, paid: int, keywords: dict) -> None:
+    with db.server.connect() as one, db.server.connect() as other, ThreadPoolExecutor(1) as thread:
+        postgres.submit(one, pay, 100, "invoice", schema=db.name, **keywords)
+        rival = thread.submit(postgres.submit, other, pay, cents, "invoice", schema=db.name, **keywords)
+        wait_for(lambda: rival.done() or db.one("select count(*) from pg_locks where not granted"), "the rival waits")
+        getattr(one, first_ends)()
+        assert isinstance(rival.exception(60), durable.WorkflowAlreadyExists) == (paid is None)
+        other.commit()
+    with durable.open(db.url) as runtime:
+        assert runtime.handle("invoice").result(60) == (paid or 100)
+
+
+def test_an_id_whose_submit_was_refused_can_be_used_in_a_transaction(db: Schema) -> None:
+    with durable.open(db.url), db.server.connect() as connection:
+        with patch.dict(REGISTRY.workflows, clear=True):  # as a caller without the code, which cannot check the input
+            postgres.submit(connection, pay.name, "much", "invoice", schema=db.name)
+        connection.commit()
+        connection.autocommit = True
+        with pytest.raises(durable.EncodingError):
+            postgres.result(connection, "invoice", 60, schema=db.name)
+        postgres.submit(connection, pay, 100, "invoice", schema=db.name)
+        assert postgres.result(connection, "invoice", 60, schema=db.name) == 100
+
+
+def test_a_run_that_waits_for_a_worker_has_the_stream_of_the_one_before(db: Schema) -> None:
+    with durable.open(db.url) as runtime:
+        runtime.submit(pay, 100, "invoice", again=True).result(60)
+    with durable.connect(db.url) as client:
+        handle = client.submit(pay, 200, "invoice", again=True)
+        stream = handle.stream()
+        assert (next(stream).value, handle.status(), handle.metadata().run) == (100, durable.Status.PENDING, 1)
+        with durable.open(db.url):
+            assert [item.value for item in stream] == [200]

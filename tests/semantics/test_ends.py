@@ -9,6 +9,7 @@ import weakref
 
 import pytest
 from support.memory_nodes import asynchronous, held, open_node, reached, turns, until
+from support.releases import withdraw
 
 from durable import (
     Context,
@@ -97,7 +98,7 @@ async def test_system_exit_and_an_endless_loop_end_the_workflow_and_not_the_node
 
 
 @asynchronous
-async def test_a_diverged_execution_can_be_cancelled_and_takes_its_timers_and_children_along() -> None:
+async def test_a_diverged_execution_can_be_terminated_and_takes_its_timers_and_children_along() -> None:
     variant = ["a"]
 
     @workflow("stops-family")
@@ -112,7 +113,7 @@ async def test_a_diverged_execution_can_be_cancelled_and_takes_its_timers_and_ch
         variant[0] = "b"
         await handle.send("b")
         await reached(handle, Status.DIVERGED)
-        await handle.cancel()
+        await handle.terminate()
         with pytest.raises(WorkflowCancelled):
             await runtime.handle("s11-child").result(timeout=5)
         partition = keys.partition_of("s11")
@@ -171,8 +172,13 @@ async def test_cancelling_a_parent_ends_a_child_that_does_not_run(how: str) -> N
             await child.send("b")
             await reached(child, Status.DIVERGED)
         else:
-            del REGISTRY.workflows["ends-still"]
+            withdraw("ends-still")
         await handle.cancel()
+        if how != "paused":  # it cleans up when its code is back
+            while (await child.journal())[-1].name != "cancel requested":
+                await asyncio.sleep(0.001)
+            variant[0] = "a"
+            REGISTRY.add(still)
         for name in ("s13-grandchild", "s13-child", "s13"):
             with pytest.raises(WorkflowCancelled):
                 await runtime.handle(name).result(timeout=5)

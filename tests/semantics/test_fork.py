@@ -245,7 +245,7 @@ async def test_a_fork_sends_to_its_own_child_what_was_under_way_to_its_origins()
 
 
 @asynchronous
-async def test_cancelling_a_fork_without_its_code_cancels_its_own_child_only() -> None:
+async def test_terminating_a_fork_without_its_code_cancels_its_own_child_only() -> None:
     variant = ["a"]
 
     @workflow("fork-changes")
@@ -265,7 +265,7 @@ async def test_cancelling_a_fork_without_its_code_cancels_its_own_child_only() -
         variant[0] = "b"
         await fork.send("b")
         await reached(fork, Status.DIVERGED)
-        await fork.cancel()
+        await fork.terminate()
         with pytest.raises(WorkflowCancelled):
             await runtime.handle(own).result(timeout=5)
         assert await runtime.handle("f11-child").status() is Status.WAITING

@@ -194,7 +194,7 @@ async def test_a_cancel_under_way_when_the_node_closes_is_told_so(before: int) -
 
 
 @asynchronous
-async def test_cancelling_an_execution_that_diverges_in_that_moment_ends_it() -> None:
+async def test_cancelling_an_execution_that_diverges_in_that_moment_ends_it_when_its_code_is_back() -> None:
     variant = ["a"]
 
     @workflow("stops-variant")
@@ -206,6 +206,9 @@ async def test_cancelling_an_execution_that_diverges_in_that_moment_ends_it() ->
         await until(lambda: "s4" not in runtime._engine.live, "parking")
         variant[0] = "b"
         await asyncio.wait_for(handle.cancel(), 5)
+        assert await handle.status() is Status.DIVERGED
+        variant[0] = "a"
+        workflow("stops-variant")(varies.body)
         with pytest.raises(WorkflowCancelled):
             await handle.result(timeout=5)
 

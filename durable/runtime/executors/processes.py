@@ -253,8 +253,8 @@ def _call(function: Function[..., Any], order: CallOrder, value_bytes_max: int, 
     def beat(_: Call, details: Any) -> None:
         say(Progress(heartbeat_json=encoded("heartbeat", details)))
 
-    def emit(_: Call, value: Any) -> _Sent:
-        say(Progress(emitted_json=encoded("emit", value)))
+    def emit(call: Call, value: Any) -> _Sent:
+        say(Progress(emitted_json=encoded("emit", value), resumes=call._resumes))
         return _Sent()
 
     at, last = order.address, ANY.decode(order.last_heartbeat_json)

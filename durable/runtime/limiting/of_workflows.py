@@ -2,7 +2,8 @@
 
 Such an execution is PENDING, as if it waited for a slot. Its journal says nothing about the wait, so a limit can be added or
 removed without upsetting a replay. It keeps its places until it finishes, also while it is parked or paused, has diverged, or
-continues as new. A retry queues again. An execution that began before its workflow had a limit is not counted.
+continues as new, and then until the last of its bodies has ended. A retry queues again. An execution that began before its
+workflow had a limit is not counted.
 """
 
 from __future__ import annotations
@@ -13,14 +14,13 @@ from typing import Any
 
 from durable.errors import EncodingError, ReplayError
 from durable.journal import keys
-from durable.journal.entries import Start, Status
+from durable.journal.entries import Start
 from durable.runtime import creation
 from durable.runtime.execution import Execution
 from durable.runtime.limiting.of_calls import key_and_priority
 from durable.runtime.limiting.requester import StoredPlace, numbers_of
 from durable.runtime.limiting.tickets import Phase
 from durable.runtime.state import NodeState
-from durable.runtime.transitions import Trigger
 from durable.workflows.limit import Limit
 from durable.workflows.registry import REGISTRY
 from durable.workflows.workflow_definition import Workflow
@@ -47,14 +47,10 @@ def admits(engine: NodeState, execution: Execution) -> bool:
     if execution.cancelled and workflow.limits:
         return False
     places = _take_places(engine, execution, start, workflow)
-    batch = engine.batch(execution)
     if places is None:
-        if execution.status is not Status.PENDING:
-            execution.move(Trigger.QUEUE)
-            execution.status_write(batch, execution.now_ms())
-        execution.set_active(batch, True)
+        engine.hold_back(execution)
         return False
-    execution.write_request(_admitted_key(execution), _attempt(start), batch)
+    execution.write_request(_admitted_key(execution), _attempt(start), engine.batch(execution))
     for place in places:
         if place.ticket.at_once is None:  # a rate needs no place while the execution runs
             place.leave(has_begun=True)

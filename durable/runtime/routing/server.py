@@ -70,7 +70,7 @@ class _Job:
         while self.values and size < WINDOW_BYTES:
             values.append(self.values.popleft())
             size += len(values[-1][1]) + OVERHEAD_BYTES
-        progress = [Progress(emitted_json=value_json) for _, value_json in values]
+        progress = [Progress(emitted_json=value_json, resumes=channel.call._resumes) for channel, value_json in values]
         if size >= WINDOW_BYTES:
             self.news.set()
             return ReportCall(self.workflow_id, token, number, progress), values

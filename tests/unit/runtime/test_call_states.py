@@ -21,7 +21,7 @@ from durable import (
     workflow,
 )
 from durable.journal import failures, reopening
-from durable.journal.entries import Failure, Start, StatusRow, Terms, Verdict
+from durable.journal.entries import Failure, Start, Terms, Verdict
 from durable.runtime import deadlines
 from durable.runtime.calls import CALL_TRANSITIONS, WORKING, Calls
 from durable.runtime.routing.server import CallServer
@@ -199,9 +199,8 @@ async def test_a_retry_undoes_a_timeout_whatever_its_wording(reworded):
 def test_failures_from_before_version_0_3_are_known_by_their_wording():
     timeout = Failure("builtins", "TimeoutError", "the execution timed out: its timeout is 10 s")
     start = Start("w", 1, b"null", 0, "3.11", b"12345678", terms=Terms({}, 10_000, 10_000))
-    row = StatusRow("w", Status.FAILED, b"12345678", 0, 0, 10_000, "", error=timeout)
-    assert deadlines.has_ended(start, row)
-    assert not deadlines.has_ended(start, replace(row, error=replace(timeout, verdict=Verdict.RAISED)))
+    assert deadlines.has_ended(start, timeout, 10_000)
+    assert not deadlines.has_ended(start, replace(timeout, verdict=Verdict.RAISED), 10_000)
     unknown = Failure("durable.errors", "OutcomeUnknown", "It is declared once=True, so it is not run again.")
     assert reopening._may_have_happened(unknown)
     assert not reopening._may_have_happened(replace(unknown, message="the node lost the partition"))

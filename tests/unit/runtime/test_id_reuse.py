@@ -264,6 +264,137 @@ async def test_what_is_refused_starts_nothing() -> None:
         assert (await node.totals()).all == 2
 
 
+# --- runs that end before they read, and runs that clean up
+
+
+@durable.workflow("reuse-careless")
+async def careless(ctx: Context, mood: str) -> int | None:
+    await ctx.sleep(10)
+    if mood == "fail":
+        raise ConnectionError
+    return None if mood == "return" else await ctx.receive("in", int)
+
+
+@pytest.mark.parametrize("end", ["fail", "return", "timeout", "cancel", "terminate"])
+@pytest.mark.parametrize("keep", [None, 60])
+@in_virtual_time
+async def test_a_message_that_its_run_left_unread_does_not_shift_later_answers(end: str, keep: float | None) -> None:
+    async with await open_node(keep=keep) as node:
+        for number in (1, 2):
+            timeout = 1 if end == "timeout" else None
+            handle = await node.submit(careless, end, "id", again=True, send=("in", number), timeout=timeout)
+            if end in ("cancel", "terminate"):
+                await getattr(handle, end)()
+            await asyncio.sleep(80)
+        for number in (3, 4):
+            assert await (await node.submit(careless, "read", "id", again=True, send=("in", number))) == number
+        assert (await handle.metadata()).run == (1 if keep and end == "return" else 5)  # each message has had a run that read it
+        await asyncio.sleep(80)
+        assert (await node.totals()).all == (keep is None)
+
+
+@durable.function("reuse-undo", retry=durable.RetryPolicy(max_attempts=2, initial_delay=60, jitter=0))
+async def undo() -> None:
+    if durable.current_call().attempt == 1:
+        raise ConnectionError
+
+
+@durable.workflow("reuse-build")
+async def build(ctx: Context, commit: str) -> str:
+    async with ctx.saga() as saga:
+        saga.on_rollback(undo)
+        await ctx.sleep(10)
+        if commit == "broken":
+            raise ValueError(commit)
+    await ctx.call(note, commit)
+    return commit
+
+
+@pytest.mark.parametrize("why", ["cancel", "timeout", "broken"])
+@pytest.mark.parametrize("where", ["in memory", "parked", "paused", "restarted"])
+@in_virtual_time
+async def test_a_submit_during_a_clean_up_starts_a_run_after_it(why: str, where: str) -> None:
+    node = await open_node(store := InMemoryStore.open(), park_after=1e6 if where == "in memory" else 0)
+    handle = await node.submit(build, why, "id", again=True, timeout=5 if why == "timeout" else None)
+    await node.submit(build, "joins", "id", again=True)
+    if why == "cancel":
+        await handle.cancel()
+    await asyncio.sleep(20)
+    if where == "paused":
+        await handle.pause()
+    for commit in ("next", "joins the next"):
+        await node.submit(build, commit, "id", again=True)
+    await handle.resume()
+    if where == "restarted":
+        await node.close()
+        node = await open_node(store)
+    async with node:
+        assert (await node.handle("id"), list(NOTED.values()), rows(store, keys.MAIL)) == ("next", ["next"], 0)
+
+
+@pytest.mark.parametrize("last", [None, "third"])
+@in_virtual_time
+async def test_a_cancel_withdraws_a_submit_that_waits_for_a_clean_up(last: str | None) -> None:
+    async with await open_node(store := InMemoryStore.open()) as node:
+        for commit in ("first", "second"):
+            await (await node.submit(build, commit, "id", again=True)).cancel()
+        if last:
+            await node.submit(build, last, "id", again=True)
+        await asyncio.sleep(DAY)
+        assert (list(NOTED.values()), rows(store, keys.MAIL)) == ([last] * bool(last), 0)
+
+
+@in_virtual_time
+async def test_a_folder_without_a_host_takes_a_cancel_and_a_new_submit(tmp_path: Path) -> None:
+    async with durable.open(tmp_path) as node:
+        await node.submit(build, "old", "id", again=True)
+    async with unattended(tmp_path) as client:
+        await client.handle("id").cancel()
+    async with unattended(tmp_path) as client:
+        await client.submit(build, "new", "id", again=True)
+    async with durable.open(tmp_path) as node:
+        assert (await node.handle("id"), list(NOTED.values())) == ("new", ["new"])
+
+
+@durable.function("reuse-stubborn")
+async def stubborn(is_first: bool) -> float:
+    began = asyncio.get_running_loop().time()
+    try:
+        await asyncio.sleep(5 * is_first)
+    finally:
+        await asyncio.sleep(100 * is_first)
+    return began
+
+
+@durable.workflow("reuse-imports", limit=durable.Limit(at_once=1, key=lambda job: job[0]))
+async def imports(ctx: Context, job: tuple[str, bool, float | None]) -> float:
+    return await ctx.call(stubborn, job[1], timeout=job[2])
+
+
+@pytest.mark.parametrize("end", ["cancel", "terminate", "timeout", "call's timeout"])
+@pytest.mark.parametrize("following", ["another id", "again", "retry"])
+@in_virtual_time
+async def test_a_place_and_the_next_run_wait_for_the_last_body(end: str, following: str, caplog: pytest.LogCaptureFixture) -> None:
+    async with await open_node() as node:
+        job = "acme", True, 1 if end == "call's timeout" else None
+        handle = await node.submit(imports, job, "id", timeout=1 if end == "timeout" else None)
+        await asyncio.sleep(0.5)
+        if end in ("cancel", "terminate"):
+            await getattr(handle, end)()
+        with pytest.raises(durable.WorkflowError):
+            await handle.result(1)
+        if following == "retry":
+            await handle.retry()
+        else:
+            job = "acme" if following == "another id" else "another key", False, None
+            handle = await node.submit(imports, job, "id" if following == "again" else None, again=following == "again")
+        await asyncio.sleep(0.4 if (end, following) == ("timeout", "retry") else 90)
+        assert await handle.status() is Status.PENDING
+        await asyncio.sleep(300)
+        assert (await handle.status()).finished and "one of its functions is still running" in caplog.text
+        await (await node.submit(imports, ("acme", False, None))).result(1)
+
+
 # --- timeouts and labels
 
 

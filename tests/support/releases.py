@@ -1,0 +1,11 @@
+"""Deploys within one process."""
+
+from durable import Workflow
+from durable.workflows.registry import REGISTRY
+
+
+def withdraw(name: str) -> None:
+    """Leave the registry as a process without this workflow would have it."""
+    REGISTRY.workflows.pop(name, None)
+    REGISTRY._of_modules.pop((Workflow, name), None)
+    REGISTRY.limited.discard(name)

@@ -1,0 +1,269 @@
+"""Cancels, deadlines, versions and schedules, where they meet a bad deploy or a rollback. In virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+from support.delayed_log import DelayedLog
+from support.memory_nodes import in_virtual_time, open_node, own_schedules
+from support.releases import withdraw
+
+import durable
+from durable import Context, Status
+from durable.client.requests import Declare, Submit
+from durable.journal.codec import encode_value
+from durable.storage import InMemoryStore
+from durable.testing import check_replay
+from durable.workflows.registry import REGISTRY
+
+ORDER, HOUR = "deploys-order", 3_600
+DONE: list[str] = []
+DEFINED: dict[int, Any] = {}
+"""The last definition of each version, registered or not."""
+BAD_DEPLOYS = {"missing": (), "rolled back": (1,), "diverged": (-2,)}
+
+
+@pytest.fixture(autouse=True)
+def _fresh(monkeypatch: pytest.MonkeyPatch) -> None:
+    own_schedules(monkeypatch)
+    DONE.clear()
+    withdraw(ORDER)
+
+
+@durable.function("deploys-do")
+async def do(what: str) -> None:
+    DONE.append(what)
+
+
+def deploy(*versions: int, **settings: Any) -> None:
+    """Register only these versions of the order. A negative one has a step that the journals lack."""
+
+    def define(version: int) -> None:
+        async def order(ctx: Context) -> int:
+            if version < 0:
+                await ctx.sleep(1)
+            async with ctx.saga() as saga:
+                await ctx.call(do, "charge")
+                saga.on_rollback(do, "refund")
+                while await ctx.receive("go") == "ship":
+                    await ctx.call(do, f"ship {version}")
+            return version
+
+        order.__qualname__ = f"order_{abs(version)}"
+        DEFINED[abs(version)] = durable.workflow(ORDER, version=abs(version), **settings)(order)
+
+    withdraw(ORDER)
+    for version in versions:
+        define(version)
+
+
+@durable.workflow("deploys-parent")
+async def parent(ctx: Context) -> int:
+    return await ctx.start(DEFINED[2], workflow_id="order")
+
+
+@durable.workflow("deploys-stops")
+async def stops(ctx: Context) -> None:
+    await ctx.cancel("order")
+
+
+def opened(store: InMemoryStore, **config: Any) -> Any:
+    return open_node(store, log=DelayedLog(store, seed=1), **config)
+
+
+@pytest.mark.parametrize("bad", BAD_DEPLOYS)
+@pytest.mark.parametrize("stop", ["timeout", "paused timeout", "parent's timeout", "cancel", "paused cancel", "ctx.cancel"])
+@pytest.mark.parametrize("restarts", [False, True])
+@in_virtual_time
+async def test_a_stop_during_a_bad_deploy_waits_for_the_code_and_then_refunds(
+    bad: str, stop: str, restarts: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    deploy(2)
+    async with await opened(store := InMemoryStore.open()) as node:
+        submitted = (parent, "parent") if stop.startswith("parent") else (ORDER, "order")
+        await node.submit(submitted[0], workflow_id=submitted[1], timeout=HOUR if "timeout" in stop else None)
+        await asyncio.sleep(60)
+        if stop.startswith("paused"):
+            await node.handle("order").pause()
+    deploy(*BAD_DEPLOYS[bad])
+    node = await opened(store)
+    if stop == "ctx.cancel":
+        await (await node.submit(stops))
+    elif "cancel" in stop:
+        await node.handle("order").cancel()
+        await node.handle("order").cancel()
+    await asyncio.sleep(2 * HOUR)
+    waiting = await node.handle("order").metadata()
+    assert (DONE, waiting.status) == (["charge"], Status.DIVERGED if bad == "diverged" else Status.WAITING)
+    is_overdue = stop in ("timeout", "paused timeout")
+    assert waiting.is_overdue(node._engine.clock.now_ms()) == ("'order' is overdue" in caplog.text) == is_overdue
+    assert "To end it without that, terminate it" in caplog.text
+    if restarts:
+        await node.close()
+    deploy(1, 2)
+    async with await opened(store) if restarts else node as node:
+        await asyncio.sleep(60)
+        ended = await node.handle(submitted[1]).status()
+        assert (DONE, ended) == (["charge", "refund"], Status.FAILED if "timeout" in stop else Status.CANCELLED)
+        check_replay(None, await node.export("order"))
+        check_replay(None, await node.export(submitted[1]))
+
+
+@pytest.mark.parametrize("bad", BAD_DEPLOYS)
+@in_virtual_time
+async def test_a_message_that_came_before_the_deadline_wins_when_the_code_is_back(bad: str) -> None:
+    deploy(2)
+    async with await opened(InMemoryStore.open(), park_after=0) as node:
+        handle = await node.submit(ORDER, timeout=HOUR)
+        await asyncio.sleep(60)
+        deploy(*BAD_DEPLOYS[bad])
+        await handle.send("go")
+        await asyncio.sleep(2 * HOUR)
+        deploy(2)
+        await asyncio.sleep(60)
+        assert (await handle, DONE) == (2, ["charge"])
+
+
+@pytest.mark.parametrize("bad", BAD_DEPLOYS)
+@in_virtual_time
+async def test_a_terminate_needs_no_code_and_neither_does_the_cancel_of_what_has_not_begun(bad: str) -> None:
+    deploy(2)
+    async with await opened(InMemoryStore.open(), park_after=0) as node:
+        begun, delayed = await node.submit(ORDER), await node.submit(ORDER, delay=HOUR)
+        await asyncio.sleep(60)
+        deploy(*BAD_DEPLOYS[bad])
+        for step in (begun.cancel, begun.terminate, delayed.cancel):
+            await step()
+        await asyncio.sleep(1)
+        assert (await begun.status(), await delayed.status(), DONE) == (Status.CANCELLED, Status.CANCELLED, ["charge"])
+
+
+@pytest.mark.parametrize("limit", [None, durable.Limit(at_once=9)])
+@in_virtual_time
+async def test_nothing_runs_on_a_lower_version_than_its_own(limit: Any, caplog: pytest.LogCaptureFixture) -> None:
+    deploy(1, 2, limit=limit)
+    async with await opened(InMemoryStore.open(), park_after=0) as node:
+        waiting, retried, restarted = [await node.submit(ORDER) for _ in range(3)]
+        await node.schedule("s", ORDER, every=HOUR)
+        await asyncio.sleep(0.5)
+        await retried.terminate()
+        await restarted.terminate()
+        deploy(1, limit=limit)
+        await node._desk.ask(Submit(ORDER, 2, b"null", "new"))  # from a client that has the new release
+        await retried.retry()
+        await restarted.retry(from_start=True)
+        fork = await waiting.fork(1)
+        await asyncio.sleep(HOUR)
+        handles = [node.handle(one.workflow_id) for one in await node.list(workflow=ORDER)]
+        for handle in handles:
+            await handle.send("go", "ship")
+            await handle.send("go")
+        await asyncio.sleep(60)
+        assert DONE == ["charge"] * 3 and f"{fork.workflow_id!r} waits: version 2 of its workflow" in caplog.text
+        with pytest.raises(durable.NotRegistered, match="version 2"):
+            check_replay(None, await node.export(waiting.workflow_id))
+        deploy(1, 2, limit=limit)
+        assert [await handle for handle in handles] == [2] * 6
+
+
+@in_virtual_time
+async def test_a_higher_version_is_recorded_once_it_has_added_to_the_journal() -> None:
+    deploy(1)
+    async with await opened(InMemoryStore.open(), park_after=0) as node:
+        replayed, continued = await node.submit(ORDER), await node.submit(ORDER)
+        await asyncio.sleep(1)
+        deploy(2)
+        await replayed.send("another channel")
+        await continued.send("go", "ship")
+        await asyncio.sleep(1)
+        deploy(1, 2)
+        for handle in (replayed, continued):
+            await handle.send("go")
+        assert [(await each, (await each.metadata()).version) for each in (replayed, continued)] == [(1, 1), (2, 2)]
+
+
+@durable.workflow("deploys-keyed", limit=durable.Limit(at_once=1, key=lambda number: 1 // number))
+async def keyed(ctx: Context, number: int) -> None:
+    await ctx.receive("go")
+
+
+@in_virtual_time
+async def test_unchanged_code_passes_the_replay_check_however_the_execution_ended() -> None:
+    deploy(1)
+    async with await open_node() as node:
+        timed_out = await node.submit(ORDER, timeout=5)
+        await node.submit(keyed, 1)
+        others = [await node.submit(keyed, 1, timeout=5), await node.submit(keyed, 0), await node.submit(keyed, 0, timeout=5)]
+        await asyncio.sleep(10)
+        for handle in (timed_out, *others):
+            assert check_replay(None, await node.export(handle.workflow_id)).status is Status.FAILED
+
+        @durable.workflow(ORDER)
+        async def swallows(ctx: Context) -> None:
+            await ctx.call(do, "charge")
+            try:
+                await ctx.receive("go")
+            except asyncio.CancelledError:
+                await ctx.call(do, "refund")
+
+        with pytest.raises(durable.NonDeterminismError, match="attempted: COMPLETED"):
+            check_replay(None, await node.export(timed_out.workflow_id))
+
+
+# --- schedules
+
+
+@pytest.mark.parametrize(("takes", "needed"), [(str, 2), (list[str], 1)])
+@in_virtual_time
+async def test_versions_and_trigger_agree_with_the_runs_of_a_schedule(takes: Any, needed: int) -> None:
+    def define(version: int, hint: Any) -> None:
+        async def report(ctx: Context, customer: Any) -> int:
+            return version
+
+        report.__annotations__["customer"] = hint
+        durable.workflow(ORDER, version=version)(report)
+
+    define(1, str)
+    async with await open_node() as node:
+        await node.schedule("s", ORDER, "acme", every=HOUR)
+        define(2, takes)
+        await asyncio.sleep(HOUR + 1)
+        assert await (await node.trigger("s")) == needed
+        assert [one.version for one in await node.list(workflow=ORDER)] == [needed, needed]
+        assert [(one.version, one.oldest) for one in await node.versions()] == [(needed, "schedule:s")]
+        await node.schedule("s", None)
+        assert not await node.versions()
+
+
+@pytest.mark.parametrize("between", ["nothing", "a purge", "another end"])
+@in_virtual_time
+async def test_a_schedule_that_is_made_again_waits_for_the_run_under_way(between: str) -> None:
+    deploy(1)
+    async with await open_node() as node:
+        await node.schedule("s", ORDER, every=HOUR)
+        await asyncio.sleep(HOUR + 1)
+        for _ in range(1 + (between == "another end")):
+            await node.schedule("s", None)
+            if between == "a purge":
+                await node.purge()
+            await node.schedule("s", ORDER, every=HOUR)
+            await asyncio.sleep(3 * HOUR)
+        [run] = await node.list(workflow=ORDER)
+        await node.handle(run.workflow_id).send("go")
+        await asyncio.sleep(HOUR)
+        assert DONE == ["charge", "charge"]
+
+
+@in_virtual_time
+async def test_a_declaration_that_is_overruled_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    deploy(1)
+    durable.schedule("s", ORDER, every=60)
+    other = encode_value(REGISTRY.schedules["schedule:s"])
+    durable.schedule("s", ORDER, every=HOUR)
+    async with await open_node() as node:
+        for plan_json in (encode_value(REGISTRY.schedules["schedule:s"]), other, None):
+            await node._desk.ask(Declare("schedule:s", plan_json, False))
+    said = [line.split(",")[0] for line in caplog.messages]
+    assert said == [f"another process declares 'schedule:s' {how}" for how in ("differently", "as ended")]
