@@ -27,11 +27,14 @@ from durable.cli.store_access import (
 )
 from durable.client.base import LISTED, Client
 from durable.client.listing import Executions, first_page
+from durable.client.requests import Listing
 from durable.errors import JournalCorrupted, WorkflowNotFound
+from durable.journal import keys
 from durable.journal.entries import Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import Journal, entries
-from durable.runtime.inspection import export
+from durable.runtime.inspection import candidates, export
 from durable.storage.queries import NodeStorage
+from durable.storage.search_rows import SearchRows
 from durable.world import SystemClock
 
 if TYPE_CHECKING:
@@ -182,12 +185,15 @@ def _listed(options: argparse.Namespace) -> Executions:
         return ask_remote(options, lambda cluster: cluster.list(limit=limit, **wanted))
     found = Executions()
     with read_folder(options.store) as storage:
-        for workflow_id, row in storage.statuses(options.after):
-            if len(found) > limit:
-                break
-            is_wanted = options.status in (None, row.status) and options.workflow in (None, row.workflow)
-            if is_wanted and (one := storage.metadata(workflow_id, row)).has_labels(options.labels):
-                found.append(one)
+        request = Listing(None, options.status, options.workflow, limit, options.after, options.labels or {})
+        for partition in range(0 if options.after is None else keys.partition_of(options.after), keys.PARTITIONS):
+            rows = SearchRows(storage, partition) if storage.is_searchable(partition) else None
+            for workflow_id, row in candidates(storage, rows, partition, request, found):
+                is_wanted = options.status in (None, row.status) and options.workflow in (None, row.workflow)
+                if is_wanted and (one := storage.metadata(workflow_id, row)).has_labels(options.labels):
+                    found.append(one)
+                if len(found) > limit:
+                    return first_page(found, limit)
     return first_page(found, limit)
 
 

@@ -91,6 +91,11 @@ where status in ('FAILED', 'DIVERGED');
 create index concurrently finished_by_group on durable.executions (workflow, status, partition, updated_at)
 where status in ('COMPLETED', 'FAILED', 'CANCELLED');
 
+-- The rows of labels. A key is a partition, "l", a zero byte, a digest of ten bytes, the time of creation and the id.
+create index concurrently labels_by_time on durable.rows (substr(key, 5)) where substr(key, 3, 1) = 'l';
+create index concurrently labels_by_id on durable.rows (substr(key, 5, 10), get_byte(key, 1), workflow_id)
+where substr(key, 3, 1) = 'l';
+
 -- These serve the view workflows.
 create index concurrently workflows_by_created_at on durable.executions (to_timestamp(created_at / 1000.0));
 create index concurrently workflows_by_updated_at on durable.executions (to_timestamp(updated_at / 1000.0));

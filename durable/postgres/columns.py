@@ -27,6 +27,30 @@ from durable.storage.queries import STATUS_ROW
 
 LOAD = "select * from durable.load(%s::text[], %s)"
 EXCERPT = "select * from durable.excerpt(%s::text[], %s::bigint, %s::int)"
+KEYS = """
+    with wanted as (
+        select asked from unnest(%s::text[]) as asked
+        where not exists (select from durable.requests where workflow_id = asked and workflow is not null and answer is null))
+    select found.* from wanted, lateral (
+        select 'executions', to_json(e)::text from (
+            select workflow_id, partition, workflow, status, created_at, updated_at, durable.base64(incarnation) as incarnation,
+                   run, case when status is null or strpos(workflow, chr(65533)) > 0 then durable.base64(rest) end as rest
+            from durable.executions where workflow_id = asked) e
+        union all
+        select 'journal', to_json(j)::text from (
+            select workflow_id, durable.base64(incarnation) as incarnation, run, n, kind,
+                   case n when 0 then durable.base64(rest) else '' end as rest
+            from durable.journal where workflow_id = asked) j
+        union all
+        select 'rows', to_json(r)::text from (
+            select workflow_id, durable.base64(key) as key,
+                   case when substr(key, 3, 1) in ('k', 'p', 'v', 'x') then durable.base64(value) else '' end as value
+            from durable.rows where workflow_id = asked) r
+        union all
+        select 'ids', asked
+        offset 0) found"""
+"""What a purge needs of the ids that have no queued submit: every key, the status without its result, and the start without its
+input, unless that is sealed. Each such id also gets a row of the source ``ids``."""
 RANGES = "select * from durable.ranges(%s::bytea[], %s::bytea[])"
 
 ANSWER = b"answer"
@@ -36,6 +60,8 @@ _NAMES_CODE = (None, EntryType.CALL, EntryType.CHILD, EntryType.PATCH)
 """The names of other operations may be data: a channel, or a key of the state."""
 _ONLY_TIMES = (keys.CLOCK, keys.TOMBSTONE)
 """The tables whose values are never sealed, because queries read them."""
+NOT_STORED = (*keys.BY_TIME, keys.GROUP)
+"""The indexes of ``durable.executions`` take the place of these tables."""
 _POSITION = struct.Struct(">8sII")
 """The end of a journal row's key: incarnation, run and row number."""
 _UNREADABLE = (CorruptRow, ValueError)
@@ -50,6 +76,8 @@ def id_of(key: bytes) -> str:
     table = key[2:3]
     if table == keys.TIMER:
         return keys.parse_timer(key)[1]
+    if table == keys.LABEL:
+        return keys.parse_search(key)[1]
     if table == keys.PURGE:
         return key.rpartition(b"\0")[2].decode()
     return "" if table in (keys.CLOCK, keys.STREAM) else keys.parse_id(key)
@@ -237,7 +265,7 @@ def encode(writes: Mapping[bytes, bytes | None], cipher: Cipher = PLAIN) -> list
         elif table == keys.STATUS:
             executions.append(row := _Execution(keys.parse_id(key), key[1]))
         else:
-            if table not in keys.BY_TIME:  # the indexes of durable.executions take their place
+            if table not in NOT_STORED and not (is_sealed and table == keys.LABEL):
                 if is_sealed and data and table not in _ONLY_TIMES:
                     data = cipher.seal(key, data)
                 others.append(_Other(id_of(key), key, data or b""))

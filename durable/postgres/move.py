@@ -34,7 +34,7 @@ from durable.errors import StoreError
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, pack
 from durable.ports import Store
-from durable.postgres import columns, schema
+from durable.postgres import columns, label_rows, schema
 from durable.postgres.database import Database
 from durable.postgres.encryption import PROOFS
 from durable.postgres.log import APPEND, GROUP_BYTES, PostgresLog
@@ -264,6 +264,8 @@ class _Target:
             return _write(run, after)
 
     def finish(self, note: _Note) -> None:
+        with schema.connected(self._database, schema.BUILD_S) as connection:  # the folder may have lacked them
+            label_rows.complete(schema.runner(self._database, connection))
         with self._transaction(note) as run:
             run("insert into durable.partitions (partition) select generate_series(0, %s::int)", keys.PARTITIONS - 1)
             run("update durable.durable_version set version = mod(version, %s)", schema.MOVING)

@@ -29,7 +29,7 @@ from durable.world import begin_later, monotonic_s
 
 LINGER_S = 10.0
 """How often to check whether a cached id can be dropped."""
-_NOT_KEPT = (*keys.BY_TIME, keys.STREAM)
+_NOT_KEPT = (*keys.BY_TIME, *keys.BY_SEARCH, keys.STREAM)
 """The tables that a worker never reads."""
 
 
@@ -54,6 +54,8 @@ class RowCache:
         """The keys of each cached id, by partition."""
         self._checked_s: dict[str, float] = {}
         """When each cached id was loaded or last found to be in use, oldest first."""
+        self._only_keys: set[str] = set()
+        """The ids that `bring_keys` has loaded. They do not count as cached, since most of their values are missing."""
         self._held: Counter[str] = Counter()
         self._coming: dict[str, asyncio.Future[None]] = {}
         self._loads = Gathering(background, self._load)
@@ -99,6 +101,9 @@ class RowCache:
     # --- loading
 
     def is_cached(self, workflow_id: str) -> bool:
+        return self.has_keys(workflow_id) and workflow_id not in self._only_keys
+
+    def has_keys(self, workflow_id: str) -> bool:
         return workflow_id in self._checked_s and workflow_id not in self._coming  # new callers must not overtake waiting ones
 
     def bring(self, workflow_id: str) -> asyncio.Future[None]:
@@ -123,10 +128,24 @@ class RowCache:
             if (partition := self._partitions.get(keys.partition_of(workflow_id))) is not None:
                 partition.setdefault(workflow_id, set())
                 self._checked_s.setdefault(workflow_id, now_s)
+                self._only_keys.discard(workflow_id)
                 self.queued.discard(workflow_id)
                 if workflow_id in queued and queued[workflow_id].answer is None:
                     self.queued.add(workflow_id)
         self.write(writes)
+
+    async def bring_keys(self, ids: list[str]) -> list[Any]:
+        """Load enough of these ids to purge them, and return the rows that it took."""
+        loaded = await self._connection.run(columns.KEYS, [[each for each in ids if each not in self._checked_s]])
+        new = {each for source, each in loaded if source == "ids" and each not in self._checked_s}
+        for workflow_id in new:
+            if (partition := self._partitions.get(keys.partition_of(workflow_id))) is not None:
+                partition[workflow_id], self._checked_s[workflow_id] = set(), monotonic_s()
+                self._only_keys.add(workflow_id)
+        writes, _ = columns.decode((row for row in loaded if row[0] != "ids"), self.cipher)
+        self.write([write for write in writes if columns.id_of(write[0]) in new])
+        await self.bring_all(each for each in ids if each in self._coming)
+        return loaded
 
     async def adopt(self, partitions: Collection[int]) -> None:
         """Load what the engine needs to adopt these partitions: their clocks, and the ids with work or undelivered envelopes."""
@@ -167,6 +186,12 @@ class RowCache:
             else:
                 self._forget(workflow_id, ids.pop(workflow_id))
 
+    def forget_keys(self, ids: Iterable[str]) -> None:
+        """Undo `bring_keys`, for the ids that nobody else is using."""
+        for workflow_id in self._only_keys.intersection(ids):
+            if workflow_id not in self._held and workflow_id not in self._coming:
+                self._forget(workflow_id, self._partitions[keys.partition_of(workflow_id)].pop(workflow_id))
+
     def drop(self, partitions: Iterable[int]) -> None:
         for partition in partitions:
             for workflow_id, known in self._partitions.pop(partition, {}).items():
@@ -174,6 +199,7 @@ class RowCache:
 
     def _forget(self, workflow_id: str, known: set[bytes]) -> None:
         self._checked_s.pop(workflow_id, None)
+        self._only_keys.discard(workflow_id)
         self.queued.discard(workflow_id)
         self._store.write([(key, None) for key in known])
 
@@ -181,13 +207,15 @@ class RowCache:
 class CachedStorage(NodeStorage):
     """The engine's view of `RowCache`. An id whose submit is still queued is not cached, so envelopes wait for it."""
 
+    is_whole = False
+
     def __init__(self, cache: RowCache) -> None:
         super().__init__(cache)
         self.keyring = cache.cipher.keyring
         self._cache = cache
 
-    def is_indexed(self, partition: int) -> bool:
-        return False  # the database has its own indexes, so the rows that index by time are dropped
+    def has_keys(self, workflow_id: str) -> bool:
+        return self._cache.has_keys(workflow_id) and workflow_id not in self._cache.queued
 
     def is_cached(self, workflow_id: str) -> bool:
         return self._cache.is_cached(workflow_id) and workflow_id not in self._cache.queued

@@ -11,7 +11,7 @@ from datetime import timedelta
 from typing import Any
 
 from durable.errors import StoreError
-from durable.postgres import columns, schema
+from durable.postgres import columns, label_rows, schema
 from durable.postgres.database import Database
 from durable.postgres.encryption import DROP_PROOFS, Cipher, Run
 from durable.postgres.log import APPEND
@@ -40,6 +40,7 @@ def seal_all(database: Database) -> int:
         if not cipher.prove(run, what):
             raise StoreError(f"{what} has workers. Nothing was changed. Stop them until it is sealed.")
         run(f"lock table {_TABLES} in exclusive mode")
+        label_rows.drop(run)
         count = _seal_rows(run, cipher) + _seal_requests(run, cipher)
         for key, output in run(_OUTPUTS).fetchall():
             sealed = cipher.seal_json(key, cipher.open_json(key, output))

@@ -7,7 +7,6 @@ adds a shortcut: it asks its own engine about the executions that run in this pr
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
@@ -17,9 +16,8 @@ from hashlib import blake2b
 from typing import Any
 
 from msgspec import msgpack
-from msgspec.structs import astuple, replace
+from msgspec.structs import replace
 
-from durable.client.arguments import NUMBER_MAX
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.listing import Found, Purged, Totals
 from durable.client.requests import (
@@ -39,19 +37,23 @@ from durable.client.requests import (
 from durable.client.versions import VersionInUse, summed, use_of
 from durable.errors import ClusterError, JournalCorrupted, OutcomeUnknown, Overloaded, Unreachable
 from durable.journal import forks, keys
-from durable.journal.entries import FAILURES, OPEN, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
+from durable.journal.entries import OPEN, Attempt, Envelope, Failure, Row, StatusRow, WorkflowMetadata
 from durable.ports import Entropy
-from durable.postgres.columns import EXCERPT, LOAD, text, whole_tables
+from durable.postgres import searches
+from durable.postgres.columns import EXCERPT, LOAD
+from durable.postgres.encryption import PROOFS
 from durable.postgres.id_reservations import Reservations, token_of
 from durable.postgres.log import PostgresLog
+from durable.postgres.purging import Purger, worth_purging
 from durable.postgres.query_batching import AT_ONCE_MAX, PAUSE_MAX_S, PAUSE_MIN_S, BackgroundTasks, Gathering, Watch, closed
 from durable.postgres.reconnecting import ReconnectingConnection
 from durable.postgres.request_queue import Asking, QueuedRequest, value_of
 from durable.postgres.row_cache import RowCache
+from durable.postgres.schema import name_of
 from durable.postgres.snapshot_reads import Reading
 from durable.postgres.stream_reads import head_row, value_rows
 from durable.postgres.submit_checks import ANNOUNCED_S, WorkersCache
-from durable.runtime import inspection, purging, streams, time_index, watchers
+from durable.runtime import inspection, streams, time_index, watchers
 from durable.runtime.engine import Engine
 from durable.runtime.local_desk import LocalDesk
 from durable.runtime.time_slices import Slices
@@ -73,29 +75,6 @@ _ENDED = """
         (select true from durable.requests where workflow_id = asked and workflow is not null and answer is null limit 1),
         false)"""
 _QUEUED = "select workflow_id from durable.requests where workflow_id = any(%s::text[]) and answer is null"
-_AMONG = "(%(partitions)s::smallint[] is null or partition = any(%(partitions)s::smallint[]))"
-_PAGE = f"""
-    (partition, workflow_id) > (%(partition)s, %(after)s) and (%(workflow)s::text is null or workflow = %(workflow)s)
-    and {_AMONG} order by 1, 2 limit %(limit)s"""
-_LIST = f"""
-    (select partition, workflow_id from durable.executions where (%(status)s::text is null or status = %(status)s) and {_PAGE})
-    union
-    (select distinct partition, workflow_id from durable.requests
-     where workflow is not null and answer is null and coalesce(%(status)s, 'PENDING') = 'PENDING' and {_PAGE})
-    order by 1, 2 limit %(limit)s"""
-_UNBORN = """(
-    select (extract(epoch from min(at)) * 1000)::bigint as created_at, 0 as updated_at, workflow_id, partition,
-           min(workflow) as workflow, 'PENDING' as status
-    from durable.requests r
-    where workflow is not null and answer is null and not exists (select from durable.executions where workflow_id = r.workflow_id)
-    group by workflow_id, partition) unborn"""
-"""The submits that no worker has taken yet, with the columns of an execution."""
-_COUNT = f"""
-    select status, count(*) from durable.executions where {_AMONG} group by 1
-    union all select 'PENDING', count(*) from {_UNBORN} where {_AMONG}"""
-_UNFINISHED = f"""
-    select workflow_id from durable.executions where status not in ('COMPLETED', 'FAILED', 'CANCELLED') and {_AMONG}
-    union select workflow_id from {_UNBORN} where {_AMONG}"""
 _PATCHES = """
     select workflow_id, array_agg(name) from durable.executions join durable.journal using (workflow_id, incarnation, run)
     where workflow_id = any(%s::text[]) and operation = 'PATCH' group by 1"""
@@ -106,30 +85,19 @@ _TICKETS = """
 _OWNERS = """
     select partition, name, epoch from durable.partitions join durable.workers using (session)
     where partition = any(%s::smallint[])"""
-_WORTH_PURGING = """
-    select each from unnest(%s::smallint[]) as each where (
-        select true from durable.executions where partition = each and status in ('COMPLETED', 'FAILED', 'CANCELLED') limit 1)
-    union
-    select get_byte(key, 1) from durable.ranges(%s::bytea[], %s::bytea[])
-    order by 1"""
-_TO_PURGE = """
-    select workflow_id from durable.executions
-    where partition = %s and status in ('COMPLETED', 'FAILED', 'CANCELLED')
-      and updated_at <= (coalesce(%s::text::jsonb -> workflow, %s::text::jsonb) ->> (status = 'FAILED')::int)::bigint
-    union
-    select workflow_id from durable.ranges(%s::bytea[], %s::bytea[]) where substr(key, 3, 1) = 'p' or value <= %s"""
 
 
-def _newest(request: Search) -> str:
-    """The query for the candidates of a search. Its statuses are literals, so that the planner can use the partial indexes."""
-    time = "updated_at" if request.of_failures else "created_at"
-    statuses = ", ".join(f"'{status.value}'" for status in request.statuses or Status)
-    order = "order by 1 desc, 2 desc limit %(limit)s"
-    where = f"""
-        status in ({statuses}) and {time} >= %(since)s and ({time}, workflow_id) < (%(until)s, %(before)s)
-        and (%(workflow)s::text is null or workflow = %(workflow)s) and {_AMONG}"""
-    parts = [f"(select {time}, workflow_id from {table} where {where} {order})" for table in ("durable.executions", _UNBORN)]
-    return f"{' union all '.join(parts)} {order}"
+async def _described(reading: Reading, ids: Iterable[str]) -> AsyncIterator[WorkflowMetadata]:
+    """The metadata of those ids that exist and can be read, in slices of time."""
+    slices = Slices()
+    for workflow_id in ids:
+        if slices.used_up:
+            await slices.turn()
+        try:
+            if (row := reading.status(workflow_id)) is not None:
+                yield reading.metadata(workflow_id, row)
+        except JournalCorrupted as error:
+            log.error("execution %r is not listed: %s", workflow_id, error)
 
 
 class PostgresDesk:
@@ -193,74 +161,107 @@ class PostgresDesk:
         return inspection.export(reading, workflow_id)
 
     async def listing(self, *fields: Any) -> list[WorkflowMetadata]:
-        partitions, status, workflow, limit, after, labels = astuple(Listing(*fields))
-        wanted = {"partitions": partitions, "status": status and status.value, "workflow": workflow and text(workflow)}
-        last = (-1, "") if after is None else (keys.partition_of(after), text(after))
-        found: list[WorkflowMetadata] = []
-        while len(found) < limit:
-            count = AT_ONCE_MAX if labels else min(limit - len(found), AT_ONCE_MAX)
+        request, found = Listing(*fields), list[WorkflowMetadata]()
+        last = (-1, "") if request.after is None else (keys.partition_of(request.after), request.after)
+        count = min(request.limit, AT_ONCE_MAX)
+
+        def matches(one: WorkflowMetadata) -> bool:  # it may have moved on since its id was found
+            return (
+                request.status in (None, one.status) and request.workflow in (None, one.workflow) and one.has_labels(request.labels)
+            )
+
+        while len(found) < request.limit:
             async with self._patiently():
-                await self._own_writes()
-                page = await self._connection.run(_LIST, {**wanted, "partition": last[0], "after": last[1], "limit": count})
-                reading, matches = await self._load([workflow_id for _, workflow_id in page], whole=False), []
-                slices = Slices()
-                for workflow_id, row in reading.statuses():
-                    if slices.used_up:
-                        await slices.turn()
-                    try:
-                        if status in (None, row.status):  # it may have moved on since the first query
-                            matches.append(reading.metadata(workflow_id, row))
-                    except JournalCorrupted as error:
-                        log.error("execution %r is not listed: %s", workflow_id, error)
-                matches = [one for one in matches if one.has_labels(labels)][: limit - len(found)]
-                found += await asyncio.gather(*map(self._with_owner, matches))
-            if len(page) < count:
+                page = await self._narrowest(partial(searches.listing, request, last, count), count, max)
+            ids, room = [workflow_id for _, workflow_id in page], request.limit - len(found)
+            if request.labels:
+                ids = [one.workflow_id async for one in self._summaries(ids, inputs=False) if matches(one)]
+            async with self._patiently():
+                heads = await self._load(ids[:room], whole=False)
+                found += await asyncio.gather(
+                    *[self._with_owner(one) async for one in _described(heads, ids[:room]) if matches(one)]
+                )
+            if len(ids) > room:
+                last = keys.partition_of(ids[room - 1]), ids[room - 1]
+            elif len(page) < count:
                 break
-            last = page[-1]
+            else:
+                last, count = page[-1], min(8 * count, AT_ONCE_MAX)
         return found
 
     async def search(self, *fields: Any) -> Found:
-        request, found = Search(*fields), Found()
-        most = AT_ONCE_MAX if request.text or request.labels else min(request.limit, AT_ONCE_MAX)
-        until_ms, before = request.before or (NUMBER_MAX, "")
-        wanted = {"partitions": request.partitions, "workflow": request.workflow and text(request.workflow), "limit": most + 1}
-        span = {"since": request.earliest_ms(self._now_ms()), "until": until_ms, "before": before}
+        request = Search(*fields)
+        found = await self._search(request, most := min(request.limit, AT_ONCE_MAX))
+        if (request.text or request.labels) and len(found.rows) < most < AT_ONCE_MAX and found.stopped_at is not None:
+            found = await self._search(request, AT_ONCE_MAX)
         async with self._patiently():
-            await self._own_writes()
-            marks = await self._connection.run(_newest(request), {**wanted, **span})
-            if len(marks) > most:
-                found.stopped_at = (marks := marks[:most])[-1]
-            heads = await self._load([workflow_id for _, workflow_id in marks], whole=False)
-
-            def look(workflow_id: str) -> WorkflowMetadata | None:
-                return None if (row := heads.status(workflow_id)) is None else heads.metadata(workflow_id, row)
-
-            await Slices().run(time_index.sift(request, marks, look, found))
+            if request.text or request.labels:
+                heads = await self._load(ids := [one.workflow_id for one in found.rows], whole=False)
+                found.rows = [one async for one in _described(heads, ids) if request.matches(one)]
             found.rows = await asyncio.gather(*map(self._with_owner, found.rows))
             if open_ids := [one.workflow_id for one in found.rows if one.status in OPEN]:
                 tails = self._reading(await self._connection.run(EXCERPT, [open_ids, None, time_index.TAIL_ROWS]))
                 await Slices().run(time_index.add_doing(tails, found))
         return found
 
+    async def _search(self, request: Search, most: int) -> Found:
+        """Sift at most this many candidates. If the request has a text or labels, the matches come without their values."""
+        found, queries = Found(), partial(searches.newest, request, request.earliest_ms(self._now_ms()), most + 1)
+        async with self._patiently():
+            marks = await self._narrowest(queries, most + 1, min)
+            if len(marks) > most:
+                found.stopped_at = (marks := marks[:most])[-1]
+            ids = [workflow_id for _, workflow_id in marks]
+            if request.text or request.labels:
+                candidates = self._summaries(ids, inputs=bool(request.text))
+            else:
+                candidates = _described(await self._load(ids, whole=False), ids)
+            matches = {one.workflow_id: one async for one in candidates if request.matches(one)}
+        await Slices().run(time_index.sift(request, marks, matches.get, found))
+        return found
+
+    async def _narrowest(self, queries: Callable[..., list[searches.Query]], limit: int, furthest: Callable[..., Any]) -> list[Any]:
+        """Return the rows of the query that gets ``furthest`` within its ``limit``: it has the fewest that do not match."""
+        is_indexed, pages = await self._is_indexed(), []
+        for statement, arguments in queries(is_indexed=is_indexed, has_labels=is_indexed and not self._cipher.is_on):
+            if len(page := await self._connection.run(statement, arguments)) < limit:
+                return page
+            pages.append(page)
+        return list(furthest(pages, key=lambda page: page[-1]))
+
+    async def _is_indexed(self) -> bool:
+        """Wait for `_own_writes`, and look at the schema's version, which an upgrade or a restore may have changed."""
+        await self._own_writes()
+        [(version, proofs)] = await self._connection.run(f"select version, ({PROOFS}) from durable.durable_version")
+        if proofs and not self._cipher.is_on:  # it has been encrypted since, and the rows of its labels are gone
+            self._cipher.fit(proofs, name_of(self._connection.database))
+        self._connection.database.schema_version = version
+        return bool(version >= 3)
+
+    async def _lean_pages(self, ids: list[str], *, inputs: bool) -> AsyncIterator[tuple[list[str], Reading]]:
+        """Load `searches.SUMMARIES`, a page of bounded size at a time."""
+        for page in (pages := searches.Pages(ids)):
+            async with self._patiently():
+                pages.weigh(loaded := await self._connection.run(searches.SUMMARIES, {"ids": page, "inputs": inputs}))
+            yield page, self._reading(loaded)
+
+    async def _summaries(self, ids: list[str], *, inputs: bool) -> AsyncIterator[WorkflowMetadata]:
+        async for page, reading in self._lean_pages(ids, inputs=inputs):
+            async for one in _described(reading, page):
+                yield one
+
     async def count(self, partitions: Sequence[int] | None) -> Totals:
         async with self._patiently():
             await self._own_writes()
             wanted = None if partitions is None else tuple(partitions)
-            counts = (await self._counts.add(wanted))[wanted]
-
-        def total(statuses: Iterable[Status]) -> int:
-            return sum(count for status in statuses for name, count in counts if name == status.value)
-
-        return Totals(total(Status), total(OPEN), total(FAILURES))
+            return Totals(*(await self._counts.add(wanted))[wanted][0])
 
     async def versions(self, partitions: Sequence[int] | None) -> list[VersionInUse]:
         async with self._patiently():
-            await self._own_writes()
-            ids = [workflow_id for (workflow_id,) in await self._connection.run(_UNFINISHED, {"partitions": partitions})]
+            rows = await self._connection.run(searches.unfinished(is_indexed=await self._is_indexed()), {"partitions": partitions})
         found: list[VersionInUse] = []
-        for begin in range(0, len(ids), AT_ONCE_MAX):
+        async for page, heads in self._lean_pages([workflow_id for (workflow_id,) in rows], inputs=False):
             async with self._patiently():
-                heads = await self._load(page := ids[begin : begin + AT_ONCE_MAX], whole=False)
                 patches = dict(await self._connection.run(_PATCHES, [page]))
             for workflow_id, row in heads.statuses():
                 try:
@@ -272,7 +273,8 @@ class PostgresDesk:
         return found
 
     async def _read_counts(self, wanted: list[tuple[int, ...] | None]) -> dict[tuple[int, ...] | None, list[Any]]:
-        return {each: await self._connection.run(_COUNT, {"partitions": None if each is None else [*each]}) for each in {*wanted}}
+        query = searches.totals(is_indexed=await self._is_indexed())
+        return {each: await self._connection.run(query, {"partitions": None if each is None else [*each]}) for each in {*wanted}}
 
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         async def look(after: Position | None = position) -> Recorded | None:
@@ -367,9 +369,7 @@ class PostgresDesk:
         partitions, request_id = request.partitions, request.request_id
         wanted, purged = list(range(keys.PARTITIONS) if partitions is None else partitions), list[str]()
         async with self._patiently():
-            await self._own_writes()
-            found = await self._connection.run(_WORTH_PURGING, [wanted, *whole_tables(wanted, keys.PURGE, keys.TOMBSTONE)])
-        wanted = [partition for (partition,) in found]
+            wanted = await worth_purging(self._connection, wanted, is_indexed=await self._is_indexed())
         for begin in range(0, len(wanted), PURGED_AT_ONCE):
             some = wanted[begin : begin + PURGED_AT_ONCE]
             try:
@@ -501,12 +501,13 @@ class WorkerDesk(PostgresDesk):
         self._cache = cache
         self._reservations = reservations
         self._local = LocalDesk(engine)
+        self._purger = Purger(connection, engine, cache, self._local)
         self._queues = Gathering(background, self._with_requests)
 
     async def ask_locally(self, request: Request[Any], workflow_id: str) -> Any:
         """Put a request to this worker's engine. Raises a `ClusterError` if the partition is elsewhere."""
         if isinstance(request, Purge):
-            return [each for partition in request.partitions or () for each in await self._purge_here(partition, request)]
+            return [each for partition in request.partitions or () for each in await self._purger.purge(partition, request)]
         if isinstance(request, Submit):
             self._local.places.release(workflow_id)
         if isinstance(request, Submit) and request.version is None and request.workflow not in REGISTRY.workflows:
@@ -516,21 +517,6 @@ class WorkerDesk(PostgresDesk):
         with self._cache.holding([workflow_id]):
             await self._cache.bring_all([workflow_id])
             return await request.of(self._local)
-
-    async def _purge_here(self, partition: int, request: Purge) -> list[str]:
-        """The engine purges only cached ids, so load the candidates and the remains of earlier purges, page by page."""
-        now_ms, purged = self._engine.now_ms(partition), dict[str, None]()
-        remains = *whole_tables([partition], keys.PURGE, keys.TOMBSTONE), keys.number(max(0, now_ms - purging.FORGOTTEN_MS), 8)
-        own = {text(name): request.until_ms(now_ms, name) for name in request.by_workflow}
-        found = await self._connection.run(_TO_PURGE, [partition, json.dumps(own), json.dumps(request.until_ms(now_ms)), *remains])
-        for begin in range(0, len(found), AT_ONCE_MAX):
-            ids = [workflow_id for (workflow_id,) in found[begin : begin + AT_ONCE_MAX]]
-            with self._cache.holding(ids + self._cache.ids(partition)):
-                await self._cache.bring_all(ids)
-                if not all(map(self._cache.is_cached, ids)):
-                    raise ClusterError(f"partition {partition} has moved during a purge")
-                purged |= dict.fromkeys(await replace(request, partitions=[partition]).of(self._local))
-        return list(purged)
 
     async def outcome(self, workflow_id: str, timeout_s: float | None) -> StatusRow | None:
         engine = self._engine

@@ -18,6 +18,7 @@ from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
 from durable.runtime.write_barrier import PartitionBatch
 from durable.storage.queries import journal_prefix
+from durable.storage.search_rows import label_keys
 from durable.workflows.machine import Outcome, WorkflowMachine
 from durable.workflows.registry import REGISTRY, SCHEDULE_ID
 
@@ -70,7 +71,7 @@ def create(engine: NodeState, start: Start, workflow_id: str, *, is_unused: bool
     batch = engine.batches.of(execution.partition)
     if not is_unused:
         purging.unearth(engine, workflow_id, start.incarnation, batch)
-    _index(execution, batch)
+    _index(execution, start, batch)
     execution.append(start, batch)
     execution.status_write(batch, start.timestamp)
     execution.set_active(batch, True)
@@ -87,9 +88,12 @@ def _in_memory(kind: type[Execution], engine: NodeState, start: Start, workflow_
     return execution
 
 
-def _index(execution: Execution, batch: PartitionBatch) -> None:
+def _index(execution: Execution, start: Start, batch: PartitionBatch) -> None:
     born = keys.by_time(execution.partition, keys.BORN, execution.created_at, execution.workflow_id)
     execution.ownership.index(batch, born, present=True)
+    if start.terms is not None:
+        for key in label_keys(execution.workflow_id, execution.created_at, start.terms.labels):
+            execution.ownership.index_for_search(batch, key, present=True)
 
 
 def start_of(engine: NodeState, workflow_id: str) -> Start | None:
@@ -119,7 +123,7 @@ def fork(engine: NodeState, new_id: str, at: int, rows: list[Row], request_key: 
     execution = _in_memory(Folded, engine, forked, new_id, now_ms)
     batch = execution.parking = engine.batch(execution)  # it is read from its rows, so they must be there
     purging.unearth(engine, new_id, incarnation, batch)
-    _index(execution, batch)
+    _index(execution, forked, batch)
     batch.writes.extend((prefix + keys.number(index), data) for index, data in enumerate(packed))
     engine.accept(execution, request_key)
     execution.status_write(batch, now_ms)

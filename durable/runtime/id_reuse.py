@@ -170,8 +170,7 @@ def _next_run(engine: NodeState, request: Submit, row: StatusRow, mailbox: Mailb
     workflow_id, incarnation, run = request.workflow_id, row.incarnation, row.run + 1
     partition = keys.partition_of(workflow_id)
     batch = engine.batches.of(partition)
-    for key in time_index.keys_of(workflow_id, row):
-        engine.ownerships[partition].index(batch, key, present=False)
+    time_index.remove(engine, workflow_id, row, batch)
     start = replace(
         submits.start_for(engine, request),
         incarnation=incarnation,

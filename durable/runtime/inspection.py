@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 
 import msgspec
 
@@ -12,9 +13,11 @@ from durable.client.versions import VersionInUse, use_of
 from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, unpack_row
-from durable.journal.entries import Command, EntryType, StatusRow, WorkflowMetadata
+from durable.journal.entries import Command, EntryType, Status, StatusRow, WorkflowMetadata
+from durable.runtime import search_index
 from durable.runtime.engine import Engine
 from durable.storage.queries import NodeStorage
+from durable.storage.search_rows import SearchRows
 from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
@@ -47,8 +50,9 @@ def listing(engine: Engine, partition: int, request: Listing, found: list[Workfl
     status, workflow, limit, after = request.status, request.workflow, request.limit, request.after
     if len(found) >= limit or (after is not None and partition < keys.partition_of(after)):
         return
-    prefix = SCHEDULE_ID if workflow == SCHEDULE_WORKFLOW and after is None else ""  # saves reading every status
-    for workflow_id, row in engine.storage.executions(partition, after, prefix):
+    yield  # even a partition without a candidate takes some reads
+    rows = search_index.rows_of(engine, partition)
+    for workflow_id, row in candidates(engine.storage, rows, partition, request, found, partial(_in_memory, engine, partition)):
         execution = engine.live.get(workflow_id)
         now = execution.status if execution is not None else row.status
         if (status is None or now is status) and (workflow is None or row.workflow == workflow):
@@ -62,12 +66,46 @@ def listing(engine: Engine, partition: int, request: Listing, found: list[Workfl
         yield
 
 
+def needs_search_rows(request: Listing) -> bool:
+    """Whether `candidates` would read every status without them. Schedules are found by the beginning of their ids."""
+    return request.workflow != SCHEDULE_WORKFLOW and bool(request.status or request.workflow is not None or request.labels)
+
+
+def candidates(
+    storage: NodeStorage,
+    rows: SearchRows | None,
+    partition: int,
+    request: Listing,
+    found: list[WorkflowMetadata],
+    in_memory: Callable[[], Iterable[str]] = tuple,
+) -> Iterator[tuple[str, StatusRow]]:
+    """The executions of a partition that may belong in a listing, by id. See `SearchRows.in_order` for the last two arguments."""
+    after = request.after if request.after is not None and keys.partition_of(request.after) == partition else None
+    if rows is None or not needs_search_rows(request):
+        is_schedules = request.workflow == SCHEDULE_WORKFLOW and (after is None or after.startswith(SCHEDULE_ID))
+        yield from storage.executions(partition, after, SCHEDULE_ID if is_schedules else "")
+        return
+    for workflow_id in rows.in_order(storage, request.status, request.workflow, request.labels, after or "", found, in_memory):
+        try:
+            if (row := storage.status(workflow_id)) is not None:
+                yield workflow_id, row
+        except JournalCorrupted as error:
+            log.error("%s", error)
+
+
+def _in_memory(engine: Engine, partition: int) -> list[str]:
+    return [each.workflow_id for each in engine.live.values() if each.partition == partition]
+
+
 def code_in_use(engine: Engine, found: list[VersionInUse], partition: int) -> Iterator[None]:
     """Add what each unfinished execution of a partition needs. The tables by time must be complete."""
     storage = engine.storage
-    ids = {each.workflow_id for each in engine.live.values() if each.partition == partition}
-    for table in (keys.PARKED, keys.FAILED):
-        ids.update(workflow_id for _, workflow_id in storage.by_time(partition, table))
+    sources = [storage.by_time(partition, keys.PARKED)]
+    if (index := search_index.rows_of(engine, partition)) is None:
+        sources.append(storage.by_time(partition, keys.FAILED))
+    else:
+        sources += map(index.marks, index.groups(Status.DIVERGED))
+    ids = {*_in_memory(engine, partition), *(workflow_id for marks in sources for _, workflow_id in marks)}
     for workflow_id in sorted(ids):
         try:
             if (row := storage.status(workflow_id)) is not None and not row.status.finished and row.workflow != SCHEDULE_WORKFLOW:

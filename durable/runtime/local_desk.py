@@ -11,7 +11,7 @@ such proof (`NodeStorage.final`).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from itertools import chain, takewhile
@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from durable.client.following import Position, Recorded, StreamPage
-from durable.client.listing import Found, Totals
+from durable.client.listing import Found, Mark, Totals
 from durable.client.requests import A, Listing, Purge, ReportCall, Request, Search, Submit
 from durable.client.versions import VersionInUse, summed
 from durable.errors import (
@@ -53,6 +53,7 @@ from durable.runtime import (
     manual_retry,
     message_acceptance,
     purging,
+    search_index,
     streams,
     submits,
     time_index,
@@ -412,7 +413,7 @@ class LocalDesk:
     async def listing(self, *fields: Any) -> list[WorkflowMetadata]:
         engine, request = self._engine, Listing(*fields)
         partitions = request.partitions
-        ownerships = await self._settle_all(partitions)
+        ownerships = await (self._searchable if inspection.needs_search_rows(request) else self._settle_all)(partitions)
         found: list[WorkflowMetadata] = []
         await self._each(ownerships, lambda each: inspection.listing(engine, each, request, found))
         await engine.batches.barriers(ownerships)
@@ -424,14 +425,17 @@ class LocalDesk:
 
     async def search(self, *fields: Any) -> Found:
         engine, request, found = self._engine, Search(*fields), Found()
-        ownerships = await self._indexed(request.partitions)
+        ownerships = await (self._searchable if time_index.needs_search_rows(request) else self._indexed)(request.partitions)
         since_ms = request.earliest_ms(engine.clock.now_ms())
 
         def look(workflow_id: str) -> WorkflowMetadata | None:
             row = engine.storage.status(workflow_id)
             return None if row is None else inspection.metadata(engine, workflow_id, row)
 
-        candidates = takewhile(lambda mark: mark[0] >= since_ms, time_index.newest(engine, ownerships, request))
+        sources: list[Iterable[Mark]] = [time_index.in_memory(engine, ownerships, request)]
+        await self._each(ownerships, partial(time_index.open_sources, engine, request, sources))
+        sources.append(time_index.in_memory(engine, ownerships, request))  # some may have left their rows meanwhile
+        candidates = takewhile(lambda mark: mark[0] >= since_ms, time_index.newest(sources))
         await Slices().run(chain(time_index.sift(request, candidates, look, found), time_index.add_doing(engine.storage, found)))
         await self._still_owned(ownerships)
         return found
@@ -460,6 +464,14 @@ class LocalDesk:
         if ownerships.keys() - engine.batches.indexed:
             await self._each(ownerships, partial(time_index.rebuild, engine))
             await engine.batches.barriers(ownerships)
+        return ownerships
+
+    async def _searchable(self, partitions: Sequence[int] | None) -> dict[int, Ownership]:
+        """Like `_indexed`, and with the rows by workflow, status and label."""
+        ownerships = await self._indexed(partitions)
+        if not all(each.is_searchable for each in ownerships.values()):
+            await self._each(ownerships, partial(search_index.rebuild, self._engine))
+            await self._engine.batches.barriers(ownerships)
         return ownerships
 
     async def _still_owned(self, ownerships: dict[int, Ownership]) -> None:

@@ -7,6 +7,7 @@ in the execution's outbox.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -23,6 +24,7 @@ from durable.runtime.local_desk import LocalDesk
 from durable.runtime.state import Ownership
 from durable.runtime.worker import Worker
 from durable.storage import open_store
+from durable.storage.diskstore import on_disk
 from durable.storage.folder import engine_of
 from durable.storage.format import is_sealed
 from durable.storage.host_file import say_busy
@@ -59,6 +61,8 @@ async def unattended(
             yield Client(_Desk(engine), engine.entropy, engine.config.value_bytes_max, runs_code=False)
         finally:
             await worker.close()
+            if (disk := on_disk(store)) is not None and disk.compactor.is_busy:
+                await asyncio.to_thread(disk.compactor.finish, whole=True)
             if counts is not None and engine.failure is None:
                 counts.update({partition: ownership.counts for partition, ownership in ownerships.items()})
     finally:

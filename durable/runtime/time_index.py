@@ -16,15 +16,17 @@ import heapq
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
-from itertools import groupby, islice, takewhile
+from itertools import chain, groupby, islice, takewhile
 
 from durable.client.listing import Found, Mark
 from durable.client.requests import Search
 from durable.errors import JournalCorrupted
 from durable.journal import keys
-from durable.journal.entries import INSTANT, OPEN, Command, EntryType, Row, StatusRow, WorkflowMetadata
-from durable.runtime.execution import time_index_key
+from durable.journal.entries import INSTANT, OPEN, Command, EntryType, Row, Status, StatusRow, WorkflowMetadata
+from durable.runtime import search_index
+from durable.runtime.execution import Execution, time_index_key
 from durable.runtime.state import NodeState
+from durable.runtime.write_barrier import PartitionBatch
 from durable.storage.queries import NodeStorage, clock_write
 
 log = logging.getLogger("durable")
@@ -34,14 +36,50 @@ TAIL_ROWS = 12
 """How many rows at the end of a journal are read to see what an execution is doing."""
 
 
-def newest(engine: NodeState, partitions: Collection[int], request: Search) -> Iterator[Mark]:
-    """Return the candidates for a search, newest first, from the smallest table that has them all."""
-    only_open = request.statuses is not None and OPEN.issuperset(request.statuses)
-    table = keys.FAILED if request.of_failures else keys.PARKED if only_open else keys.BORN
-    sources: list[Iterable[Mark]] = [engine.storage.by_time(each, table, request.before, reverse=True) for each in partitions]
-    if only_open:
-        live = [(each.created_at, each.workflow_id) for each in engine.live.values() if each.partition in partitions]
-        sources.append(sorted((mark for mark in live if request.before is None or mark < request.before), reverse=True))
+def needs_search_rows(request: Search) -> bool:
+    """Whether `newest` needs the rows of `durable.runtime.search_index`."""
+    is_rare_status = request.statuses is not None and Status.COMPLETED not in request.statuses and not _only_open(request)
+    return not request.of_failures and bool(request.labels or request.workflow is not None or is_rare_status)
+
+
+def _only_open(request: Search) -> bool:
+    return request.statuses is not None and OPEN.issuperset(request.statuses)
+
+
+def open_sources(engine: NodeState, request: Search, sources: list[Iterable[Mark]], partition: int) -> Iterator[None]:
+    """Add the partition's candidates for a search to ``sources``, from the smallest tables that have them all."""
+    if needs_search_rows(request) and (rows := search_index.rows_of(engine, partition)) is not None:
+        prefixes = rows.narrowest(request.statuses, request.workflow, request.labels)
+        found = [rows.marks(prefix, request.before, reverse=True) for prefix in prefixes]
+    else:
+        table = keys.FAILED if request.of_failures else keys.PARKED if _only_open(request) else keys.BORN
+        found = [engine.storage.by_time(partition, table, request.before, reverse=True)]
+    sources += [chain([first], marks) for marks in found if (first := next(marks, None)) is not None]
+    yield
+
+
+def in_memory(engine: NodeState, partitions: Collection[int], request: Search) -> list[Mark]:
+    """The candidates that `open_sources` may lack because they are at work, newest first."""
+    if not (_only_open(request) or needs_search_rows(request)):
+        return []
+    marks = [
+        (each.created_at, each.workflow_id)
+        for each in engine.live.values()
+        if each.partition in partitions and request.workflow in (None, each.workflow_name) and _may_match(each, request)
+    ]
+    return sorted((mark for mark in marks if request.before is None or mark < request.before), reverse=True)
+
+
+def _may_match(execution: Execution, request: Search) -> bool:
+    if request.statuses is not None and execution.status not in request.statuses:
+        return False
+    if not request.labels or (start := execution.start) is None:
+        return True
+    return start.terms is not None and request.labels.items() <= start.terms.labels.items()
+
+
+def newest(sources: list[Iterable[Mark]]) -> Iterator[Mark]:
+    """Merge sources that each run from the newest to the oldest."""
     return (mark for mark, _ in groupby(heapq.merge(*sources, reverse=True)))
 
 
@@ -103,9 +141,7 @@ def rebuild(engine: NodeState, partition: int) -> Iterator[None]:
         return
 
     def write(key: bytes, value: bytes | None) -> None:
-        batch = engine.batches.of(partition)
-        batch.cut()
-        batch.writes.append((key, value))
+        engine.batches.of(partition).add_alone((key, value))
 
     for table in keys.BY_TIME:
         for at_ms, workflow_id in engine.storage.by_time(partition, table):
@@ -128,6 +164,15 @@ def _due(engine: NodeState, partition: int, workflow_id: str) -> list[bytes]:
         if workflow_id not in engine.ownerships[partition].buried and (row := engine.storage.status(workflow_id)) is not None:
             return keys_of(workflow_id, row)
     return []
+
+
+def remove(engine: NodeState, workflow_id: str, row: StatusRow, batch: PartitionBatch) -> None:
+    """Take a finished execution out of every index."""
+    ownership = engine.ownerships[keys.partition_of(workflow_id)]
+    for key in keys_of(workflow_id, row):
+        ownership.index(batch, key, present=False)
+    for key in search_index.keys_of(engine, workflow_id, row):
+        ownership.index_for_search(batch, key, present=False)
 
 
 def keys_of(workflow_id: str, row: StatusRow) -> list[bytes]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Protocol, Self
 
 from durable.client.desk import Desk
@@ -19,6 +20,7 @@ from durable.runtime.local_desk import LocalDesk
 from durable.runtime.sharing.host_choice import HostCard
 from durable.runtime.sharing.process_identity import own_card
 from durable.runtime.time_slices import Slices
+from durable.storage.diskstore import on_disk
 from durable.storage.log import LocalLog
 from durable.storage.queries import NodeStorage
 from durable.storage.syncer import Syncs
@@ -164,7 +166,16 @@ class Worker:
                 if self.owned_log is not None:
                     self.owned_log.close()
                 if self._owns_store:
-                    self.engine.storage.store.close()
+                    await self._close_store()
+
+    async def _close_store(self) -> None:
+        store = self.engine.storage.store
+        try:
+            if (disk := on_disk(store)) is not None and disk.compactor.is_busy:
+                with suppress(RuntimeError):  # no thread can start while the interpreter exits, and the store then waits by itself
+                    await asyncio.to_thread(disk.compactor.finish)
+        finally:
+            store.close()
 
     # --- as the `Backing` of a store that is not shared
 

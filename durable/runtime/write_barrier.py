@@ -60,6 +60,11 @@ class PartitionBatch:
         """Rows that are added after this may become durable later than the rows before."""
         self.cuts.append(len(self.writes))
 
+    def add_alone(self, write: Write) -> None:
+        """Add a write that need not be in one piece with those before it."""
+        self.cut()
+        self.writes.append(write)
+
     def pieces(self) -> list[list[Write]]:
         """Split the writes at their cuts into pieces of at most `PIECE_BYTES`. A piece is larger only if it cannot be cut."""
         writes = self.writes
@@ -121,6 +126,8 @@ class Batches:
         self.rows_written = 0
         self.indexed: set[int] = set()
         """The partitions whose clock rows say that their tables by time are complete."""
+        self.searchable: set[int] = set()
+        """Those whose clock rows say the same of `keys.BY_SEARCH`."""
         self.on_durable: Callable[[PartitionBatch], None] | None = None
         """Called with each batch that has become durable, before its effects run."""
 
@@ -210,6 +217,7 @@ class Batches:
         self._on_the_way.pop(partition, None)
         self._stamped_ms.pop(partition, None)
         self.indexed.discard(partition)
+        self.searchable.discard(partition)
         dead = [other for group in self._groups.values() for other in group if other.partition == partition]
         for each in [batch, *dead] if batch is not None else dead:
             each.dead = True
@@ -237,7 +245,8 @@ class Batches:
             for partition in batch.partitions:
                 if self._stamped_ms.get(partition, 0) <= stale_ms:
                     self._stamped_ms[partition] = now_ms
-                    batch.writes.append(clock_write(partition, now_ms, indexed=partition in self.indexed))
+                    indexed, searchable = partition in self.indexed, partition in self.searchable
+                    batch.writes.append(clock_write(partition, now_ms, indexed=indexed, searchable=searchable))
             self.rows_written += len(batch.writes)
             done = self._append(batch)
             group = self._groups.get(done)

@@ -35,6 +35,7 @@ from durable.storage.format import (
     moved_to,
 )
 from durable.storage.keyring import Keyring
+from durable.storage.queries import NodeStorage, clock_write
 
 BATCH_BYTES = 4 << 20
 _MIXED = keys.NODE + b"sealed-in-part"
@@ -102,12 +103,22 @@ class SealedStore(SealedReader[Store]):
         return SealedReader(self.inner.snapshot(), self.keyring)
 
 
+def _drop_search_rows(store: SealedStore) -> None:
+    """Their keys hold hashes of labels and of the names of workflows, from before the first key."""
+    for partition in range(keys.PARTITIONS):
+        rows: list[Write] = [(key, None) for table in keys.BY_SEARCH for key, _ in store.scan(keys.table(partition, table))]
+        if (storage := NodeStorage(store)).is_searchable(partition) and rows:
+            rows.append(clock_write(partition, storage.clock_ms(partition), indexed=True))
+        store.write(rows)
+
+
 def seal_all(store: DiskStore, keyring: Keyring) -> int:
     """Rewrite every value with the newest key, and return how many there are. Afterwards the store needs no other key, and its
     files hold no older form of a value. If this is interrupted, the store still opens with the same ring."""
     sealed = SealedStore.around(store, keyring)
     batch: list[Write] = []
     count = size = 0
+    _drop_search_rows(sealed)
     for key, value in sealed.scan(b""):
         if value and key != FORMAT_KEY:
             batch.append((key, value))

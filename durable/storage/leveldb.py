@@ -121,8 +121,8 @@ class LevelDBStore(DiskStore):
             _fsync(self.folder)
             self._named = newest
 
-    def _compact(self) -> None:
-        self._db.compact_range(start=b"", stop=b"\xff" * 3)
+    def _compact(self, low: bytes, high: bytes) -> None:
+        self._db.compact_range(start=low, stop=high)
 
     def _snapshot(self) -> DiskSnapshot:
         return _LevelDBSnapshot(self.folder, self._db.snapshot())

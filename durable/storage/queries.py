@@ -30,10 +30,13 @@ log = logging.getLogger("durable")
 T = TypeVar("T")
 PAGE = 256
 """How many rows are read at a time if other code may run between two pages."""
+PAGE_BYTES = 1 << 20
+"""A page of statuses ends early once their results take this much."""
 TOMBSTONE_MS = 3_600_000
 """How long a purged id stays taken: longer than any caller repeats a submit whose answer it did not get."""
 _OLD_CLOCK_KEY = keys.NODE + b"clock"
 _INDEXED_CLOCK_BYTES = 9
+_SEARCHABLE_CLOCK_BYTES = 10
 _INCARNATION_BYTES = 8
 
 STATUS_ROW = RowType(StatusRow)
@@ -75,6 +78,8 @@ class NodeStorage:
 
     _store: Store | None = None
     keyring: Keyring | None = None
+    is_whole = True
+    """Whether a scan of a table finds all of its rows. A database's worker has only those of the ids that it has cached."""
 
     @property
     def store(self) -> Store:
@@ -100,6 +105,10 @@ class NodeStorage:
 
     def is_cached(self, workflow_id: str) -> bool:
         """Whether an execution's rows can be read now. This is always true for a local store, but not for a database."""
+        return True
+
+    def has_keys(self, workflow_id: str) -> bool:
+        """Whether enough of an execution can be read now to purge it."""
         return True
 
     def bring(self, workflow_id: str) -> asyncio.Future[None]:
@@ -192,8 +201,8 @@ class NodeStorage:
     def has(self, key: bytes) -> bool:
         return self._reader.get(key) is not None
 
-    def scan(self, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
-        return self._reader.scan(prefix)
+    def scan(self, prefix: bytes, *, start: bytes | None = None, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        return self._reader.scan(prefix, start=start, reverse=reverse)
 
     def has_any(self, prefix: bytes) -> bool:
         return next(iter(self._reader.scan(prefix)), None) is not None
@@ -315,30 +324,39 @@ class NodeStorage:
 
     def executions(self, partition: int, after: str | None = None, prefix: str = "") -> Iterator[tuple[str, StatusRow]]:
         """The `statuses` of a partition, for callers that let other code run in between: no scan of the store stays open."""
-        while page := list(islice(self.statuses(after, [partition], prefix), PAGE)):
+        most = 8
+        while True:
+            page, size = [], 0
+            for workflow_id, row in islice(self.statuses(after, [partition], prefix), most):
+                page.append((workflow_id, row))
+                if (size := size + len(row.output_json or b"")) > PAGE_BYTES:
+                    break
             yield from page
-            after = page[-1][0]
+            if len(page) < most and size <= PAGE_BYTES:
+                return
+            after, most = page[-1][0], min(2 * most, PAGE)
 
     def by_time(
         self, partition: int, table: bytes, beyond: tuple[int, str] | None = None, *, reverse: bool = False
     ) -> Iterator[tuple[int, str]]:
-        """The times and ids in one of `keys.BY_TIME`, from just past ``beyond``. No scan of the store stays open between pages.
-
-        The first page is small, because a search opens every partition and needs few rows from each.
-        """
-        prefix, size = keys.table(partition, table), 2
+        """The times and ids in one of `keys.BY_TIME`, from just past ``beyond``. No scan of the store stays open between pages."""
         last = None if beyond is None else keys.by_time(partition, table, *beyond)
-        while True:
-            page = [key for key, _ in islice(self._reader.scan(prefix, start=last, reverse=reverse), size)]
-            yield from [(int.from_bytes(key[3:11], "big"), key[11:].decode()) for key in page if key != last]
-            if len(page) < size:
-                return
-            last, size = page[-1], min(8 * size, PAGE)
+        for key in paged_keys(self._reader, keys.table(partition, table), last, reverse=reverse):
+            yield int.from_bytes(key[3:11], "big"), key[11:].decode()
 
     def is_indexed(self, partition: int) -> bool:
         """Whether a partition's tables by time agree with its statuses. See `clock_write`."""
+        return self._is_marked(partition, _INDEXED_CLOCK_BYTES)
+
+    def is_searchable(self, partition: int) -> bool:
+        """Whether its tables `keys.BY_SEARCH` agree too."""
+        return self.keyring is None and self._is_marked(partition, _SEARCHABLE_CLOCK_BYTES)
+
+    def _is_marked(self, partition: int, clock_bytes: int) -> bool:
+        if not self.is_whole:
+            return False
         clock = self._reader.get(keys.table(partition, keys.CLOCK))
-        return not self.has_any(keys.table(partition, keys.STATUS)) if clock is None else len(clock) == _INDEXED_CLOCK_BYTES
+        return not self.has_any(keys.table(partition, keys.STATUS)) if clock is None else len(clock) >= clock_bytes
 
     def clock_ms(self, partition: int) -> int:
         """The last time that the partition's owner recorded. The next owner's clock never goes back past it."""
@@ -349,6 +367,20 @@ class NodeStorage:
     def old_clock_ms(self) -> int:
         """The node-wide clock that older stores have instead of one per partition."""
         return self.number_at(_OLD_CLOCK_KEY) or 0
+
+
+def paged_keys(reader: Reader | NodeStorage, prefix: bytes, last: bytes | None = None, *, reverse: bool = False) -> Iterator[bytes]:
+    """The keys with a prefix, from just past ``last``. No scan of the store stays open between pages.
+
+    The first page is small, because a search opens every partition and needs few rows from each.
+    """
+    size = 2
+    while True:
+        page = [key for key, _ in islice(reader.scan(prefix, start=last, reverse=reverse), size)]
+        yield from [key for key in page if key != last]
+        if len(page) < size:
+            return
+        last, size = page[-1], min(8 * size, PAGE)
 
 
 def awaited_limits(tickets: Iterable[bytes]) -> tuple[str, ...]:
@@ -372,12 +404,14 @@ def decrypted(store: Snapshot, keyring: Keyring | None) -> Snapshot:
     return SealedReader(store, keyring)
 
 
-def clock_write(partition: int, now_ms: int, *, indexed: bool = False) -> Write:
-    """The clock row, which every owner writes with its first batch. A leading zero byte marks the partition as indexed by time.
+def clock_write(partition: int, now_ms: int, *, indexed: bool = False, searchable: bool = False) -> Write:
+    """The clock row, which every owner writes with its first batch. A leading zero byte marks the partition as indexed by time,
+    and a second one as searchable.
 
-    Version 0.1.0 reads the same number from it, and writes it back without that byte. So it clears the mark without knowing it.
+    An earlier release reads the same number from it, and writes it back with only the marks that it knows. So it clears the others.
     """
-    return keys.table(partition, keys.CLOCK), keys.number(now_ms, _INDEXED_CLOCK_BYTES if indexed else 8)
+    size = _SEARCHABLE_CLOCK_BYTES if searchable else _INDEXED_CLOCK_BYTES if indexed else 8
+    return keys.table(partition, keys.CLOCK), keys.number(now_ms, size)
 
 
 def journal_prefix(workflow_id: str, incarnation: bytes, run: int) -> bytes:

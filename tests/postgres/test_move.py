@@ -64,7 +64,11 @@ def folder(original: Path, tmp_path: Path) -> Path:
 def rows_of(folder: Path) -> dict[bytes, bytes]:
     """Return the rows that a database keeps as they are."""
     with closing(open_read_only(folder)) as store:
-        return {key: value for key, value in store.scan(b"") if key < keys.NODE and key[2:3] not in (*keys.BY_TIME, keys.CLOCK)}
+        return {
+            key: value
+            for key, value in store.scan(b"")
+            if key < keys.NODE and key[2:3] not in (*keys.BY_TIME, keys.GROUP, keys.CLOCK)
+        }
 
 
 def moved_rows(target: Schema) -> dict[bytes, bytes]:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from support.memory_nodes import asynchronous, until
@@ -84,3 +86,35 @@ def test_an_upgrade_that_is_killed_while_it_builds_an_index_can_be_run_again(old
         report.rollback()
         assert [each.result()[1] for each in again] == [3, 3]
     assert indexes(old) == indexes(db) and old.sql(TOTALS) == [(1, 0, 0)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("dump", ["v2/stores/postgres.sql", "v3/stores/postgres.sql.gz"])
+@asynchronous
+async def test_what_a_release_left_behind_is_upgraded_beside_a_worker(dump: str, db: Schema) -> None:
+    data = (Path(__file__).parents[1] / "released" / dump).read_bytes()
+    db.sql(f"create database {db.name}")
+    url = db.server.url.replace("/postgres?", f"/{db.name}?")
+    with psycopg.connect(url) as connection:
+        connection.execute(gzip.decompress(data) if dump.endswith(".gz") else data)
+    app.RAN.clear()
+    async with durable.open(url) as worker:
+        upgrade, ran = asyncio.ensure_future(asyncio.to_thread(postgres.migrate, url)), 0
+        while not upgrade.done():
+            assert await (await worker.submit(app.pg_steps, 3, labels={"during": "upgrade"})) == 3
+            ran += 1
+        assert upgrade.result()[1] == 3 and set(app.RAN.values()) == {1}
+    async with durable.connect(url) as client:
+        everything = await client.list(limit=10_000)
+        assert (
+            (await client.totals()).all == len(everything) > ran == len(await client.list(labels={"during": "upgrade"}, limit=ran))
+        )
+        for name, values in {"status": durable.Status, "workflow": {one.workflow for one in everything}}.items():
+            for value in values:
+                assert await client.list(limit=10_000, **{name: value}) == [
+                    one for one in everything if getattr(one, name) == value
+                ]
+        for labels in {tuple(one.labels.items()) for one in everything}:
+            assert await client.list(limit=10_000, labels=dict(labels)) == [
+                one for one in everything if one.has_labels(dict(labels))
+            ]

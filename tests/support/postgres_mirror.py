@@ -44,7 +44,9 @@ class Mirror:
         self.write(batch)
 
     def check(self) -> None:
-        kept = {key: value for key, value in self.expected.items() if value is not None and key[2:3] not in keys.BY_TIME}
+        kept = {
+            key: value for key, value in self.expected.items() if value is not None and key[2:3] not in (*keys.BY_TIME, keys.GROUP)
+        }
         assert self.schema.rows() == kept
 
 

@@ -28,12 +28,14 @@ from typing import TYPE_CHECKING
 from durable.cluster.replication.disk_rows import PREFIX, applied_index, log_key, log_prefix, state_key
 from durable.journal.codec import unpack_row
 from durable.journal.entries import FINISHED, Command, Start, Status
-from durable.journal.keys import BY_TIME, JOURNAL, MAIL, NODE, PARTITIONS, STATUS, of, parse_id, partition_of
+from durable.journal.keys import BY_SEARCH, BY_TIME, JOURNAL, MAIL, NODE, PARTITIONS, STATUS, of, parse_id, partition_of
 from durable.ports import Batch
 from durable.runtime.time_index import keys_of
 from durable.sim.invariants import Law, LawBroken
 from durable.sim.trials.log_invariants import Logs
-from durable.storage.queries import MAIL_ROW, STATUS_ROW
+from durable.storage.memory import InMemoryStore
+from durable.storage.queries import MAIL_ROW, STATUS_ROW, NodeStorage
+from durable.storage.search_rows import group_key, label_keys
 
 if TYPE_CHECKING:
     from durable.sim.disk import SimDisk
@@ -231,11 +233,15 @@ def _ever_durable(disk: SimDisk, prefix: bytes) -> list[bytes]:
 
 
 def misindexed(rows: Iterable[tuple[bytes, bytes]]) -> set[bytes]:
-    """Return the keys by time that these rows lack, or have without reason, judging by their statuses."""
-    found, due = set(), set()
-    for key, value in rows:
-        if key < NODE and key[2:3] in BY_TIME:
-            found.add(key)
-        elif key < NODE and key[2:3] == STATUS:
-            due.update(keys_of(parse_id(key), STATUS_ROW.unpack(value)))
+    """Return the keys of indexes that these rows lack, or have without reason, judging by their statuses."""
+    (store := InMemoryStore()).write(list(rows))
+    storage, due = NodeStorage(store), set()
+    found = {key for key, _ in store.scan(b"") if key < NODE and key[2:3] in (*BY_TIME, *BY_SEARCH)}
+    for workflow_id, row in storage.statuses():
+        due.update(keys_of(workflow_id, row))
+        if storage.is_searchable(partition_of(workflow_id)):
+            terms = storage.start(workflow_id, row).terms
+            due.update(label_keys(workflow_id, row.created_at, terms.labels if terms else {}))
+            due.update(filter(None, [group_key(workflow_id, row)]))
+    found = {key for key in found if key[2:3] in BY_TIME or storage.is_searchable(key[1])}
     return found ^ due

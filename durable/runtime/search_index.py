@@ -1,0 +1,84 @@
+"""Keeps the rows of `durable.storage.search_rows` complete, so that a search reads what it finds and not the whole store.
+
+Releases before 0.3 do not maintain them. A partition's clock row tells whether such a release has written there
+(`durable.storage.queries.clock_write`), and the rows are then rebuilt when a search first needs them. So old and new releases can
+take turns on a store, or share a cluster.
+
+An encrypted store gets no such rows. Even under a keyed hash, they would show which executions share a label. The owner builds them
+in memory instead, once after each adoption, when a search first needs them.
+
+The generators here are run in slices of time: see `durable.runtime.time_slices`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import chain
+
+from durable.errors import JournalCorrupted
+from durable.journal import keys
+from durable.journal.entries import StatusRow
+from durable.runtime.state import NodeState
+from durable.storage.memory import InMemoryStore
+from durable.storage.queries import clock_write, paged_keys
+from durable.storage.search_rows import SearchRows, group_key, label_keys
+
+
+def rows_of(engine: NodeState, partition: int) -> SearchRows | None:
+    """Return the rows of a partition, or None until `rebuild` has completed them."""
+    ownership = engine.ownerships[partition]
+    reader = engine.storage if ownership.in_memory is None else ownership.in_memory
+    return SearchRows(reader, partition) if ownership.is_searchable else None
+
+
+def keys_of(engine: NodeState, workflow_id: str, row: StatusRow) -> list[bytes]:
+    """The keys by which an execution with this status row is found."""
+    group = group_key(workflow_id, row)
+    return _label_keys(engine, workflow_id, row.created_at) + ([group] if group else [])
+
+
+def _label_keys(engine: NodeState, workflow_id: str, created_at: int) -> list[bytes]:
+    live = engine.live.get(workflow_id)
+    start = None if live is None else live.start
+    with suppress(JournalCorrupted):
+        if start is None and (row := engine.storage.status(workflow_id)) is not None:
+            start = engine.storage.start(workflow_id, row)
+    return [] if start is None or start.terms is None else label_keys(workflow_id, created_at, start.terms.labels)
+
+
+def rebuild(engine: NodeState, partition: int) -> Iterator[None]:
+    """Make the rows of a partition agree with its statuses, unless they are known to. Its tables by time must be complete."""
+    ownership = engine.ownerships[partition]
+    if ownership.is_searchable:
+        return
+    if ownership.is_encrypted and ownership.in_memory is None:
+        ownership.in_memory = InMemoryStore()
+    live = [each.workflow_id for each in engine.live.values() if each.partition == partition]  # they may have no status row yet
+    for table in keys.BY_SEARCH:
+        for key in paged_keys(engine.storage, keys.table(partition, table)):
+            if ownership.is_encrypted or key not in _due(engine, partition, keys.parse_search(key)[1]):
+                engine.batches.of(partition).add_alone((key, None))
+            yield
+    for workflow_id in chain(live, (workflow_id for workflow_id, _ in engine.storage.executions(partition))):
+        for key in _due(engine, partition, workflow_id):
+            (batch := engine.batches.of(partition)).cut()
+            ownership.index_for_search(batch, key, present=True)
+        yield
+    if ownership.is_encrypted:
+        ownership.is_searchable = True
+    else:
+        engine.batches.searchable.add(partition)
+        batch = engine.batches.of(partition)
+        batch.add_alone(clock_write(partition, engine.now_ms(partition), indexed=True, searchable=True))
+        batch.effects.append((setattr, ownership, "is_searchable", True))  # only now can the rows be read
+
+
+def _due(engine: NodeState, partition: int, workflow_id: str) -> list[bytes]:
+    """The rows that an execution should have at this moment, given the writes that are still under way."""
+    if (live := engine.live.get(workflow_id)) is not None:
+        return _label_keys(engine, workflow_id, live.created_at) + ([live.group_key] if live.group_key else [])
+    with suppress(JournalCorrupted):
+        if workflow_id not in engine.ownerships[partition].buried and (row := engine.storage.status(workflow_id)) is not None:
+            return keys_of(engine, workflow_id, row)
+    return []

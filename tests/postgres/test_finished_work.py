@@ -1,0 +1,197 @@
+"""On PostgreSQL, finished work costs nothing: every read and every view follows its answer. The tests count rows and bytes."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+from support.memory_nodes import asynchronous
+from support.old_stores import clone
+from support.postgres_servers import Schema, require
+
+import durable
+from durable import Context, Keyring, NodeConfig, prometheus
+from durable.cli import main
+from durable.client.requests import Purge
+from durable.journal import keys
+from durable.runtime import purging
+
+require()
+from durable import postgres
+from durable.postgres import schema, sealing
+from durable.postgres.database import Database
+from durable.postgres.reconnecting import ReconnectingConnection
+
+KEYRING = Keyring({1: b"k" * 32})
+LABELS = "select count(*) from durable.rows where substr(key, 3, 1) = 'l'"
+CROWDED = [each for n in range(9_000) if keys.partition_of(each := f"n{n}") == 0][:20]
+
+
+@durable.function
+async def echo(text: str) -> str:
+    return text
+
+
+@durable.workflow("aged-order")
+async def order(ctx: Context, text: str = "") -> str:
+    if text == "fail":
+        raise ValueError("as planned")
+    return await ctx.call(echo, text)
+
+
+@durable.workflow("aged-report")
+async def report(ctx: Context) -> None:
+    await ctx.receive("go")
+
+
+@pytest.fixture
+def sent(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, Any, list[Any]]]:
+    """Every statement that workers and clients send, with its arguments and its answer."""
+    seen, run = [], ReconnectingConnection.run
+
+    async def recorded(self: ReconnectingConnection, statement: str, arguments: Any = ()) -> list[Any]:
+        seen.append((statement, arguments, answer := await run(self, statement, arguments)))
+        return answer
+
+    monkeypatch.setattr(ReconnectingConnection, "run", recorded)
+    return seen
+
+
+def rows_read(db: Schema, statements: list[tuple[str, Any]]) -> int:
+    """Run the queries among these statements again, and return the server's count of the rows that they read from large tables."""
+    count = """
+        select sum(pg_stat_get_xact_tuples_returned(oid)) from pg_class
+        where relnamespace = %s::regnamespace and relname !~ '^(partitions|workers|logs|durable_version)'"""
+    with db.server.connection.transaction(force_rollback=True):
+        before = db.one(count, db.name)
+        for statement, arguments in statements:
+            if statement.lstrip(" (\n").startswith("select") and "durable.append" not in statement:
+                db.server.connection.execute(statement.replace("durable.", f"{db.name}."), arguments or None, prepare=False)
+        return int(db.one(count, db.name) - before)
+
+
+READS = {
+    "a scrape": prometheus.exposition,
+    "versions": lambda runtime: runtime._desk.versions(None),
+    "a sweep": lambda runtime: runtime._desk.ask(Purge([0, 1, 2], 30 * 86_400, "sweep", None, {"nobody": 0})),
+    **{
+        f"{method} {filters}": lambda runtime, method=method, filters=filters: getattr(runtime, method)(limit=5, **filters)
+        for method in ("list", "latest")
+        for filters in [
+            {},
+            *({"status": each} for each in ("RUNNING", "WAITING", "COMPLETED", "FAILED", "CANCELLED", "DIVERGED")),
+            *({"workflow": each} for each in (order.name, report.name, "nobody")),
+            {"workflow": report.name, "status": "FAILED"},
+            {"labels": {"customer": "ada"}},
+            {"labels": {"shop": "main"}},
+            {"labels": {"shop": "main", "customer": "ada"}},
+            {"labels": {"shop": "main"}, "workflow": report.name},
+        ]
+    },
+}
+VIEWS = [
+    *(f"select * from durable.workflows order by {time} desc limit 5" for time in ("created_at", "updated_at")),
+    "select count(*) from durable.workflows where created_at > now() + interval '1 hour'",
+    "select * from durable.workflows where status = 'CANCELLED'",
+    "select s.* from durable.workflows w join durable.steps s using (workflow_id) where w.workflow = 'aged-report'",
+    "select * from durable.steps where workflow_id in (select workflow_id from durable.workflows order by created_at limit 2)",
+]
+
+
+@pytest.mark.slow
+@asynchronous
+async def test_no_read_grows_with_what_has_finished(db: Schema, sent: list[Any]) -> None:
+    costs: list[dict[str, int]] = []
+    async with durable.open(db.url, NodeConfig(park_after=0)) as worker:
+        await (await worker.submit(order, "", "done", labels={"shop": "main"}))
+        await asyncio.gather((await worker.submit(order, "fail", "failed")).result(), return_exceptions=True)
+        await worker.submit(report, labels={"shop": "main", "customer": "ada"})
+        for numbers in (range(1_500), range(1_500, 6_000)):
+            for model in ("done", "failed"):
+                clone(db.sql, model, [f"{model}-{n}" for n in numbers])
+            db.sql("analyze durable.executions, durable.journal, durable.rows")
+            costs.append({view: rows_read(db, [(view, ())]) for view in VIEWS})
+            for name, read in READS.items():
+                sent.clear()
+                await read(worker)
+                costs[-1][name] = rows_read(db, [each[:2] for each in sent])
+    assert {name: (cost, costs[1][name]) for name, cost in costs[0].items() if costs[1][name] > cost + 100} == {}
+    assert {name: cost for name, cost in costs[1].items() if cost > 1_000} == {}
+
+
+@asynchronous
+async def test_searches_and_purges_load_only_the_values_that_they_return(db: Schema, sent: list[Any]) -> None:
+    async def values_loaded(call: Any) -> tuple[int, int]:
+        sent.clear()
+        return len(await call), sum(len(str(answer)) for _, _, answer in sent) // 100_000
+
+    async with durable.open(db.url) as worker:
+        await asyncio.gather(*[await worker.submit(order, "x" * 100_000, each, labels={"id": each}) for each in CROWDED])
+    async with durable.open(db.url) as worker:
+        assert await values_loaded(worker.latest(labels={"id": CROWDED[0]})) == (1, 2)
+        assert await values_loaded(worker.list(labels={"id": CROWDED[0]})) == (1, 2)
+        assert await values_loaded(worker.latest(100, text="absent")) == (0, 20), "the inputs, and no result"
+        assert await values_loaded(worker.purge()) == (20, 0)
+        assert worker.counts["at_hand"] == 0
+        assert {key[2:3] for key in db.rows()} == {keys.CLOCK, keys.PURGE, keys.TOMBSTONE}
+
+
+@asynchronous
+async def test_tombstones_are_not_read_by_every_sweep_and_still_expire(db: Schema, sent: list[Any]) -> None:
+    async with durable.open(db.url) as worker:
+        await asyncio.gather(*[await worker.submit(order, workflow_id=each) for each in CROWDED])
+        await worker.purge()
+        sent.clear()
+        await worker.purge()
+        assert not any(each in str(answer) for each in CROWDED for _, _, answer in sent)
+        for age_ms, left in [(purging.TOMBSTONE_MS, {keys.TOMBSTONE}), (purging.FORGOTTEN_MS, set())]:
+            worker._engine.clock.at_least(worker._engine.clock.now_ms() + age_ms)
+            await worker.purge()
+            assert {key[2:3] for key in db.rows()} == {keys.CLOCK, *left}
+
+
+@asynchronous
+async def test_an_upgrade_indexes_the_labels_that_an_earlier_release_has_written(monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as earlier:
+        earlier.setattr(schema, "VERSION", 2)
+        db = Schema()
+
+    async def answers() -> list[Any]:
+        reads = worker.list(labels={"shop": "main"}), worker.latest(labels={"shop": "main"}), worker.list(workflow=order.name)
+        return [(await worker.totals()).all, *[sorted(one.workflow_id for one in await each) for each in reads]]
+
+    async with durable.open(db.url) as worker:
+        for each in ("model", "purged"):
+            await (await worker.submit(order, "", each, labels={"shop": "main"}))
+        clone(db.sql, "model", ["a", "b"], labels=False)
+        db.sql("delete from durable.executions where workflow_id = 'purged'")
+        before = await answers()
+        await asyncio.to_thread(postgres.migrate, db.url)
+        assert before == await answers() == [3, *[["a", "b", "model"]] * 3] and db.one(LABELS) == 3
+
+
+def test_an_encrypted_schema_holds_no_trace_of_labels(db: Schema) -> None:
+    digest = keys.label(0, "shop", "main")[4:].hex()
+    in_statistics = "select count(*) from pg_stats s where schemaname = %s and strpos(s::text, %s) > 0"
+    with durable.open(db.url) as worker:
+        for each in "abc":
+            worker.submit(order, "", each, labels={"shop": "main"}).result()
+    db.sql("analyze durable.rows")
+    assert db.one(LABELS) and db.one(in_statistics, db.name, digest)
+    sealing.seal_all(Database(db.url, KEYRING))
+    with durable.open(db.url, NodeConfig(keyring=KEYRING)) as worker:
+        worker.submit(order, "", "d", labels={"shop": "main"}).result()
+        assert len(worker.list(labels={"shop": "main"})) == 4
+    assert not db.one(LABELS) and not db.one(in_statistics, db.name, digest)
+
+
+def test_compact_gives_the_disk_back_once_the_workers_have_stopped(db: Schema, capsys: Any) -> None:
+    size = f"select pg_total_relation_size('{db.name}.journal')"
+    with durable.open(db.url) as worker:
+        worker.submit(order, "", "model").result()
+        clone(db.sql, "model", [f"n{n}" for n in range(1_000)])
+        db.sql("delete from durable.journal; delete from durable.executions")
+        assert main(["compact", "--store", db.url]) == 1 and "has workers" in capsys.readouterr().err
+    before = db.one(size)
+    assert main(["compact", "--store", db.url]) == 0 and db.one(size) < before / 4
