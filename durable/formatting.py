@@ -7,10 +7,10 @@ run is worth a line, and two runs should read alike.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from durable.journal.entries import EntryType, Failure, JournalEntry
+from durable.journal.entries import EntryType, Failure, JournalEntry, QueueWait
 from durable.journal.unawaited_operations import TIMEOUT
 from durable.os_compat import utc_datetime
 
@@ -144,6 +144,8 @@ def outcome(entry: JournalEntry) -> tuple[str, str]:
     """A mark and the operation's result: ``("✓", "42")``, ``("✗", "ValueError: no")``, ``("…", "under way")``."""
     if entry.error is not None:
         return "✗", failure(entry.error)
+    if entry.queued is not None:
+        return "…", f"queued for {queue(entry.queued)}" + (", and there is none" if entry.unserved else "")
     if not entry.completed:
         return ("…", "under way") if entry.completed_at is None else ("·", "not needed" if entry.name == TIMEOUT else "given up")
     return "✓", value(entry.output_json)
@@ -170,8 +172,37 @@ def attempt(entry: JournalEntry) -> int:
 
 
 def took_ms(entry: JournalEntry) -> int | None:
-    """How long the operation took, or None while it is under way."""
-    return None if entry.completed_at is None else max(0, entry.completed_at - entry.timestamp)
+    """How long the operation took without its time in queues, or None while it is under way."""
+    return None if entry.completed_at is None else max(0, entry.completed_at - entry.timestamp - queued_ms(entry))
+
+
+def queued_ms(entry: JournalEntry) -> int:
+    """How long a call was queued. A wait that goes on does not count yet."""
+    return sum(wait.earlier_ms + max(0, (wait.until or entry.completed_at or 0) - wait.since) for wait in entry.queue_waits)
+
+
+def queue(wait: QueueWait) -> str:
+    """What a call waits for, or has waited for: ``the limit mailer``, ``a worker that serves gpu``."""
+    limits = f"the limit{'s' * (len(wait.limits) > 1)} {', '.join(wait.limits)}"
+    if wait.label is None:
+        return limits
+    return f"{limits} and a worker that serves {wait.label}" if wait.limits and wait.until else f"a worker that serves {wait.label}"
+
+
+def was_queued(entry: JournalEntry) -> str:
+    """``queued 53.0 s for the limit mailer``, or nothing if the call has not waited or still does."""
+    if entry.queued is not None or not entry.queue_waits:
+        return ""
+    return f"queued {duration(queued_ms(entry))} for {queue(entry.queue_waits[-1])}"
+
+
+def versions_of(workflows: Mapping[str, Sequence[int]]) -> str:
+    """
+    >>> versions_of({"order": [1, 2], "refund": [1], "report": []})
+    'order (v1, v2), refund (v1), report'
+    """
+    versions = {name: ", ".join(f"v{number}" for number in numbers) for name, numbers in workflows.items()}
+    return ", ".join(f"{name} ({numbers})" if numbers else name for name, numbers in versions.items())
 
 
 def origin_ms(entries: Sequence[JournalEntry]) -> int:

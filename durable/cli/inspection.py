@@ -134,13 +134,17 @@ def _show(options: argparse.Namespace) -> int:
 
 
 def _remarks(options: argparse.Namespace, one: WorkflowMetadata) -> list[tuple[str, str]]:
-    """A row for each message of the current run that did not fit, and for each call that no worker serves."""
+    """A row for each message of the current run that did not fit, and for each queued call whose limit the metadata lacks."""
+    from durable.formatting import outcome
+
     with contextlib.suppress(JournalCorrupted):  # `show` must still say where the execution stands
         _, journal = ask_remote(options, lambda cluster: _look(cluster, options.id)) if is_remote(options) else _entries(options)
         aside = [(entry.name, each) for entry in journal for each in entry.set_aside]
         rows = [("set aside", f"{each.message_json} in channel {channel!r}: {each.error.message}") for channel, each in aside]
-        unserved = [] if one.status.finished else [entry for entry in journal if entry.unserved]
-        return rows + [("waits", f"{entry.name} (step {entry.sequence_number}): {entry.unserved}") for entry in unserved]
+        for entry in [] if one.status.finished else journal:
+            if entry.unserved or (entry.queued and (entry.queued.label or not one.waits_for_limits)):
+                rows.append(("waits", f"{entry.name} (step {entry.sequence_number}): {entry.unserved or outcome(entry)[1]}"))
+        return rows
     return []
 
 

@@ -33,10 +33,12 @@ from durable.client.arguments import (
 )
 from durable.client.desk import Desk
 from durable.client.handle import WorkflowHandle
+from durable.client.limits import LimitQueues
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
-from durable.client.requests import Count, Declare, Export, Listing, Purge, Search, Submit, VersionsInUse
+from durable.client.requests import Count, Declare, Export, Listing, Purge, Search, Submit, VersionsInUse, WorkersAtWork, survey
 from durable.client.submit_options import SubmitKeywords, with_options
 from durable.client.versions import Versions, summed
+from durable.client.workers import Workers
 from durable.errors import DurableError, NotRegistered, WorkflowError
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
@@ -45,6 +47,7 @@ from durable.ports import Entropy
 from durable.workflows.observer import Observers
 from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
 from durable.workflows.workflow_definition import Workflow
+from durable.world import loop_clock_ms
 
 if TYPE_CHECKING:
     from durable.workflows.workflow_definition import WorkflowWithDefault
@@ -314,6 +317,24 @@ class Client:
 
         of_schedules = await scheduling.versions_needed(self._desk, await self._schedule_executions())
         return summed([*await self._desk.ask(VersionsInUse(None)), *of_schedules])
+
+    async def limits(self) -> LimitQueues:
+        """Return the limits that work is running under or waiting for: the queue of each, and the executions that hold its permits.
+
+        If part of a cluster does not answer, the result names those partitions in ``missing``.
+        """
+        from durable.client.deadlocks import limit_queues
+
+        return await limit_queues(self._desk, loop_clock_ms())
+
+    async def workers(self) -> Workers:
+        """Return the processes that run workflows or serve labels, with their versions. The result also has the queue of each
+        label in ``labels``, and in ``warnings`` each label or needed version that no worker has.
+
+        Like `versions`, it reads every unfinished execution.
+        """
+        report = await survey(self._desk, WorkersAtWork(None))
+        return Workers(report, await self.versions() if report.workers and report.is_complete else ())
 
     async def retry(
         self,

@@ -15,9 +15,11 @@ from durable.client.arguments import Since, check_id, refuse_keywords
 from durable.client.base import Client
 from durable.client.following import Entries, Heartbeat, Position, Recorded, States, StreamItem, StreamReader
 from durable.client.handle import WorkflowHandle
+from durable.client.limits import LimitQueues
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals
 from durable.client.submit_options import SubmitKeywords
 from durable.client.versions import Versions
+from durable.client.workers import Workers
 from durable.journal.codec import ANY, MISSING, ValueType
 from durable.journal.entries import JournalEntry, Status, WorkflowMetadata
 from durable.journal.journal import Journal
@@ -160,6 +162,14 @@ class BlockingClient(ABC):
     def versions(self) -> Versions:
         """Return the versions and patches that unfinished executions still need. See `NodeRuntime.versions`."""
         return self._wait(lambda client: client.versions())
+
+    def limits(self) -> LimitQueues:
+        """Return the limits in use, with their queues and holders. See `NodeRuntime.limits`."""
+        return self._wait(lambda client: client.limits())
+
+    def workers(self) -> Workers:
+        """Return the processes that run workflows or serve labels. See `NodeRuntime.workers`."""
+        return self._wait(lambda client: client.workers())
 
     def retry(
         self,

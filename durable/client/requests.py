@@ -23,13 +23,17 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from durable.client.following import Position, Recorded, StreamPage
+from durable.client.limits import LimitReport
 from durable.client.listing import Executions, Found, Mark, Purged, Totals, merge
 from durable.client.versions import VersionInUse, Versions, summed
-from durable.errors import DurableError
+from durable.client.workers import WorkerReport, combined
+from durable.errors import ClusterError, DurableError
 from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
+from durable.journal.keys import PARTITIONS
 from durable.workflows.call_messages import CallOrder, CallReply, Progress, WaitingCall
 
 if TYPE_CHECKING:
+    from durable.client.desk import Desk
     from durable.ports import Entropy
 
 A = TypeVar("A")
@@ -332,6 +336,8 @@ class TakeCalls(Wait[list[WaitingCall] | None], frozen=True, tag="take_calls"):
     server: str
     names: list[str]
     most: int
+    worker: str = ""
+    """The name by which operators know the server. ``server`` is random."""
 
 
 class ClaimCall(Change[CallOrder | None], frozen=True, tag="claim_call"):
@@ -340,6 +346,9 @@ class ClaimCall(Change[CallOrder | None], frozen=True, tag="claim_call"):
     workflow_id: str
     call: WaitingCall
     token: str
+    server: str = ""
+    lease_s: float = 0.0
+    """The server's `NodeConfig.call_lease`."""
 
 
 class ReportCall(Change[bool | None], frozen=True, tag="report_call"):
@@ -427,6 +436,31 @@ class VersionsInUse(OfMany[list[VersionInUse]], frozen=True, tag="versions"):
         return summed((one for answer in answers for one in answer), missing)
 
 
+class Survey(OfMany[A], frozen=True):
+    """A question for operators, where a part of the answer is better than none. An owner that is of an earlier release, and so
+    cannot read the request, only has its partitions reported as missing."""
+
+    def is_unknown_to_owner(self, error: BaseException) -> bool:
+        return type(error) is ClusterError and "the request cannot be read" in str(error)
+
+
+class LimitsInUse(Survey[LimitReport], frozen=True, tag="limits"):
+    """The limits that are kept in these partitions. With ``waiters``, also the full lanes in which those executions wait."""
+
+    waiters: list[str] | None = None
+
+    def merged(self, answers: list[LimitReport], missing: Mapping[int, DurableError]) -> LimitReport:
+        queues = [queue for answer in answers for queue in answer.queues]
+        return LimitReport(queues, [lane for answer in answers for lane in answer.full], dict(missing))
+
+
+class WorkersAtWork(Survey[WorkerReport], frozen=True, tag="workers"):
+    """The owners of these partitions, the routed calls that wait in them, and the servers that their boards know."""
+
+    def merged(self, answers: list[WorkerReport], missing: Mapping[int, DurableError]) -> WorkerReport:
+        return combined(answers, missing)
+
+
 class Purge(OfMany[list[str]], frozen=True, tag="purge"):
     """Delete executions that finished more than ``older_than_s`` ago. The answer includes what this request deleted before."""
 
@@ -453,6 +487,16 @@ class Purge(OfMany[list[str]], frozen=True, tag="purge"):
 
     def merged(self, answers: list[list[str]], missing: Mapping[int, DurableError]) -> Purged:
         return Purged(dict.fromkeys(workflow_id for ids in answers for workflow_id in ids), self.request_id, missing)
+
+
+async def survey(desk: Desk, request: Survey[A]) -> A:
+    """Like ``desk.ask``, but if no owner knows the request, every partition is missing from an empty answer."""
+    try:
+        return await desk.ask(request)
+    except ClusterError as error:
+        if not request.is_unknown_to_owner(error):
+            raise
+        return request.merged([], dict.fromkeys(range(PARTITIONS), error))
 
 
 def random_key(entropy: Entropy) -> str:

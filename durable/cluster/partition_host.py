@@ -173,7 +173,7 @@ class Host:
         stamps = Stamps(storage.store, self.core.shared.store_id, life)
         self.peer_reports = PeerReports(self.core, stamps, clock, self._link_to, self._set_back)
         self.log = ReplicatedLog(self.core, storage.store, syncer, self._post, self, self.peer_reports)
-        self.departures = Departures(self.log, self.peer_reports)
+        self.departures = Departures(self.log, self.peer_reports, node_config.drain)
         self.engine = Engine(storage, node_config, self.log, clock, entropy, courier=self, elsewhere=self._elsewhere)
         self._open_desks(config, ring)
         self._declarer = Declarer(self.desk.ask, lambda: self.engine) if node_config.declare_schedules else None
@@ -198,9 +198,9 @@ class Host:
             owners=self.owners,
         )
         self.engine.retention.start(local.ask, self.desk.ask)
-        self.engine.calls.desk = self.desk
+        self.engine.desk = self.engine.calls.desk = self.desk
         serves = self.engine.config.serves
-        self._serving = CallServer(self.desk, self.engine.config, self._entropy, self._settled) if serves else None
+        self._serving = CallServer(self.desk, self.engine.config, self._entropy, self._settled, self._me) if serves else None
         self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final, relay=self._relay)
 
     async def _settled(self) -> None:

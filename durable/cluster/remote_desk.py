@@ -47,13 +47,24 @@ from durable.client.requests import (
     OutcomeOf,
     Request,
     Submit,
+    Survey,
     Wait,
 )
 from durable.cluster.desk_v1 import ByName
 from durable.cluster.membership.member import NodeId
 from durable.cluster.request_retries import Doubts, Tries
 from durable.cluster.routing.router import Router
-from durable.errors import DurableError, NoQuorum, NotOwner, OutcomeUnknown, Overloaded, StoreError, Unanswered, Unreachable
+from durable.errors import (
+    ClusterError,
+    DurableError,
+    NoQuorum,
+    NotOwner,
+    OutcomeUnknown,
+    Overloaded,
+    StoreError,
+    Unanswered,
+    Unreachable,
+)
 from durable.journal.codec import MISSING
 from durable.journal.entries import StatusRow
 from durable.net.rpc.wire import Owners, Ownership
@@ -220,7 +231,11 @@ class RemoteDesk(ByName):
             asked = [self._ask_node(node, replace(request, partitions=group), within_s) for (node, _), group in groups.items()]
             answers = await asyncio.gather(*asked, return_exceptions=True)
             for ((node, _), group), answer in zip(groups.items(), answers, strict=True):
-                if isinstance(answer, BaseException):
+                if isinstance(answer, BaseException) and isinstance(request, Survey) and request.is_unknown_to_owner(answer):
+                    for partition in group:
+                        missing[partition] = ClusterError(f"{node}: {answer}")
+                        del tries[partition]
+                elif isinstance(answer, BaseException):
                     alone |= await self._heard_of_group(node, [tries[partition] for partition in group], answer, within_s)
                     due.update({partition: loop.time() + tries[partition].pause_s for partition in group})
                 else:

@@ -16,11 +16,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from msgspec.structs import replace
+
 from durable.errors import JournalCorrupted
 from durable.journal.codec import CorruptRow, unpack_row
 from durable.journal.entries import (
     CANCEL,
     INSTANT,
+    QUEUE_WAITS,
     Attempt,
     Command,
     Completion,
@@ -28,6 +31,7 @@ from durable.journal.entries import (
     JournalEntry,
     Row,
     Start,
+    wait_of_row,
 )
 from durable.notebook_hooks import DisplayedList
 
@@ -89,7 +93,8 @@ def entries(rows: Sequence[Row], attempts: Sequence[Attempt] = ()) -> Journal:
     for attempt in attempts:
         tried.setdefault(attempt.sequence_number, []).append(attempt)
     for index, command in enumerate(commands):
-        built.append(entry_of(index, command, answers.get(index), tuple(tried.get(index, ()))))
+        entry = entry_of(index, command, answers.get(index), tuple(tried.get(index, ())))
+        built.append(_with_waits(entry, tried[QUEUE_WAITS + index]) if QUEUE_WAITS + index in tried else entry)
     for place, entry in reversed(cancels):
         built.insert(place, entry)
     return built
@@ -112,6 +117,14 @@ def entry_of(index: int, row: Command, answer: tuple[int, Completion] | None, at
         completed_at=row.timestamp if instant else done.timestamp if done else None,
         where=row.where,
     )
+
+
+def _with_waits(entry: JournalEntry, rows: list[Attempt]) -> JournalEntry:
+    """Leave out the waits of a call that a retry has replaced, and those whose end an earlier release has not recorded."""
+    failed = entry.attempts[-1].attempt if entry.attempts else 0
+    waits = [wait for wait in map(wait_of_row, rows) if wait.since >= entry.timestamp]
+    known = [wait for wait in waits if wait.until is not None or not (entry.completed or wait.attempt <= failed)]
+    return replace(entry, queue_waits=tuple(known)) if entry.entry_type is EntryType.CALL else entry
 
 
 def cancel_entry(row: Completion, place: int, order: int) -> JournalEntry:

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from durable.client.listing import Executions, Latest, Purged, Retried, ranges
-from durable.formatting import duration, failure, plain, shorten, value, when
+from durable.formatting import duration, failure, plain, shorten, value, versions_of, when
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.journal.failures import one_line
 from durable.notebook.figure import Figure, chip, code, esc, html_table, tag, text_table
@@ -130,6 +130,30 @@ def _versions(versions: Sequence[Any]) -> Figure:
     return _records(records, "no unfinished executions")
 
 
+def _limits(limits: Any) -> Figure:
+    records = [
+        {
+            "limit": one.name,
+            "counts": one.counts,
+            "allows": one.allows,
+            "waiting": one.waiting,
+            "since": None if one.since is None else f"{when(one.since)} UTC",
+            "held": one.held,
+            "holders": shorten(", ".join(one.holders)),
+        }
+        for one in limits
+    ]
+    return _records(records, "no limit is in use", *limits.warnings, _missing(limits))
+
+
+def _workers(workers: Any) -> Figure:
+    records = [
+        {"worker": one.name, "partitions": one.partitions, "workflows": versions_of(one.workflows), "serves": ", ".join(one.serves)}
+        for one in workers
+    ]
+    return _records(records, "no workers", *workers.warnings, _missing(workers))
+
+
 def _schedules(schedules: Sequence[Any]) -> Figure:
     records = [
         {
@@ -221,6 +245,8 @@ _SHOWN: dict[str, Callable[[Any], Figure]] = {
     "Retried": _retried,
     "Purged": _purged,
     "Versions": _versions,
+    "LimitQueues": _limits,
+    "Workers": _workers,
     "Schedules": _schedules,
     "Schedule": lambda schedule: _schedules([schedule]),
     "Health": _health,

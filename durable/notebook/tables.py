@@ -16,8 +16,10 @@ from durable.formatting import (
     origin_ms,
     outcome,
     plain,
+    queued_ms,
     shorten,
     took_ms,
+    was_queued,
 )
 from durable.journal.entries import JournalEntry
 from durable.journal.failures import one_line
@@ -89,7 +91,7 @@ def journal_table(entries: Sequence[JournalEntry], times: bool = True) -> Figure
     """Show a row for each operation of a run: its arguments, its result, and unless `times` is false, its start and duration.
 
     Its records have `sequence_number`, `type`, `name`, `input`, `output`, `error`, `completed`, `attempts`, `began_s` (since the
-    start of the run), `took_s` and `where`.
+    start of the run), `took_s`, `queued_s` and `where`.
 
     Args:
         entries: a journal.
@@ -111,6 +113,7 @@ def journal_words(entry: JournalEntry, origin: int) -> list[str]:
     mark, given = outcome(entry)
     took = took_ms(entry)
     aside = f"({entry.set_aside[-1].attempt:,} set aside)" if entry.set_aside else ""
+    aside = f"({was_queued(entry)})" if was_queued(entry) else aside
     return [
         str(entry.sequence_number),
         f"{entry.entry_type.value} {name(entry)}".strip(),
@@ -134,6 +137,7 @@ def journal_record(entry: JournalEntry, origin: int) -> dict[str, Any]:
         "attempts": attempt(entry),
         "began_s": (entry.timestamp - origin) / 1000,
         "took_s": None if took is None else took / 1000,
+        "queued_s": queued_ms(entry) / 1000,
         "where": entry.where,
     }
 
@@ -147,6 +151,8 @@ def _journal_cells(entry: JournalEntry, words: list[str]) -> list[str]:
         note = f"attempt {attempt(entry)}; before: {failure(entry.attempts[-1].error)}"
         note = f"set aside: {', '.join(each.message_json for each in entry.set_aside)}" if entry.set_aside else note
         gave += tag("div", brief(note, 60), class_="durable-muted")
+    if was_queued(entry):
+        gave += tag("div", brief(was_queued(entry), 60), class_="durable-muted")
     kind = chip(entry.entry_type.value, KIND.get(entry.entry_type, ""))
     what = tag("span", f"{kind} {brief(name(entry), 40)}", class_="durable-what")
     return [words[0], what, code(shorten(words[2]), words[2]), gave, words[4], esc(words[5])]

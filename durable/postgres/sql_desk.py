@@ -19,6 +19,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from durable.client.following import Position, Recorded, StreamPage
+from durable.client.limits import LimitReport
 from durable.client.listing import Found, Purged, Totals
 from durable.client.requests import (
     A,
@@ -33,13 +34,15 @@ from durable.client.requests import (
     Search,
     Submit,
     TakeCalls,
+    WorkersAtWork,
 )
 from durable.client.versions import VersionInUse, summed, use_of
+from durable.client.workers import WorkerReport
 from durable.errors import ClusterError, JournalCorrupted, OutcomeUnknown, Overloaded, Unreachable
 from durable.journal import forks, keys
 from durable.journal.entries import OPEN, Attempt, Envelope, Failure, Row, StatusRow, WorkflowMetadata
 from durable.ports import Entropy
-from durable.postgres import searches
+from durable.postgres import searches, surveys
 from durable.postgres.columns import EXCERPT, LOAD
 from durable.postgres.encryption import PROOFS
 from durable.postgres.id_reservations import Reservations, token_of
@@ -276,6 +279,15 @@ class PostgresDesk:
         query = searches.totals(is_indexed=await self._is_indexed())
         return {each: await self._connection.run(query, {"partitions": None if each is None else [*each]}) for each in {*wanted}}
 
+    async def limits(self, partitions: list[int] | None, waiters: list[str] | None) -> LimitReport:
+        async with self._patiently():
+            await self._own_writes()
+            return await surveys.limits(self._connection, partitions, waiters)
+
+    async def workers(self, partitions: list[int] | None) -> WorkerReport:
+        async with self._patiently():
+            return await surveys.workers(self._connection, self._ask)
+
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         async def look(after: Position | None = position) -> Recorded | None:
             await self._own_writes([keys.partition_of(workflow_id)])
@@ -506,6 +518,8 @@ class WorkerDesk(PostgresDesk):
 
     async def ask_locally(self, request: Request[Any], workflow_id: str) -> Any:
         """Put a request to this worker's engine. Raises a `ClusterError` if the partition is elsewhere."""
+        if isinstance(request, WorkersAtWork):
+            return await request.of(self._local)
         if isinstance(request, Purge):
             return [each for partition in request.partitions or () for each in await self._purger.purge(partition, request)]
         if isinstance(request, Submit):

@@ -11,6 +11,7 @@ from __future__ import annotations
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
+from durable.runtime import queue_waits
 from durable.runtime.crash_loops import CrashLoopDetector, CrashWatch
 from durable.runtime.execution import Execution
 from durable.runtime.limiting.of_calls import Limits, Route
@@ -81,6 +82,11 @@ class Admission:
         routes = [permit.route for permit in self._permits.get(workflow_id, {}).values()]
         return tuple(sorted({str(route.limits[route.passed].name) for route in routes if route and not route.is_admitted}))
 
+    def ahead_of(self, workflow_id: str, number: int) -> tuple[str, ...]:
+        """Return the names of the limits that a held call has yet to pass."""
+        route = self._permits[workflow_id][number].route
+        return () if route is None else tuple(str(limit.name) for limit in route.limits[route.passed :])
+
     def concerns(self, execution: Execution) -> bool:
         """Whether even its calls without a limit need admission. A waiting call loses its limit if its function is redefined."""
         return self._engine.config.max_crashes is not None or execution.workflow_id in self._permits
@@ -96,7 +102,9 @@ class Admission:
         if permit is None:
             permit = permits[number] = Permit(self)
         if permit.route is None and operation.payload.limits:
-            permit.route = self.limits.ask(operation, execution.now_ms(), self._resume_soon)
+            permit.route = self.limits.ask(
+                operation, execution.now_ms(), queue_waits.since_ms(execution, number), self._resume_soon
+            )
         is_within_limits = permit.route is None or permit.route.is_admitted
         if is_within_limits and not (self.crashes.suspects and self._is_bystander(execution, number, permit)):
             return True

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from durable.workflows.function_definition import check_label
 from durable.workflows.observer import Observer, Observers
+from durable.world import machine_name, process_id
 
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring
@@ -66,6 +67,9 @@ class NodeConfig:
     serves: Sequence[str] = ()
     """The labels whose functions this process runs: see ``on`` in `function`. It runs at most ``max_threads`` of them at once for
     other processes. If it has no workflows when it starts, it takes no share of the executions."""
+    call_lease: float = 10.0
+    """How long a process that runs a function with ``on`` may be silent before the call is offered to others; at least 3. Raise it
+    for a function that holds the GIL or blocks the event loop. If the two processes differ in it, the longer time applies."""
 
     def __post_init__(self) -> None:
         for name, kept_s in zip(("keep", "keep_failed"), self.keep_s, strict=True):
@@ -73,6 +77,8 @@ class NodeConfig:
                 raise ValueError(f"NodeConfig: {name} must be a positive duration or None, and is {getattr(self, name)!r:.80}")
         if self.max_crashes is not None and not self.max_crashes >= 3:
             raise ValueError(f"NodeConfig: max_crashes must be at least 3, to single out one call, and is {self.max_crashes}")
+        if not 3 <= self.call_lease < math.inf:
+            raise ValueError(f"NodeConfig: call_lease must be at least 3 seconds, and finite, and is {self.call_lease}")
         if not self.crash_window > 0:
             raise ValueError(f"NodeConfig: crash_window must be above 0, and is {self.crash_window}")
         for name in ("max_concurrent_workflows", "max_pending", "max_threads", "value_bytes_max", "mailbox_max"):
@@ -96,3 +102,8 @@ class NodeConfig:
         keep, failed = (each.total_seconds() if isinstance(each, timedelta) else each for each in (self.keep, self.keep_failed))
         keep = math.inf if keep is None else keep
         return keep, keep if failed is None else failed
+
+
+def worker_name(config: NodeConfig) -> str:
+    """Return the name by which operators know this process, unless it is a node of a cluster."""
+    return f"{machine_name()}:{process_id()}" if config.node_id == NodeConfig().node_id else config.node_id

@@ -1,24 +1,28 @@
-"""Describes, lists and exports executions."""
+"""Describes, lists and exports executions, and describes the node that runs them."""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
+from itertools import chain
 
 import msgspec
 
+from durable.client.limits import LimitReport
 from durable.client.requests import Listing
 from durable.client.versions import VersionInUse, use_of
+from durable.client.workers import LabelQueue, WorkerInfo, WorkerReport, combined
 from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, unpack_row
 from durable.journal.entries import Command, EntryType, Status, StatusRow, WorkflowMetadata
 from durable.runtime import search_index
+from durable.runtime.config import worker_name
 from durable.runtime.engine import Engine
 from durable.storage.queries import NodeStorage
 from durable.storage.search_rows import SearchRows
-from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
+from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
 
@@ -115,6 +119,24 @@ def code_in_use(engine: Engine, found: list[VersionInUse], partition: int) -> It
         except (JournalCorrupted, CorruptRow) as error:
             log.error("execution %r is not counted: %s", workflow_id, error)
         yield
+
+
+def limits(engine: Engine, partitions: Collection[int], waiters: list[str] | None) -> LimitReport:
+    """See `LimitsInUse`. Only a folder counts places in memory, and it keeps the rows of those limits with partition 0."""
+    from durable.runtime.limiting.report import report_of
+
+    stored = () if engine.limits_in_use is None else engine.limits_in_use.tickets(partitions)
+    return report_of(chain(stored, engine.calls.tickets() if 0 in partitions else ()), waiters)
+
+
+def workers(engine: Engine, partitions: Collection[int]) -> WorkerReport:
+    """See `WorkersAtWork`."""
+    name, serves = engine.config.node_id if engine.courier else worker_name(engine.config), list(engine.config.serves)
+    workflows = {each: sorted(REGISTRY.versions(each)) for each in sorted(REGISTRY.workflows) if each != SCHEDULE_WORKFLOW}
+    known = {each.on for each in list(REGISTRY.functions.values()) if each.on is not None}.union(serves)
+    labels = [LabelQueue(label, [name] if label in serves else []) for label in known]
+    me = WorkerInfo(name, len(partitions), workflows, serves, engine.late_code.lacking())
+    return combined([WorkerReport([me], [*labels, *engine.calls.labels(partitions)])])
 
 
 def export(storage: NodeStorage, workflow_id: str) -> str:

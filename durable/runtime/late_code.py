@@ -43,6 +43,15 @@ class LateCode:
         live = self._engine.live.keys()
         return sorted(name for name, ids in self._waiting.items() if name not in REGISTRY.workflows and not live.isdisjoint(ids))
 
+    def lacking(self) -> list[str]:
+        """Like `unknown`, but also name the workflows that are registered only in a lower version than such an execution has."""
+        live, names = self._engine.live, set(self.unknown())
+        for name in self._waiting.keys() & REGISTRY.workflows.keys():
+            starts = (live[each].start for each in self._waiting[name] if each in live)
+            if any(start is not None and start.version > REGISTRY.workflows[name].version for start in starts):
+                names.add(name)
+        return sorted(names)
+
     def registered(self, item: object) -> None:
         """The registry has a new definition."""
         if isinstance(item, Workflow) and item.name in self._waiting:

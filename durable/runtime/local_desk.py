@@ -20,9 +20,11 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from durable.client.following import Position, Recorded, StreamPage
+from durable.client.limits import LimitReport
 from durable.client.listing import Found, Mark, Totals
-from durable.client.requests import A, Listing, Purge, ReportCall, Request, Search, Submit
+from durable.client.requests import A, ClaimCall, Listing, Purge, ReportCall, Request, Search, Submit
 from durable.client.versions import VersionInUse, summed
+from durable.client.workers import WorkerReport
 from durable.errors import (
     ClusterError,
     MailRefused,
@@ -396,10 +398,10 @@ class LocalDesk:
         self._check(workflow_id)
         return await self._engine.calls.dispatcher.board(workflow_id, self).take(timeout_s or 0.0, *others)
 
-    async def claim_call(self, workflow_id: str, call: WaitingCall, token: str) -> CallOrder | None:
-        partition = self._check(workflow_id)
-        order = self._engine.calls.dispatcher.claim(call, token)
-        await self._recorded(partition, token)
+    async def claim_call(self, *fields: Any) -> CallOrder | None:
+        partition = self._check((claim := ClaimCall(*fields)).workflow_id)
+        order = self._engine.calls.dispatcher.claim(claim)
+        await self._recorded(partition, claim.token)
         return order
 
     async def report_call(self, *fields: Any) -> bool | None:
@@ -456,6 +458,12 @@ class LocalDesk:
         await self._each(ownerships, partial(inspection.code_in_use, self._engine, found))
         await self._still_owned(ownerships)
         return summed(found)
+
+    async def limits(self, partitions: Sequence[int] | None, waiters: list[str] | None) -> LimitReport:
+        return inspection.limits(self._engine, await self._settle_all(partitions), waiters)
+
+    async def workers(self, partitions: Sequence[int] | None) -> WorkerReport:
+        return inspection.workers(self._engine, await self._settle_all(partitions))
 
     async def _indexed(self, partitions: Sequence[int] | None) -> dict[int, Ownership]:
         """Like `_settle_all`, and with complete tables by time."""

@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from durable.client.base import Client
+from durable.client.limits import LimitReport
+from durable.client.workers import WorkerReport
 from durable.errors import JournalCorrupted, NotRegistered, StoreError
 from durable.journal import keys
 from durable.journal.entries import Envelope, EnvelopeKind
@@ -96,6 +98,17 @@ class _Desk(LocalDesk):
         if plan_json is None and is_schedule(self._engine, workflow_id):
             await self.terminate(workflow_id, "the schedule was ended")
         await super().declare(workflow_id, plan_json, overrides)
+
+    async def limits(self, partitions: Sequence[int] | None, waiters: list[str] | None) -> LimitReport:
+        """No limit has an owner in memory, so read their rows. Those that a host counts in memory are not known."""
+        from durable.runtime.limiting.report import report_of, tickets_in
+        from durable.runtime.limiting.tickets import LIMIT_ID
+
+        prefixes = [keys.table(partition, keys.OUTBOX) + LIMIT_ID.encode() for partition in await self._settle_all(partitions)]
+        return report_of(tickets_in(row for prefix in prefixes for _, row in self._engine.storage.scan(prefix)), waiters)
+
+    async def workers(self, partitions: Sequence[int] | None) -> WorkerReport:
+        return WorkerReport()
 
     async def _indexed(self, partitions: Sequence[int] | None) -> dict[int, Ownership]:
         """Executions with work to do are found in memory, and nothing has brought them there."""

@@ -81,7 +81,7 @@ class Worker:
 
     def __init__(self, engine: Engine, owned_log: LocalLog | None = None, *, owns_store: bool = False) -> None:
         self.engine = engine
-        self.desk = LocalDesk(engine)
+        self.desk = engine.desk = LocalDesk(engine)
         self.owned_log = owned_log
         self._owns_store = owns_store
 

@@ -17,6 +17,7 @@ module            what it knows
 `markup`          how text becomes HTML, and the frame around every page
 `formatting`      how times, errors, values and waits are put into words
 `lists`           the lists of executions, schedules and versions
+`queues`          the tabs of limits and workers
 `detail`          one execution, with its buttons
 `steps`           its steps, which are also its timeline
 `stream`          the last values that its functions have emitted

@@ -50,8 +50,7 @@ class ExecutionPage:
     def _facts(self) -> Iterator[tuple[str, str]]:
         one, visit = self._one, self._visit
         yield "workflow", el("a", one.workflow, href=visit.url(tab="all", workflow=one.workflow))
-        if one.version > 1:
-            yield "version", str(one.version)
+        yield "version", str(one.version)
         yield "started", when(one.created_at, visit.now_ms)
         if one.status.finished:
             yield "took", duration(one.updated_at - one.created_at)
@@ -73,7 +72,7 @@ class ExecutionPage:
         for step in waits[-WAITS_MAX:]:
             timer = self._steps.timeouts.get(step.sequence_number)
             lines.append(el("p", doing(step, now_ms), join(", and gives up ", when(wakes_at(timer), now_ms)) if timer else None))
-        if self._one.waits_for_limits:
+        if self._one.waits_for_limits and not any(step.queued for step in waits[-WAITS_MAX:]):
             lines.append(el("p", queued(self._one)))
         return el("div.now", *lines, el("small", f"and {len(waits) - WAITS_MAX:,} more") if len(waits) > WAITS_MAX else None)
 

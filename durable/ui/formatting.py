@@ -9,7 +9,7 @@ from datetime import datetime
 import msgspec
 from markupsafe import Markup
 
-from durable.formatting import shorten
+from durable.formatting import queue, shorten
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, Status, WorkflowMetadata
 from durable.os_compat import utc_datetime
 from durable.ui.markup import el, join
@@ -94,6 +94,10 @@ def doing(step: Command | JournalEntry, now_ms: int) -> Markup:
     name = el("b", brief(step.name, 60))
     if isinstance(step, JournalEntry) and step.unserved:
         return join("waits to call ", name, f": {step.unserved}")
+    if isinstance(step, JournalEntry) and step.queued:
+        return join(
+            "waits to call ", name, f": it joined the queue for {brief(queue(step.queued), 120)} ", when(step.queued.since, now_ms)
+        )
     if isinstance(step, JournalEntry) and step.attempts and (next_ms := step.attempts[-1].next_at_ms) > now_ms:
         return join("tries ", name, " again ", when(next_ms, now_ms))
     match step.entry_type:

@@ -171,17 +171,16 @@ def test_a_call_that_nobody_serves_waits_and_says_so(store, monkeypatch, caplog,
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["killed", "stopped"])
-def test_a_lost_server_loses_no_call(store, monkeypatch, how):
+def test_a_lost_server_loses_no_call(store, how):
     with serving(store) as kill:
         again, once = start(store, "hold"), start(store, "once")
         for handle in (again, once):
             next(handle.stream())
         if how == "killed":
             kill()
-            monkeypatch.setattr(dispatcher, "LEASE_S", 1.0)
+            shorten_leases(store, 1.0)
     assert once.result(60) == "OutcomeUnknown"
     until(lambda: BEGUN[again.workflow_id] and not any(running_elsewhere(store)))
-    monkeypatch.undo()
     OPEN.add(again.workflow_id)
     with serving(store):
         assert again.result(60) == "'done'"
@@ -204,7 +203,7 @@ def hold(_: str) -> str:
 
 
 @pytest.mark.slow
-def test_a_process_that_has_only_functions_serves_them_and_may_be_killed(store, tmp_path, monkeypatch):
+def test_a_process_that_has_only_functions_serves_them_and_may_be_killed(store, tmp_path):
     if store.schema is None:
         pytest.skip("only a database's worker would otherwise take a share of the executions")
     (tmp_path / "painter.py").write_text(PAINTER)
@@ -217,9 +216,15 @@ def test_a_process_that_has_only_functions_serves_them_and_may_be_killed(store, 
         pid = next(handle.stream()).value
         next(each for each in handle.follow() if isinstance(each, durable.Heartbeat))
         next(process for process in processes if process.pid == pid).kill()
-        monkeypatch.setattr(dispatcher, "LEASE_S", 4.0)
+        shorten_leases(store, 4.0)
         assert handle.result(90) == "'half'"
         assert store.schema.one("select count(*) from durable.workers") == 2
+
+
+def shorten_leases(store, lease_s):
+    for claims in filter(None, running_elsewhere(store)):
+        for claim in list(claims.values()):
+            claim.lease_s = lease_s
 
 
 def running_elsewhere(store):

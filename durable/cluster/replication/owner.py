@@ -360,7 +360,7 @@ class Owner:
             return False
         if self.put_off_at is None:
             self.put_off_at = shared.now
-        return shared.now - self.put_off_at < shared.tuning.handover_patience_s
+        return shared.now - self.put_off_at < shared.handover_patience_s
 
     def hand_over(self, node: NodeId) -> None:
         """Stop appending. Once everything is committed, `report` tells ``node`` to campaign."""

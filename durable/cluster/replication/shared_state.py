@@ -62,6 +62,8 @@ class SharedState:
         """The other nodes that have said that they do not stand for election."""
         self.busy: Callable[[], Container[int]] = tuple
         """Returns the partitions with work in progress that a new owner would have to repeat."""
+        self.handover_patience_s = tuning.handover_patience_s
+        """How long the hand-over of such a partition is postponed. A node that goes sets it to its ``drain``."""
         self._busy: tuple[float, Container[int]] = (-1.0, ())
         """When ``busy`` was last called, and what it returned."""
         self.effects: list[Effect] = []

@@ -58,7 +58,7 @@ class ReplicationTuning:
 
     @property
     def handover_patience_s(self) -> float:
-        """How long an owner postpones handing over a partition that has work in progress."""
+        """How long an owner that stays postpones handing over a partition that has work in progress."""
         return self.rpc_timeout_s / 10
 
     @property

@@ -17,10 +17,10 @@ from __future__ import annotations
 
 import heapq
 from collections import defaultdict, deque
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from itertools import count
 from math import inf
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 T = TypeVar("T", bound=Hashable)
 
@@ -40,6 +40,16 @@ class Lane(Generic[T]):
         """When bodies began within the longest window, oldest first."""
         self.closed_until = -inf
         """No ticket is admitted before this time."""
+
+
+class Blockage(NamedTuple):
+    """A lane that `Limiter.is_blocked`, with the sorted ids of the executions that hold its places."""
+
+    limit: str
+    is_call: bool
+    key: bytes
+    holders: list[str]
+    waiting: int
 
 
 class Limiter(Generic[T]):
@@ -104,6 +114,15 @@ class Limiter(Generic[T]):
         if lane is None or lane.admitted or lane.running:
             return inf
         return max(lane.closed_until, lane.begun[-1] + self.longest_s if lane.begun else -inf)
+
+    def is_blocked(self, key: bytes) -> bool:
+        """Whether tickets wait in a lane, and can only be admitted when another leaves."""
+        lane = self.lanes.get(key)
+        return lane is not None and bool(lane.waiting) and len(lane.admitted) + len(lane.running) >= (self.at_once or inf)
+
+    def blocked(self) -> Iterator[tuple[bytes, set[T], int]]:
+        """Yield the key of each blocked lane, the tickets that hold its places, and how many wait."""
+        return ((key, lane.admitted | lane.running, len(lane.waiting)) for key, lane in self.lanes.items() if self.is_blocked(key))
 
     def _opens_at(self, lane: Lane[T]) -> float:
         if self.at_once is not None and len(lane.admitted) + len(lane.running) >= self.at_once:

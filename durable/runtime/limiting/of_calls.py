@@ -2,7 +2,7 @@
 
 Where several processes run functions, a limit is kept in the store: see `durable.runtime.limiting.tickets`. So is a limit with an
 hourly rate, because an hour is too long to wait after a crash. The rest of this text is about the other limits of a folder, which
-cost no write per call.
+cost no write for a call that need not wait.
 
 Their places are counted in memory, so a crash cannot leak one. Rates must also hold across a restart, so each limit has one row:
 
@@ -36,7 +36,8 @@ from msgspec.structs import replace
 from durable.errors import WorkflowError
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, RowType, encode_value, pack
-from durable.runtime.limiting.limiter import Limiter
+from durable.runtime.limiting.limiter import Blockage, Limiter
+from durable.runtime.limiting.requester import numbers_of
 from durable.runtime.limiting.tickets import EVERY_KEY, SHORT_WINDOW_S, Phase, Ticket, digest
 from durable.runtime.state import NodeState
 from durable.workflows.limit import Limit
@@ -110,6 +111,8 @@ class Route(msgspec.Struct, eq=False):
     """One for each limit. It is empty once the attempt has left."""
     asked_at: float
     """When it joined the first queue, on the event loop's clock."""
+    since_ms: int
+    """The same in milliseconds since 1970. It may be earlier, because it outlasts a restart."""
     call: tuple[str, int]
     """The workflow id and the sequence number."""
     order: tuple[int, int]
@@ -143,6 +146,7 @@ class Limits:
         self._waiting: dict[Route, Limit] = {}
         """The limit for which each attempt waits."""
         self._asked = count()
+        engine.stalls.sources.append(self._blocked)
 
     def waiting(self) -> dict[str, int]:
         """Return how many calls wait at each limit. Any thread may ask."""
@@ -152,9 +156,23 @@ class Limits:
         """Return the age of the oldest waiting call, or 0 if there is none. Any thread may ask."""
         return max((self.now() - route.asked_at for route in list(self._waiting)), default=0.0)
 
+    def tickets(self) -> Iterator[Ticket]:
+        """Describe the places that are counted in memory as if they were kept in the store."""
+        for name, limiter in self._limiters.items():
+            numbers = numbers_of(limiter)
+            for key, lane in limiter.lanes.items():
+                for phase, places in (Phase.WAITING, lane.waiting), (Phase.BEGUN, lane.admitted | lane.running):
+                    for place in places:
+                        yield Ticket(0, place.route.call[0], True, name, key, place.rank, *numbers, place.route.since_ms, phase)
+
+    def _blocked(self) -> Iterator[Blockage]:
+        for name, limiter in self._limiters.items():
+            for key, places, waiting in limiter.blocked():
+                yield Blockage(name, True, key, sorted(place.route.call[0] for place in places), waiting)
+
     # --- one attempt
 
-    def ask(self, operation: CallOperation, now_ms: int, resume: Callable[[tuple[str, int]], object]) -> Route:
+    def ask(self, operation: CallOperation, now_ms: int, since_ms: int, resume: Callable[[tuple[str, int]], object]) -> Route:
         """Queue a call. Unless it is admitted at once, ``resume`` is called when it is. Raises `WorkflowError` if a ``key`` or a
         ``priority`` fails."""
         number, recorded = operation.sequence_number, operation.machine.cursor.recorded
@@ -163,14 +181,14 @@ class Limits:
             order = recorded[number].timestamp, self._saved_order.pop(call, -1)
         else:
             order = now_ms, _AFTER_THE_SAVED + next(self._asked)
-        route = Route(operation.payload.limits, [], self.now(), call, order)
+        route = Route(operation.payload.limits, [], self.now(), since_ms, call, order)
         for limit in route.limits:
             key, priority = _of_call(limit, operation)
             if self._is_alone and limit.per_hour is None:
                 route.places.append(_PlaceInMemory(self, self._limiter(limit), key, (-priority, *order), route))
             else:
                 stored = self._engine.limits.new_place(call[0], limit, key, (-priority, *order), is_call=True)
-                stored.ticket.may_begin = limit is route.limits[-1]
+                stored.ticket.may_begin, stored.ticket.since_ms = limit is route.limits[-1], since_ms
                 route.places.append(stored)
         self._advance(route, 0)
         route.resume = resume
@@ -214,6 +232,8 @@ class Limits:
         for place in limiter.admit(key, max(self.now(), due_at)):  # a timer may fire one clock tick early
             place.on_grant()
         if (look_at := limiter.next_look(key)) == inf:
+            if limiter.is_blocked(key):
+                self._engine.stalls.look_soon()
             return
         rings_at, alarm = self._alarms.get((limiter, key), (inf, None))
         if look_at < rings_at:

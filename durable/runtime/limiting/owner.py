@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import asyncio
 from bisect import insort
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from math import inf
 
 from durable.journal.codec import pack
 from durable.journal.entries import Envelope
-from durable.runtime.limiting.limiter import Limiter
+from durable.runtime.limiting.limiter import Blockage, Limiter
 from durable.runtime.limiting.tickets import EVERY_KEY, SHORT_WINDOW_S, Phase, Ticket, key_of
 from durable.runtime.state import NodeState, Ownership
 
@@ -68,6 +68,7 @@ class LimitOwner:
             self._limiter.ask(reported.key, reported.token, (*reported.rank, reported.arrival))
             self._write(reported)
         elif reported.asked_ms > known.asked_ms:  # a deploy has changed the numbers
+            known.since_ms = known.since_ms or known.asked_ms
             known.at_once, known.windows, known.asked_ms = reported.at_once, reported.windows, reported.asked_ms
             self._write(known)
 
@@ -158,12 +159,24 @@ class LimitOwner:
             self._write(ticket)
             self._grant(ticket)
         self._look_at(key, self._limiter.next_look(key))
+        if self._limiter.is_blocked(key):
+            self._engine.stalls.look_soon()
 
     def _look_at(self, key: bytes, at: float) -> None:
         if (alarm := self._alarms.pop(key, None)) is not None:
             alarm.cancel()
         if at < inf:
             self._alarms[key] = self._engine.loop.call_at(at, self._look, key, at)
+
+    # --- for operators
+
+    def tickets(self) -> Iterable[Ticket]:
+        return self._tickets.values()
+
+    def blocked(self) -> Iterator[Blockage]:
+        for key, tokens, waiting in self._limiter.blocked():
+            holders = [self._tickets[token] for token in tokens]
+            yield Blockage(holders[0].limit, holders[0].is_call, key, sorted(each.holder for each in holders), waiting)
 
     def close(self) -> None:
         for timer in (*self._alarms.values(), *self._expiries.values()):

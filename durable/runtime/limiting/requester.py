@@ -5,14 +5,16 @@ A node loads this module with the first ticket that it needs, receives or finds 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container, Iterator
 from functools import partial
 from itertools import count
+from typing import Any
 
 from durable.errors import JournalCorrupted, Overloaded, WorkflowError
 from durable.journal import failures, keys
 from durable.journal.codec import pack
 from durable.journal.entries import Envelope, Failure
+from durable.runtime.limiting.limiter import Limiter
 from durable.runtime.limiting.owner import LimitOwner
 from durable.runtime.limiting.tickets import TICKET_ROW, Phase, Ticket, digest, key_of
 from durable.runtime.remote_delivery import Carrier
@@ -72,6 +74,11 @@ class StoredLimits:
         self._made = count()
         self._latest: dict[tuple[bool, str], Limit] = {}
         """The last definition of each limit that was asked for, by `Ticket.is_call` and name."""
+        engine.stalls.sources.append(lambda: (lane for owner in self._owners.values() for lane in owner.blocked()))
+
+    def tickets(self, partitions: Container[int]) -> Iterator[Ticket]:
+        """Yield the tickets of the limits that this node owns in these partitions."""
+        return (each for owner in self._owners.values() if owner.ownership.partition in partitions for each in owner.tickets())
 
     # --- for calls and executions
 
@@ -205,7 +212,7 @@ class StoredLimits:
             owner.close()
 
 
-def numbers_of(limit: Limit) -> tuple[int | None, tuple[tuple[float, int], ...]]:
+def numbers_of(limit: Limit | Limiter[Any]) -> tuple[int | None, tuple[tuple[float, int], ...]]:
     """Return `Ticket.at_once` and `Ticket.windows`, cut down to what a row can hold."""
     return limit.at_once and min(limit.at_once, 2**63), tuple((length_s, min(most, 2**63)) for length_s, most in limit.windows)
 

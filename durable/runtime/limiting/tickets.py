@@ -38,6 +38,8 @@ from durable.journal.entries import Address, Envelope, EnvelopeKind
 
 SHORT_WINDOW_S = 60.0
 """The longest window that is waited out if nobody knows how much of it was used."""
+LIMIT_ID = "durable.limit:"
+"""How every `limit_id` begins."""
 EVERY_KEY = b""
 """The key of an ended ticket which says that every short window was full at its ``began_ms``."""
 
@@ -81,6 +83,8 @@ class Ticket(msgspec.Struct, array_like=True):
     """Set by the owner, like the two times below: its number among the limit's tickets, which decides between equal ranks."""
     began_ms: int = 0
     ended_ms: int = 0
+    since_ms: int = 0
+    """When the wait began, if that was before ``asked_ms``. Only operators need it."""
 
     @property
     def limit_id(self) -> str:
@@ -98,7 +102,7 @@ TICKET_ROW = RowType(Ticket)
 
 def limit_id(name: str, *, is_call: bool) -> str:
     """Return the id that places a limit in a partition. Executions are counted apart from calls."""
-    return f"durable.limit:{'calls' if is_call else 'executions'}:{digest(name.encode(errors='replace')).hex()}"
+    return f"{LIMIT_ID}{'calls' if is_call else 'executions'}:{digest(name.encode(errors='replace')).hex()}"
 
 
 def digest(data: bytes) -> bytes:

@@ -11,7 +11,7 @@ label itself, it just runs the body. Otherwise three parties talk by ordinary re
 
 The board only holds hints, in memory. Offers are repeated every second, so a lost hint or a lost board costs only time. The
 dispatcher alone decides who gets an attempt. A server reports at least once a second, and learns from the answer whether the
-attempt is still wanted. If it falls silent, the attempt counts as interrupted by a crash.
+attempt is still wanted. If it falls silent, it loses its lease.
 
-Read `dispatcher`, `board`, `server`. A process loads them only when it needs them.
+Read `dispatcher`, `leases`, `board`, `server`. A process loads them only when it needs them.
 """

@@ -27,6 +27,8 @@ class Board:
         """The oldest waiting calls, by dispatcher."""
         self._servers: dict[str, tuple[float, frozenset[str]]] = {}
         """The names of the functions that each server has."""
+        self._workers: dict[str, tuple[float, str]] = {}
+        """The name by which operators know each server."""
         self._taken: dict[WaitingCall, tuple[float, None]] = {}
         """The calls that a server is about to claim. Their dispatchers may offer them again meanwhile."""
         self._sleepers: dict[asyncio.Future[None], None] = {}
@@ -39,10 +41,11 @@ class Board:
         servers = self._fresh(self._servers).values()
         return [name for name in dict.fromkeys(call.name for call in calls) if any(name in names for _, names in servers)]
 
-    async def take(self, timeout_s: float, server: str, names: list[str], most: int) -> list[WaitingCall] | None:
+    async def take(self, timeout_s: float, server: str, names: list[str], most: int, worker: str = "") -> list[WaitingCall] | None:
         """See `TakeCalls`."""
         batches, now, known = self._engine.batches, self._engine.loop.time, frozenset(names)
         self._servers[server] = now() + timeout_s + STALE_S, known
+        self._fresh(self._workers)[server] = now() + timeout_s + STALE_S, worker or f"(unnamed {server[:6]})"
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 while most and not (found := self._share(known, most)):
@@ -54,6 +57,10 @@ class Board:
                         del self._sleepers[sleeper]
                 return found if most else []
         return None
+
+    def workers(self) -> list[str]:
+        """Return the names of the servers that have been heard of lately."""
+        return sorted({name for _, name in self._fresh(self._workers).values()})
 
     def _share(self, names: frozenset[str], most: int) -> list[WaitingCall]:
         """Take the oldest calls of these functions, and leave the other servers their share."""

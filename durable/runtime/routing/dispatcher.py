@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
@@ -21,11 +21,15 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from durable.client.desk import Desk
-from durable.client.requests import OfferCalls, ReportCall, random_key
+from durable.client.requests import ClaimCall, OfferCalls, ReportCall, random_key
+from durable.client.workers import LabelQueue
 from durable.errors import DurableError
+from durable.journal import keys
+from durable.runtime import queue_waits
 from durable.runtime.execution import Execution
 from durable.runtime.executors.runner import BodyWatcher, RunningCall
 from durable.runtime.routing.board import Board
+from durable.runtime.routing.leases import LostClaim, LostLeases
 from durable.runtime.state import NodeState
 from durable.workflows.call_messages import BEAT_S, CallOrder, CallReply, WaitingCall, board_of
 from durable.workflows.operation import CallOperation
@@ -39,8 +43,6 @@ OFFERED_MAX = 100
 """How many calls of one function are on the board at a time."""
 UNSERVED_S = 2.0
 """How long a call waits without a server before the log and the store say so."""
-LEASE_S = 10.0
-"""A server that has not reported for this long is taken for dead."""
 
 
 @dataclass(slots=True, eq=False)
@@ -49,6 +51,8 @@ class _Waiting:
     operation: CallOperation
     heartbeat_json: bytes | None
     permit: BodyWatcher | None
+    since_ms: int
+    """When it began to wait, perhaps with another owner."""
     is_marked: bool
     """Whether its attempt number 0 says that no worker serves it: see `JournalEntry.unserved`."""
 
@@ -70,9 +74,14 @@ class _Claimed:
     running: RunningCall
     order: CallOrder
     watchdog: asyncio.Task[None]
+    lease_s: float
+    """How long the server may be silent."""
+    first_lease_s: float
+    """The same if the call had lost no lease before."""
     is_timed = False
 
-    def __init__(self, permit: BodyWatcher | None, ended: Callable[[], None]) -> None:
+    def __init__(self, server: str, permit: BodyWatcher | None, ended: Callable[[], None]) -> None:
+        self.server = server
         self.permit = permit
         self.reply: asyncio.Future[CallReply] = asyncio.get_running_loop().create_future()
         self.reports = 0
@@ -113,6 +122,7 @@ class Dispatcher:
         """For each label with waiting calls: the task that offers them, and the event that says that they have changed."""
         self._claimed: dict[str, _Claimed] = {}
         """By the token of the claim."""
+        self._lost = LostLeases()
         self._boards: dict[str, Board] = {}
 
     def board(self, board_id: str, desk: Desk) -> Board:
@@ -131,7 +141,8 @@ class Dispatcher:
         self, execution: Execution, operation: CallOperation, beat: bytes | None, permit: BodyWatcher | None, *, is_marked: bool
     ) -> None:
         """Let the next attempt wait for a server."""
-        label, waiting = str(operation.payload.on), _Waiting(execution, operation, beat, permit, is_marked)
+        since_ms = queue_waits.since_ms(execution, operation.sequence_number)
+        label, waiting = str(operation.payload.on), _Waiting(execution, operation, beat, permit, since_ms, is_marked)
         call = WaitingCall(execution.now_ms(), execution.workflow_id, operation.sequence_number, label, operation.name)
         self._waiting.setdefault(execution, {})[call.sequence_number] = call
         queue = self._queues.setdefault(label, {}).setdefault(call.name, _Queue())
@@ -193,6 +204,17 @@ class Dispatcher:
         finally:
             del self._offering[label]
 
+    def labels(self, partitions: Container[int]) -> Iterator[LabelQueue]:
+        """Yield what these partitions know of labels: the calls that wait for each function, and the servers of each board."""
+        for label, queues in self._queues.items():
+            for name, queue in queues.items():
+                if calls := [call for call, waiting in queue.calls.items() if waiting.execution.partition in partitions]:
+                    since_ms, oldest = min((queue.calls[call].since_ms, call.workflow_id) for call in calls)
+                    yield LabelQueue(label, [], len(calls), oldest, since_ms, [name] if queue.is_unserved else [])
+        for board_id, board in self._boards.items():
+            if keys.partition_of(board_id) in partitions and (servers := board.workers()):
+                yield LabelQueue(board_id.removeprefix(board_of("")), servers)
+
     # --- saying that nobody serves a call
 
     def _heard(self, queue: _Queue, *, is_served: bool) -> None:
@@ -220,16 +242,34 @@ class Dispatcher:
 
     # --- running elsewhere
 
-    def claim(self, call: WaitingCall, token: str) -> CallOrder | None:
+    def claim(self, claim: ClaimCall) -> CallOrder | None:
         """See `ClaimCall`. The answer may leave once the partition's writes are durable."""
+        call, token = claim.call, claim.token
         queue = self._queues.get(call.label, {}).get(call.name)
-        waiting = None if queue is None else queue.calls.get(call)
-        operation = None if waiting is None else self._calls.claimable(waiting.execution, call.sequence_number)
-        if token not in self._claimed and operation is not None:
-            self._begin(self._take(call), operation, token)
+        if token not in self._claimed and queue is not None and (waiting := queue.calls.get(call)) is not None:
+            operation = self._calls.claimable(waiting.execution, call.sequence_number)
+            if operation is not None and not self._lost.turns_away(waiting.execution.address(call.sequence_number), claim.server):
+                self._begin(self._take(call), operation, token, claim.server, claim.lease_s)
         return self._claimed[token].order if token in self._claimed else None
 
-    def _begin(self, waiting: _Waiting, operation: CallOperation, token: str) -> None:
+    def _go_on(self, token: str) -> _Claimed | None:
+        """Give a call back to the server that had lost its lease, if the call still waits."""
+        if (lost := self._lost.take(token)) is None:
+            return None
+        order, number = lost.order, lost.order.address.sequence_number
+        execution = self._engine.live.get(order.address.workflow_id)
+        if execution is None or execution.address(number) != order.address or not self.is_waiting(execution, number):
+            return None
+        operation = self._calls.claimable(execution, number)
+        if operation is None or (operation.name, operation.input_json) != (order.name, order.arguments_json):
+            return None  # a retry may have put another call in its place
+        claimed = self._begin(self._take(self._waiting[execution][number]), operation, token, lost.server, lost.lease_s)
+        claimed.reports = lost.reports
+        if lost.stream_attempt and claimed.running.call is not None:
+            self._runner.continue_stream(claimed.running.call, lost.stream_attempt)
+        return claimed
+
+    def _begin(self, waiting: _Waiting, operation: CallOperation, token: str, server: str, lease_s: float) -> _Claimed:
         execution = waiting.execution
         self._mark(waiting, is_unserved=False)
 
@@ -238,14 +278,17 @@ class Dispatcher:
             if claimed.permit is None or claimed.is_over:
                 self._forget(token)
 
-        claimed = self._claimed[token] = _Claimed(waiting.permit, ended)
+        claimed = self._claimed[token] = _Claimed(server, waiting.permit, ended)
+        claimed.first_lease_s = max(lease_s, self._engine.config.call_lease)
+        claimed.lease_s = self._lost.next_lease_s(execution.address(operation.sequence_number), claimed.first_lease_s)
         claimed.watchdog = begin_later(self._watch(token, claimed, execution.partition))
         claimed.running = self._calls.claimed(execution, operation, waiting.heartbeat_json, claimed, claimed.body)
         claimed.order = replace(self._runner.order_of(claimed.running), module=operation.function.module)
+        return claimed
 
     def report(self, report: ReportCall) -> bool | None:
         """See `ReportCall`. The answer may leave once the partition's writes are durable."""
-        if (claimed := self._claimed.get(report.token)) is None:
+        if (claimed := self._claimed.get(report.token) or self._go_on(report.token)) is None:
             return None
         claimed.silent_s, call = 0.0, claimed.running.call
         if report.number > claimed.reports:
@@ -255,6 +298,8 @@ class Dispatcher:
             if call is not None and not claimed.reply.done():
                 for progress in report.progress:
                     self._runner.hear(call, progress)
+                if any(progress.emitted_json is not None for progress in report.progress):
+                    self._lost.overtake(claimed.order.address)
                 if report.reply is not None:
                     claimed.reply.set_result(report.reply)
             if report.is_over:
@@ -264,7 +309,7 @@ class Dispatcher:
     async def _watch(self, token: str, claimed: _Claimed, partition: int) -> None:
         """Count the server's silence. An outage of the store does not count, because no report could have come."""
         timeout_s = claimed.running.operation.function.heartbeat_timeout
-        while claimed.silent_s < LEASE_S:
+        while claimed.silent_s < claimed.lease_s:
             await asyncio.sleep(BEAT_S)
             if claimed.silent_s >= BEAT_S:
                 with suppress(DurableError):
@@ -272,6 +317,11 @@ class Dispatcher:
             claimed.silent_s += BEAT_S
             if timeout_s is not None and claimed.silent_s > timeout_s + 2 * BEAT_S and not claimed.reply.done():
                 self._runner.expire(claimed.running, timeout_s, "sent no heartbeat for")
+        if (call := claimed.running.call) is not None and not claimed.reply.done():
+            stream_attempt = self._runner.stream_attempt(call)
+            lost = LostClaim(claimed.order, claimed.server, claimed.first_lease_s, claimed.reports, stream_attempt)
+            if self._lost.add(token, lost):
+                self._runner.expire(claimed.running, claimed.lease_s, "has lost its call_lease again: its worker was silent for")
         self._give_up(token, claimed)
 
     def _give_up(self, token: str, claimed: _Claimed) -> None:
@@ -279,7 +329,10 @@ class Dispatcher:
         running = claimed.running
         if running.call is not None and not claimed.reply.done():
             who = running.operation.name, running.execution.workflow_id
-            log.warning("CALL %r of execution %r was interrupted: the worker that ran it is gone", *who)
+            doubt = (
+                f", or was too busy to report for {claimed.silent_s:g} s (see NodeConfig.call_lease)" if claimed.silent_s else ""
+            )
+            log.warning("CALL %r of execution %r was interrupted: the worker that ran it is gone%s", *who, doubt)
             self._runner.lose(running)
         claimed.is_over = True
         if running.call is None:  # otherwise the runner has yet to see the reply, which may hold a limit off

@@ -16,7 +16,7 @@ from durable.errors import DurableError
 from durable.journal.entries import Attempt, EntryType, Failure, Start
 from durable.journal.retry import NO_RETRY
 from durable.ports import Entropy
-from durable.runtime.config import NodeConfig
+from durable.runtime.config import NodeConfig, worker_name
 from durable.runtime.executors.emit_channel import OVERHEAD_BYTES, WINDOW_BYTES, EmitChannel
 from durable.runtime.executors.runner import CLEAN_UP_S, FunctionRunner, RunningCall
 from durable.workflows.call_context import Call
@@ -84,16 +84,17 @@ class _Job:
 class CallServer:
     """Serves the labels of ``config``, with at most `NodeConfig.max_threads` bodies at a time.
 
-    It begins at once, or when ``ready()`` has returned.
+    It begins at once, or when ``ready()`` has returned. A node of a cluster gives its id as ``worker``.
     """
 
     def __init__(
-        self, desk: Desk, config: NodeConfig, entropy: Entropy, ready: Callable[[], Awaitable[None]] | None = None
+        self, desk: Desk, config: NodeConfig, entropy: Entropy, ready: Callable[[], Awaitable[None]] | None = None, worker: str = ""
     ) -> None:
         self._desk = desk
         self._config = config
         self._entropy = entropy
         self._name = random_key(entropy)
+        self._worker = worker or worker_name(config)
         self._loop = asyncio.get_running_loop()
         self._runner = FunctionRunner(
             config.max_threads, config.value_bytes_max, self._answered, self._failed, self._beat, lambda _: None, self._emitted
@@ -126,7 +127,7 @@ class CallServer:
         while True:
             self._has_room.clear()
             room = max(0, self._config.max_threads - len(self._tasks))
-            calls = await self._insist(TakeCalls(board_of(label), WAIT_S, self._name, list(REGISTRY.functions), room))
+            calls = await self._insist(TakeCalls(board_of(label), WAIT_S, self._name, list(REGISTRY.functions), room, self._worker))
             for call in (calls or [])[: max(0, self._config.max_threads - len(self._tasks))]:  # another label may have taken room
                 self._tasks.add(task := self._start(self._serve(call)))
                 task.add_done_callback(self._left)
@@ -141,7 +142,7 @@ class CallServer:
 
     async def _serve(self, call: WaitingCall) -> None:
         token = random_key(self._entropy)
-        if (order := await self._insist(ClaimCall(call.workflow_id, call, token))) is None:
+        if (order := await self._insist(ClaimCall(call.workflow_id, call, token, self._name, self._config.call_lease))) is None:
             return
         job, function = _Job(order), REGISTRY.function(order.name, order.module)
         operation = CallOperation(loop=self._loop)  # it has no machine: the retry policy and the timeout stay with the owner

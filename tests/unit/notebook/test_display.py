@@ -20,6 +20,7 @@ import durable.testing
 from durable import Context, RetryPolicy, Status, notebook
 from durable.client.base import Client
 from durable.client.blocking import BlockingClient
+from durable.client.limits import LimitQueue, LimitQueues
 from durable.client.listing import Executions, Schedules
 from durable.cluster import HashRing, Health, Member, MemberStatus, NodeAddress, NodeId, NodeView, Problem
 from durable.notebook_hooks import Displayed
@@ -90,6 +91,9 @@ def test_every_result_can_be_printed_and_displayed(orders: durable.Opening) -> N
     results += [orders.totals(), orders.versions(), orders.schedules(), Schedules([schedule]), schedule, RetryPolicy()]
     results += [durable.testing.check_replay(order, orders.export(handle.workflow_id))]
     results += [Health("degraded", [Problem("down", "node-1", HOSTILE, HOSTILE)], [HOSTILE])]
+    numbers = dict.fromkeys(["at_once", "per_second", "per_minute", "per_hour", "waiting", "since", "held"], 1)
+    queue = LimitQueue(name=HOSTILE, counts="calls", oldest=HOSTILE, holders=[HOSTILE], deadlocked=[HOSTILE], **numbers)
+    results += [orders.limits(), orders.workers(), LimitQueues([queue], {})]
     results += [NodeView(NodeId("node-1"), (member(MemberStatus.ALIVE),), {}, 0)]
     for each in results:
         shown(each)

@@ -1,0 +1,56 @@
+"""The limits and the workers of a database, for `durable.postgres.sql_desk`.
+
+Limits are read from their tickets, so no worker need be running. Workers are asked through the table of requests, because their
+routed calls are only in memory. A worker that does not answer is described from its row.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from durable.client.limits import LimitReport
+from durable.client.requests import WorkersAtWork
+from durable.client.workers import WorkerInfo, WorkerReport, combined
+from durable.errors import DurableError
+from durable.postgres.columns import text
+from durable.postgres.reconnecting import ReconnectingConnection
+from durable.postgres.startup_checks import NEARLY_FULL
+
+ANSWER_S = 3.0
+"""How long a worker may take to answer."""
+
+_TICKETS = """
+    select key, value from durable.rows
+    where workflow_id >= %(prefix)s and workflow_id < %(prefix)s || '~' and get_byte(key, 2) = ascii('o')
+      and (%(partitions)s::int[] is null or get_byte(key, 1) = any(%(partitions)s::int[]))"""
+_WORKERS = """
+    select name, (to_jsonb(w) -> 'workflows')::text, array(select partition from durable.partitions where session = w.session)
+    from durable.workers w where renewed_at + lease > clock_timestamp()"""
+"""It works with version 1 of the schema, which lacks the column of the workflows."""
+
+
+async def limits(connection: ReconnectingConnection, partitions: list[int] | None, waiters: list[str] | None) -> LimitReport:
+    from durable.runtime.limiting.report import report_of, tickets_in
+    from durable.runtime.limiting.tickets import LIMIT_ID
+
+    rows = await connection.run(_TICKETS, {"prefix": LIMIT_ID, "partitions": partitions})
+    return report_of(tickets_in(connection.database.cipher.open(key, value) for key, value in rows), waiters)
+
+
+async def workers(connection: ReconnectingConnection, ask: Callable[[WorkersAtWork, int], Awaitable[WorkerReport]]) -> WorkerReport:
+    """``ask(request, partition)`` asks the owner of a partition."""
+
+    async def report_of(name: str, announced: str | None, partitions: list[int]) -> WorkerReport:
+        if partitions:
+            with suppress(DurableError, TimeoutError):
+                async with asyncio.timeout(ANSWER_S):
+                    report = await ask(WorkersAtWork(None), partitions[0])
+                if any(text(each.name) == name and each.partitions for each in report.workers):  # the partition may have moved
+                    return report
+        workflows = sorted(set(json.loads(announced or "null") or ()) - {NEARLY_FULL})
+        return WorkerReport([WorkerInfo(name, len(partitions), {each: [] for each in workflows}, has_answered=False)])
+
+    return combined(await asyncio.gather(*(report_of(*row) for row in await connection.run(_WORKERS))))
