@@ -10,7 +10,7 @@ async def order(ctx: durable.Context) -> str:
 
 
 async def main() -> None:
-    async with LocalCluster(3, app=[order], suspect_timeout=1.0) as cluster:
+    async with LocalCluster(3, app=[order], gossip_interval=0.4, suspect_timeout=2) as cluster:
         await cluster.wait_balanced()
         handle = await cluster.submit(order, workflow_id="order-7")
         owner = cluster.owner("order-7")

@@ -10,16 +10,14 @@ async def order(ctx: durable.Context) -> None:
 
 
 async def main() -> None:
-    async with LocalCluster(3, app=[order], suspect_timeout=1.0) as cluster:
-        await cluster.wait_balanced()
+    async with LocalCluster(3, app=[order], gossip_interval=0.4, suspect_timeout=2) as cluster:
         await cluster.kill("node-3")
         await cluster.wait_believed("node-3", MemberStatus.DEAD)
-        await cluster.wait_balanced()
         async with await cluster.client("node-1") as client:
-            health = await client.health()
-    print(health.status)
+            health = await client.health(timeout_s=3)
     for problem in health.problems:
-        print(f"- {problem.text}.\n  {problem.advice}")
+        if problem.kind == "down":
+            print(f"{problem.text}.\n{problem.advice}")
 
 
 if __name__ == "__main__":
