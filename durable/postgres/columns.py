@@ -254,7 +254,7 @@ def encode(writes: Mapping[bytes, bytes | None], cipher: Cipher = PLAIN) -> list
     new: tuple[list[Any], ...] = ([], [], [])
     old: tuple[list[Any], ...] = ([], [], [])
     row: _Execution | _Entry
-    retried: set[str] = set()
+    rewritten: set[str] = set()
     is_sealed = cipher.is_on
     for key, data in writes.items():
         executions, journal, others = old if data is None else new
@@ -269,17 +269,19 @@ def encode(writes: Mapping[bytes, bytes | None], cipher: Cipher = PLAIN) -> list
                 if is_sealed and data and table not in _ONLY_TIMES:
                     data = cipher.seal(key, data)
                 others.append(_Other(id_of(key), key, data or b""))
+                if table == keys.REQUEST and key.endswith(keys.UPGRADED):
+                    rewritten.add(id_of(key))
             continue
         if data is not None:
             try:
                 if type(filled := row.fill(data)) is Start and filled.retries:
-                    retried.add(row.workflow_id)
+                    rewritten.add(row.workflow_id)
             except _UNREADABLE:
                 row.rest = data
             if is_sealed:
                 row.hide(cipher.seal(key, data))
-    if retried:  # only a retry overwrites journal rows, so all other inserts are spared the check for a conflict
-        old[1].extend(entry for entry in new[1] if entry.workflow_id in retried)
+    if rewritten:  # only a retry or an upgrade overwrites journal rows, so all other inserts are spared the check for a conflict
+        old[1].extend(entry for entry in new[1] if entry.workflow_id in rewritten)
     return [msgspec.json.encode(rows).decode() if rows else None for rows in (*new, *old)]
 
 

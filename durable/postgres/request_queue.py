@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import msgpack
 
-from durable.client.requests import Cancel, Request, SendMessage, Submit
+from durable.client.requests import Cancel, Options, Request, SendMessage, Submit
 from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.net.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
 from durable.postgres.columns import ANSWER, request_place, text
@@ -31,6 +31,7 @@ from durable.postgres.reconnecting import LIGHTLY, ReconnectingConnection
 from durable.postgres.row_cache import RowCache
 from durable.postgres.schema import name_of
 from durable.runtime.engine import Engine
+from durable.workflows.registry import REGISTRY
 from durable.world import SystemClock
 
 log = logging.getLogger("durable")
@@ -209,8 +210,9 @@ class Serving:
                 request = msgpack.decode(cipher.open(request_place(workflow_id), body), type=AnyRequest)
                 if isinstance(request, SendMessage | Cancel):
                     request = msgspec.structs.replace(request, at_ms=at_ms)
-                elif isinstance(request, Submit) and request.options is not None:
-                    request = msgspec.structs.replace(request, options=msgspec.structs.replace(request.options, accepted_ms=at_ms))
+                elif isinstance(request, Submit) and (request.options is not None or request.workflow in REGISTRY.limited):
+                    options = msgspec.structs.replace(request.options or Options(), accepted_ms=at_ms)
+                    request = msgspec.structs.replace(request, options=options)
                 value = await self._do(request, workflow_id)
             except (ClusterError, OutcomeUnknown, Overloaded, StoreClosed):
                 put_off.add(workflow_id)  # the row stays for later or for the next owner, and so do those behind it

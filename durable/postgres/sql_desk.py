@@ -407,8 +407,8 @@ class PostgresDesk:
                 await self._leave_keyed(request)
             elif not is_known or reading.is_queued(workflow_id):
                 await self._leave_submit(request)
-                if request.version is None:
-                    await self._hear_refusal(request)
+                if request.version is None or request.workflow in REGISTRY.limited:
+                    await self._wait_for_owner(request)
             return None
 
     async def _check_submit(self, request: Submit, row: StatusRow | None) -> None:
@@ -450,8 +450,9 @@ class PostgresDesk:
             await asyncio.sleep(pause_s)  # a worker has reserved the id, and its own submit may yet fail
             pause_s = min(2 * pause_s, PAUSE_MAX_S)
 
-    async def _hear_refusal(self, request: Submit) -> None:
-        """Give a worker a moment to check an input that this process cannot check. A later refusal is raised by ``result``."""
+    async def _wait_for_owner(self, request: Submit) -> None:
+        """Give a worker a moment to take a submit: to check an input that this process cannot check, or to queue it at its limit
+        before the caller's next one. A later refusal is raised by ``result``."""
         workflow_id = request.workflow_id
         partition = keys.partition_of(workflow_id)
 

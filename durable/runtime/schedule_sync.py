@@ -111,7 +111,7 @@ def bring_in(engine: NodeState, post: PostOffice, workflow_id: str, plan: Declar
 
 
 def _inherited(engine: NodeState, plan: Declaration) -> str:
-    """Return the id of the run that an ended schedule of the same name and workflow has left under way, or ""."""
-    left = engine.storage.get(keys.purged_schedule(SCHEDULE_ID + plan.name))
+    """Return the id of the last run of an ended schedule with the same name and workflow, or ""."""
+    left = engine.storage.get(keys.last_run(SCHEDULE_ID + plan.name))
     workflow, run_id = ("", "") if left is None else _RUN_ROW.unpack(left)
     return run_id if workflow == plan.workflow else ""

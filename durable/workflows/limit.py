@@ -56,6 +56,7 @@ class Limit:
       is the time of the submit.
     - An execution keeps its permit while it is paused or diverged, across a restart, and through ``continue_as_new``, under the key
       of its first input. An execution that began before its workflow had a limit is not counted.
+    - A finished execution keeps its permit while one of its own functions works on after a cancel or a timeout.
     - Executions and calls are counted apart, even under one name. A workflow that starts itself as a child can wait for ever,
       unless ``key`` tells the levels apart.
     - On several machines, one worker keeps each limit's queue in the store. When another worker takes that over, a rate per second

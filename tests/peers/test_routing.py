@@ -148,6 +148,36 @@ def test_timeouts_and_cancels_reach_the_body(store):
         until(lambda: late.workflow_id in CANCELLED or not BEGUN[late.workflow_id])
 
 
+@durable.function("routed-stubborn", on="gpu")
+def stubborn(_: str) -> str:
+    call = current_call()
+    BEGUN[call.workflow_id] += 1
+    if call.run == 0:
+        until(lambda: call.cancelled)
+        CANCELLED.add(call.workflow_id)
+        until(lambda: call.workflow_id in OPEN)
+    return "done"
+
+
+@durable.workflow("routed-again")
+async def again(ctx: Context) -> str:
+    return await ctx.call(stubborn, "")
+
+
+@pytest.mark.slow
+def test_the_next_run_of_an_id_waits_for_a_cancelled_body_on_another_worker(store):
+    own = uuid.uuid4().hex
+    with serving(store):
+        handle = store.client.submit(again, workflow_id=own, again=True)
+        until(lambda: BEGUN[own])
+        handle.cancel()
+        until(lambda: own in CANCELLED)
+        store.client.submit(again, workflow_id=own, again=True)
+        assert (handle.status(), handle.journal()) == (Status.PENDING, [])
+        OPEN.add(own)
+        assert handle.result(60) == "done"
+
+
 @pytest.mark.slow
 def test_a_call_that_nobody_serves_waits_and_says_so(store, monkeypatch, caplog, capsys):
     monkeypatch.setattr(dispatcher, "UNSERVED_S", 0.05)

@@ -11,6 +11,7 @@ import httpx
 import msgspec
 import pytest
 from support.deployments import until
+from support.releases import withdraw
 
 import durable
 from durable import Status
@@ -137,6 +138,35 @@ def test_a_retired_version_falls_back_on_the_newest_and_a_new_execution_records_
         assert await finish(late, 2) == 2
 
     in_memory(work)
+
+
+def test_a_version_that_has_continued_an_execution_keeps_it_through_a_rollback(store, name):
+    def deploy(*versions):
+        withdraw(name)
+        for version in versions:
+
+            async def order(ctx) -> None:
+                while await ctx.receive("go"):
+                    ctx.state["version"] = ctx._machine.workflow.version
+
+            durable.workflow(name, version=version)(order)
+
+    def replay_and_send(value):
+        handle.pause()
+        handle.resume()
+        handle.send("go", value)
+
+    deploy(1)
+    handle = store.client.submit(name)
+    until(handle.journal)
+    deploy(2)
+    replay_and_send(True)
+    until(lambda: handle.state() == {"version": 2})
+    deploy(1)
+    replay_and_send(False)
+    until(lambda: handle.status() is Status.WAITING)
+    deploy(1, 2)
+    assert (handle.result(60), handle.metadata().version) == (None, 2)
 
 
 def test_a_cell_that_runs_again_with_a_higher_version_rescues_a_diverged_execution(name):

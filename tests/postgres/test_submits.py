@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
 from unittest.mock import patch
 
 import pytest
+from support.deployments import deployed
 from support.postgres_servers import Schema, wait_for
 
 import durable
@@ -120,3 +123,38 @@ def test_a_run_that_waits_for_a_worker_has_the_stream_of_the_one_before(db: Sche
         assert (next(stream).value, handle.status(), handle.metadata().run) == (100, durable.Status.PENDING, 1)
         with durable.open(db.url):
             assert [item.value for item in stream] == [200]
+
+
+BEGUN: list[int] = []
+
+
+@durable.function("submits-begin")
+async def begin(number: int) -> None:
+    BEGUN.append(number)
+
+
+@durable.workflow("submits-in-turn", limit=durable.Limit(at_once=1))
+async def in_turn(ctx: Context, number: int) -> None:
+    await ctx.call(begin, number)
+    if number == 0:
+        await ctx.receive("go")
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_submits_that_follow_each_other_pass_a_limit_in_that_order(is_down: bool, tmp_path: Path) -> None:
+    async def submit_all(caller: Any) -> list[str]:
+        return [(await caller.submit(in_turn, number)).workflow_id for number in range(1, 20)]
+
+    BEGUN.clear()
+    with deployed("postgres", tmp_path) as store:
+        first = store.client.submit(in_turn, 0).workflow_id
+        wait_for(lambda: BEGUN, "the first has the place")
+        if is_down:
+            store.stop()
+        ids = store.run(submit_all) if is_down else store.on_workers_loop(submit_all)
+        if is_down:
+            store.start()
+        wait_for(lambda: all(store.client.handle(each).metadata().waits_for_limits for each in ids), "all are queued")
+        store.client.handle(first).send("go")
+        store.client.handle(ids[-1]).result(60)
+    assert list(dict.fromkeys(BEGUN)) == list(range(20))

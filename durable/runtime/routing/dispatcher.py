@@ -272,10 +272,11 @@ class Dispatcher:
     def _begin(self, waiting: _Waiting, operation: CallOperation, token: str, server: str, lease_s: float) -> _Claimed:
         execution = waiting.execution
         self._mark(waiting, is_unserved=False)
+        self._runner.stragglers.add(execution.workflow_id, token)  # it is one if its run ends before the server reports its end
 
         def ended() -> None:
             self._calls.end_loan(execution)
-            if claimed.permit is None or claimed.is_over:
+            if claimed.is_over:
                 self._forget(token)
 
         claimed = self._claimed[token] = _Claimed(server, waiting.permit, ended)
@@ -343,6 +344,7 @@ class Dispatcher:
             claimed.watchdog.cancel()
             if claimed.permit is not None:
                 claimed.permit.ended()
+            self._runner.stragglers.discard(claimed.order.address.workflow_id, token)
 
     # --- the end of the node
 
