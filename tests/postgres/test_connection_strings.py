@@ -99,3 +99,37 @@ def test_the_parameters_of_other_libraries_are_translated_or_named() -> None:
     assert found == OWN | wanted | {"sslmode": "verify-full", "application_name": "till"}
     with pytest.raises(ValueError, match="the parameter 'currentSchema'"):
         parameters("jdbc:postgresql://db/shop?currentSchema=billing&password=hunter2")
+
+
+@pytest.mark.parametrize(
+    ("address", "wanted"),
+    [
+        ("jdbc:postgresql://db/shop?ssl=true", {"sslmode": "verify-full"}),
+        ("jdbc:postgresql://db/shop?ssl", {"sslmode": "verify-full"}),
+        ("jdbc:postgresql://db/shop?ssl=false", {"sslmode": "prefer"}),
+        ("jdbc:postgresql://db/shop?sslmode=REQUIRE&ssl=true", {"sslmode": "require"}),
+        ("postgres://db/shop?ssl=1", {"sslmode": "verify-full"}),
+        ("postgres://db/shop?ssl=0", {"sslmode": "disable"}),
+        ("postgres://db/shop?ssl=no-verify", {"sslmode": "require"}),
+        ("postgres://db/shop?sslmode=require&uselibpqcompat=false", {"sslmode": "verify-full"}),
+        ("postgres://db/shop?sslmode=require&uselibpqcompat=true", {"sslmode": "require"}),
+        ("postgresql+asyncpg://db/shop?ssl=verify_ca", {"sslmode": "verify-ca"}),
+        ("postgresql+psycopg:///shop?host=a:5433&host=b&host=/run/c:5434", {"host": "a,b,/run/c", "port": "5433,,5434"}),
+        ("postgresql+psycopg:///shop?host=a&host=b&port=1&port=2", {"host": "a,b", "port": "1,2"}),
+        ("postgresql+psycopg:///shop?host=a:5433", {"host": "a", "port": "5433"}),
+        ("postgresql:///shop?host=a,b&port=1,2", {"host": "a,b", "port": "1,2"}),
+        ("postgresql:///shop?host=a:1,[::1]:2", {"host": "a,::1", "port": "1,2"}),
+        ("postgresql://:7/shop?host=::1", {"host": "::1", "port": "7"}),
+        ("postgresql:///shop?host=/cloudsql/project:7", {"host": "/cloudsql/project:7"}),
+        ("jdbc:postgresql://db/shop?password=a+b%2B", {"password": "a b+"}),
+        ("postgresql://db/shop?password=a+b", {"password": "a+b"}),
+        ("postgresql://db/shop?options=-c+search_path%3Dshop", {"options": "-c search_path=shop"}),
+    ],
+)
+def test_a_parameter_means_what_its_own_driver_says(address: str, wanted: dict[str, str]) -> None:
+    assert parameters(address).items() >= wanted.items()
+
+
+def test_a_worker_tries_each_of_sqlalchemys_hosts(db: Schema) -> None:
+    with durable.open(f"postgresql+psycopg://app@/postgres?host={db.server.folder}&host={Path.cwd()}&schema={db.name}") as worker:
+        assert worker.totals().all == 0
