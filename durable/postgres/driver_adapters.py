@@ -97,13 +97,24 @@ def _numbered(statement: str, placeholder: str) -> str:
     return re.sub("%s", lambda _: placeholder.format(next(numbers)), statement)
 
 
+def _for_cursor(cursor: object, statement: str) -> str:
+    return _numbered(statement, "${}") if isinstance(cursor, psycopg.RawCursor | psycopg.AsyncRawCursor) else statement
+
+
+def _has_rows(cursor: Any) -> bool:
+    """In psycopg's pipeline mode only a fetch waits for the answer, so each statement must return rows. To synchronise the
+    pipeline instead would commit the caller's implicit transaction."""
+    pgconn = getattr(getattr(cursor, "connection", None), "pgconn", None)
+    return bool(cursor.description or (pgconn is not None and pgconn.pipeline_status))
+
+
 def _on_dbapi(connection: Any, statement: str, arguments: Sequence[Any]) -> list[Any]:
     _check_vendor(getattr(connection, "vendor", "postgresql"))
     with connection.cursor() as cursor, _unprepared(getattr(cursor, "connection", None)):
         if isinstance(cursor, psycopg.Cursor):
             cursor.row_factory = tuple_row
-        cursor.execute(statement, arguments or None)
-        rows = cursor.fetchall() if cursor.description else []
+        cursor.execute(_for_cursor(cursor, statement), arguments or None)
+        rows = cursor.fetchall() if _has_rows(cursor) else []
     return [tuple(row.values()) if isinstance(row, Mapping) else row for row in rows]
 
 
@@ -118,8 +129,8 @@ def _on_sqlalchemy(given: Any, statement: str, arguments: Sequence[Any]) -> list
 
 async def _on_async_psycopg(connection: psycopg.AsyncConnection[Any], statement: str, arguments: Sequence[Any]) -> list[Any]:
     async with connection.cursor(row_factory=tuple_row) as cursor:
-        await cursor.execute(statement, arguments or None, prepare=False)
-        return await cursor.fetchall() if cursor.description else []
+        await cursor.execute(_for_cursor(cursor, statement), arguments or None, prepare=False)
+        return await cursor.fetchall() if _has_rows(cursor) else []
 
 
 async def _on_asyncpg(connection: Any, statement: str, arguments: Sequence[Any]) -> list[Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 from typing import Any
 
 import pytest
@@ -83,6 +83,23 @@ async def test_requests_commit_and_roll_back_with_the_connection(db: Schema, way
             assert await worker.handle("mailed").result(90) == await ask("result", "mailed") == ["100% :a $1"]
             with pytest.raises(durable.WorkflowCancelled):
                 await worker.handle("cancelled").result(90)
+
+
+@pytest.mark.parametrize("cursor", ["Cursor", "ClientCursor", "RawCursor"])
+@pytest.mark.parametrize("autocommit", [False, True])
+@asynchronous
+async def test_a_request_shares_the_fate_of_its_pipeline(db: Schema, cursor: str, autocommit: bool) -> None:
+    for statement in ("select 1 / 0", "select 1"):
+        options = {"autocommit": autocommit, "cursor_factory": getattr(psycopg, cursor)}
+        with suppress(psycopg.errors.DivisionByZero), db.server.connect(**options) as one, one.pipeline():
+            postgres.submit(one, "pg_echo", 1, f"blocking {statement}", schema=db.name)
+            one.execute(statement)
+        options = {"autocommit": autocommit, "cursor_factory": getattr(psycopg, f"Async{cursor}")}
+        with suppress(psycopg.errors.DivisionByZero):
+            async with await psycopg.AsyncConnection.connect(db.server.url, **options) as other, other.pipeline():
+                await postgres.submit_async(other, "pg_echo", 1, f"async {statement}", schema=db.name)
+                await other.execute(statement)
+    assert db.sql("select workflow_id from durable.requests order by 1") == [("async select 1",), ("blocking select 1",)]
 
 
 @asynchronous
