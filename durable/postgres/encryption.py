@@ -53,7 +53,9 @@ class Cipher:
         self.keyring = keyring
         self.is_worker = is_worker
         self._sealing: Keyring | None = None
-        """The same keys, with the schema's newest one in use."""
+        """The same keys, with the schema's newest one in use. It stays if a restore loses all proofs."""
+        self.proofs: str | None = None
+        """The last answer to `PROOFS` that has fitted."""
 
     @property
     def is_on(self) -> bool:
@@ -62,7 +64,7 @@ class Cipher:
     def fit(self, proofs: str | None, what: str) -> None:
         """Take the answer to `PROOFS`. Raises `StoreError` if a key is missing or wrong."""
         if not proofs:
-            self._sealing = None
+            self.proofs = None
             if self.keyring is None and KEYS in os.environ:
                 _warn_of_unused_keys(what)
             return
@@ -80,12 +82,19 @@ class Cipher:
                 raise StoreError(f"{what} is encrypted with key {number}, and the keyring {problem}. Nothing was changed.")
         if self._sealing is None or self._sealing.newest != max(by_number):
             self._sealing = self.keyring._sealing_with(max(by_number))
+        self.proofs = proofs
+
+    @property
+    def is_unproven(self) -> bool:
+        """Whether this process has keys and the schema has none. It must then write nothing before `prove`."""
+        return self.keyring is not None and self.proofs is None
 
     def wants_proof(self) -> bool:
         """Whether `prove` has anything to do. Only a worker brings in a further key."""
-        if self.keyring is None or self._sealing is None:
-            return self.keyring is not None
-        return self.is_worker and self._sealing.newest != self.keyring.newest
+        return self.is_unproven or (self.is_worker and self._has_newer_key())
+
+    def _has_newer_key(self) -> bool:
+        return self.keyring is not None and self._sealing is not None and self._sealing.newest != self.keyring.newest
 
     def prove(self, run: Run, what: str) -> bool:
         """Begin to use the newest key, unless workers are running. Returns whether it is in use. Raises `StoreError` if the schema
@@ -94,13 +103,13 @@ class Cipher:
         run("lock table durable.workers in exclusive mode")
         self.fit(run(PROOFS).fetchone()[0], what)
         if run(_HAS_WORKERS).fetchone()[0]:
-            if not self.is_on:
+            if self.is_unproven:
                 raise StoreError(f"{what} has workers without keys, and they could not read what is encrypted. Stop them first.")
             return False
         run("delete from durable.workers")  # one that only seems dead must register again, and so check its keys
-        if self._sealing is None or self._sealing.newest != self.keyring.newest:
+        if self.is_unproven or self._has_newer_key():
             run(_ADD_PROOF, self.keyring.seal(PROOF_KEY, b""))
-        self._sealing = self.keyring
+        self.fit(run(PROOFS).fetchone()[0], what)
         return True
 
     def seal(self, place: bytes, value: bytes) -> bytes:

@@ -23,13 +23,13 @@ from durable.client.requests import Cancel, Options, Request, SendMessage, Submi
 from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.net.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
 from durable.postgres.columns import ANSWER, request_place, text
-from durable.postgres.encryption import PROOFS, Cipher
+from durable.postgres.encryption import Cipher
 from durable.postgres.id_reservations import TAKE_OVER
 from durable.postgres.log import GROUP_BYTES, PostgresLog
 from durable.postgres.query_batching import AT_ONCE_MAX, BackgroundTasks, Gathering, Watch, nap
 from durable.postgres.reconnecting import LIGHTLY, ReconnectingConnection
 from durable.postgres.row_cache import RowCache
-from durable.postgres.schema import name_of
+from durable.postgres.startup_checks import refresh_keys
 from durable.runtime.engine import Engine
 from durable.workflows.registry import REGISTRY
 from durable.world import SystemClock
@@ -132,8 +132,7 @@ class Asking:
     async def _insert(self, requests: list[QueuedRequest]) -> None:
         firsts: dict[bytes, QueuedRequest] = {}
         if not (cipher := self._connection.database.cipher).is_worker:  # the keys may have changed since a client connected
-            [(proofs,)] = await self._connection.run(PROOFS)
-            cipher.fit(proofs, name_of(self._connection.database))
+            await refresh_keys(self._connection)
         for queued in requests:
             firsts.setdefault(queued.token, queued.sealed(cipher))
         for portion in _portions(list(firsts.values())):

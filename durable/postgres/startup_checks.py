@@ -6,10 +6,13 @@ run, and those would wait beside a worker that can.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 
 from durable.errors import StoreError
+from durable.postgres import schema
 from durable.postgres.columns import text
+from durable.postgres.encryption import PROOFS
 from durable.postgres.reconnecting import ReconnectingConnection
 from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 
@@ -37,12 +40,22 @@ _OTHERS = """
 async def check_privileges(connection: ReconnectingConnection) -> None:
     """Raise `StoreError` if the role could not record what the worker does."""
     needed = [f"{privilege} {table}" for privilege, tables in _NEEDED.items() for table in tables.split()]
-    [(missing,)] = await connection.run(_MISSING, [schema := connection.database.schema, needed])
+    [(missing,)] = await connection.run(_MISSING, [name := connection.database.schema, needed])
     if missing:
         raise StoreError(
             f"a worker's role in {connection.database} lacks {missing}. Nothing was run. Have the schema's owner run: "
-            f'grant select, insert, update, delete on all tables in schema "{schema}" to ROLE'
+            f'grant select, insert, update, delete on all tables in schema "{name}" to ROLE'
         )
+
+
+async def refresh_keys(connection: ReconnectingConnection) -> None:
+    """Follow a change of the schema's keys, and bring in the first key again if a restore has lost it. Raises `StoreError` if this
+    process must not write."""
+    database = connection.database
+    [(proofs,)] = await connection.run(PROOFS)
+    database.cipher.fit(proofs, schema.name_of(database))
+    if database.cipher.is_unproven:
+        await asyncio.to_thread(schema.check_keys, database)
 
 
 def own_workflows() -> set[str]:

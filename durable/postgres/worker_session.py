@@ -24,13 +24,12 @@ from durable.journal import keys
 from durable.ports import Entropy
 from durable.postgres.columns import text
 from durable.postgres.database import VERSION
-from durable.postgres.encryption import PROOFS
 from durable.postgres.log import FENCED, PostgresLog
 from durable.postgres.poolers import keeps_sessions
 from durable.postgres.query_batching import Backoff
 from durable.postgres.reconnecting import ReconnectingConnection, StatementRefused
-from durable.postgres.schema import SESSION_BITS, check_version, name_of
-from durable.postgres.startup_checks import announce_workflows, check_privileges, check_workflows
+from durable.postgres.schema import SESSION_BITS, check_version
+from durable.postgres.startup_checks import announce_workflows, check_privileges, check_workflows, refresh_keys
 from durable.world import monotonic_s
 
 log = logging.getLogger("durable")
@@ -133,12 +132,12 @@ class Session:
         await asyncio.sleep(self._pause_s)
         self._pause_s = 0.0
         version = await self._version()
+        await refresh_keys(self._connection)  # a first key can only come while no worker is registered
         drawn = int.from_bytes(self._entropy.random_bytes(SESSION_BITS // 8), "big")
         self.number = drawn if self._connection.has_session else -drawn
         await self._lock()
         await self._connection.run(REGISTER, [self.number, text(self._name), timedelta(seconds=self._lease_s)])
-        [(proofs,)] = await self._connection.run(PROOFS)  # only now: no key can come while this worker is registered
-        self._connection.database.cipher.fit(proofs, name_of(self._connection.database))
+        await refresh_keys(self._connection)  # from now on, the keys cannot change
         if version >= 2:
             await announce_workflows(self._connection, self.number)
         self.fair = self.owned = 0

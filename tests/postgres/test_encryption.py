@@ -14,6 +14,7 @@ import durable
 import durable.postgres
 from durable import Keyring, NodeConfig, Status, StoreError
 from durable.cli import main
+from durable.postgres import sealing
 from durable.postgres.transactions import _Attempt
 
 pytestmark = pytest.mark.slow
@@ -197,6 +198,50 @@ def test_keys_rotate_without_a_worker_meeting_a_row_that_it_cannot_read(db: Sche
         finish(orders, "with-key-2")
         assert SECRET in repr(list(orders.handle("order-0").stream()))
     assert not is_readable(db)
+
+
+def test_a_seal_leaves_nothing_in_the_statistics_or_the_files(server, environment, monkeypatch, capsys) -> None:
+    own = server()
+    durable.postgres.migrate(own.url)
+    with durable.connect(own.url) as client:
+        handles = [client.submit(declined, f"{SECRET} {number}") for number in range(5)]
+        own.connection.execute("analyze")
+        with durable.open(own.url):
+            wait_for(lambda: not own.connection.execute("select from durable.requests").rowcount, "an empty table")
+            wait_for(lambda: all(each.status().finished for each in handles), "the ends")
+
+    def places() -> list[str]:
+        own.connection.execute("checkpoint")
+        shown = str(own.connection.execute("select array_agg(s::text) from pg_stats s where schemaname = 'durable'").fetchone())
+        files = [each.name for each in own.folder.glob("data/base/*/*") if SECRET.encode() in each.read_bytes()]
+        return files + ["pg_stats"] * (SECRET.encode().hex() in shown)
+
+    environment(1)
+    own.connection.execute("create role clerk login; grant usage on schema durable to clerk")
+    own.connection.execute("grant all on all tables in schema durable to clerk")
+    assert main(["seal", "--store", own.url.replace("app@", "clerk@")]) == 1
+    assert "Nothing was changed; connect as app" in capsys.readouterr().err
+    assert "pg_stats" in places()
+    monkeypatch.setattr(sealing, "READERS_S", 0.0)
+    with own.connect() as reader:
+        reader.execute("set transaction isolation level repeatable read; select 1")
+        assert main(["seal", "--store", own.url]) == 1
+    assert "its files keep the old values" in capsys.readouterr().err
+    monkeypatch.setattr(sealing, "READERS_S", 60.0)
+    assert main(["seal", "--store", own.url]) == 0
+    assert places() == []
+
+
+@pytest.mark.parametrize("kind", ["worker", "client"])
+def test_a_process_with_keys_encrypts_again_after_a_restore_to_before_the_first_key(db: Schema, environment, kind: str) -> None:
+    with worker(db, OLD) if kind == "worker" else durable.connect(db.url, keyring=OLD) as runtime:
+        db.sql("delete from durable.workers; delete from durable.rows")
+        if kind == "worker":
+            wait_for(lambda: db.one("select count(session) from durable.partitions") == 256, "a new session")
+        runtime.submit(order, SECRET, "order-1")
+    assert b"order-1" in contents(db) and not is_readable(db)
+    with pytest.raises(StoreError, match="is encrypted"), worker(db, None):
+        pass
 
 
 def test_a_changed_value_stops_only_its_own_execution(db: Schema) -> None:
