@@ -3,7 +3,8 @@
 Django looks up its connection in ``django.db.connections`` for every query. In the context of a step, that look-up finds a
 stand-in, which behaves as if it were inside ``atomic``. Its first query decides what it stands for:
 
-- If the alias names the step's database, the stand-in uses the step's connection, with the alias's role, search path and time zone.
+- If the alias names the step's database, the stand-in uses the step's connection, with the alias's role and settings.
+  If the alias has a stricter isolation level, the step begins again with that level. A read-only alias stays read-only.
 - Any other alias can be read, but a write raises `NotAllowedHere`, because it would survive a rollback of the step.
 - In a step that has a SQLAlchemy session, Django may only read: the session's rollback would undo its writes without a word.
 
@@ -16,7 +17,9 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
+import json
 import re
+import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager, suppress
@@ -32,15 +35,31 @@ from psycopg.adapt import AdaptersMap
 from psycopg.pq import TransactionStatus
 
 from durable.errors import NotAllowedHere
-from durable.postgres.database import AsyncConnection, Database
+from durable.postgres.database import AsyncConnection, Database, IsolationTooWeak, isolation_level
 
 _PLACE = "extract(epoch from pg_postmaster_start_time()) || ' ' || current_database()"
 """Identifies a database, by whatever host name or pooler it is reached."""
-_PROFILE = f"select {_PLACE}, current_user::text, current_setting('search_path'), current_setting('TimeZone')"
-_COMPARE = f"select case when {_PLACE} = %s then pg_has_role(session_user, %s, 'member') end"
+_SETTINGS = """
+    with named (name) as (
+        select name from pg_settings where context = 'user' and source in ('client', 'user', 'database user', 'session')
+        union select unnest(array['search_path', 'TimeZone'])
+        union select found[1] from regexp_matches(concat_ws(' ', %s::text, (
+            select string_agg(array_to_string(setconfig, ' '), ' ') from pg_db_role_setting
+            where setrole = (select oid from pg_roles where rolname = session_user))), '(?:-c|--|\\m)(\\w+\\.[\\w.]+)=', 'g') as
+            found)
+    select name, current_setting(name, true) from named where current_setting(name, true) is not null"""
+"""The settings that a connection has from its options, its role or a SET. pg_settings leaves out an application's own, such as
+``app.tenant``, so their names are taken from the options and the role."""
+_NOT_ADOPTED = re.compile(r"(default_)?transaction_.*|idle_.*|tcp_.*|synchronous_commit|client_encoding|application_name")
+"""The settings that a step needs for itself, or that cannot change within a transaction."""
+_COMPARE = f"""
+    select case when {_PLACE} = %s then pg_has_role(
+               session_user, %s, case when current_setting('server_version_num')::int < 160000 then 'member' else 'set' end) end"""
 _ADOPT = """
-    select current_setting('role'), set_config('search_path', %(path)s, true), set_config('TimeZone', %(zone)s, true),
-           case when current_user <> %(role)s then set_config('role', %(role)s, true) end"""
+    select name, current_setting(name, true), set_config(name, value, true)
+    from json_each_text(%s::json) as wanted (name, value)
+    where value is distinct from case name when 'role' then current_user::text else current_setting(name, true) end"""
+"""Returns the settings that it has changed, with their earlier values."""
 _RESTORE = "select set_config('role', %s, true)"
 _WRITES = re.compile(
     r"(?is)(?:\s|\(|/\*.*?\*/|--[^\n]*)*+(?!select|with|values|show|explain|pragma|set|begin|savepoint|release|rollback)"
@@ -53,7 +72,10 @@ class _Profile(NamedTuple):
 
     place: str
     settings: dict[str, str]
-    """The arguments of `_ADOPT`."""
+    """The values of its session, by name, with its ``role``."""
+    level: psycopg.IsolationLevel | None
+    """The isolation level, if the alias or its role has chosen one."""
+    is_read_only: bool
     adapters: AdaptersMap
     cursor_factory: Any
 
@@ -85,9 +107,16 @@ def _learn_default() -> None:
 
 def _profile_of(own: Any) -> _Profile:
     with own.cursor() as cursor:
-        cursor.execute(_PROFILE)
-        place, role, path, zone = cursor.fetchone()
-    return _Profile(place, {"role": role, "path": path, "zone": zone}, own.connection.adapters, own.connection.cursor_factory)
+        cursor.execute(f"select {_PLACE}, current_user::text")
+        place, role = cursor.fetchone()
+        driver = own.connection
+        cursor.execute(_SETTINGS, [driver.info.options])
+        found = dict(cursor.fetchall())
+    settings = {name: value for name, value in found.items() if not _NOT_ADOPTED.fullmatch(name)} | {"role": role}
+    default = found.get("default_transaction_isolation")
+    level = driver.isolation_level or (isolation_level(default) if default else None)
+    is_read_only = found.get("default_transaction_read_only") == "on"
+    return _Profile(place, settings, level, is_read_only, driver.adapters, driver.cursor_factory)
 
 
 def _compare(connection: psycopg.Connection[Any], profile: _Profile) -> bool | None:
@@ -110,8 +139,10 @@ class _Step:
         """Held while a stand-in connects or changes settings."""
         self.settings: dict[str, str] | None = None
         """Those of the alias that made the last query, unless a rollback may have undone them."""
-        self.role: str | None = None
-        """The role to return to, if an alias has changed it."""
+        self.original: dict[str, str | None] = {}
+        """The step's own value of each setting that an alias has changed."""
+        self.too_weak: IsolationTooWeak | None = None
+        """Set if an alias needs a stricter isolation level."""
         self.is_over = False
         self.is_used = False
         """Whether the body has looked up any connection."""
@@ -125,11 +156,22 @@ class _Step:
         finally:
             self.is_over = True
             _STEP.reset(token)
+            if self.too_weak is not None and isinstance(sys.exception(), Exception | None):  # the body may have caught it
+                raise self.too_weak
+
+    def demand(self, connection: psycopg.Connection[Any], level: psycopg.IsolationLevel | None) -> None:
+        """Raise `IsolationTooWeak` unless the transaction has at least this level."""
+        if level is not None and level > psycopg.IsolationLevel.READ_COMMITTED:
+            [(current,)] = connection.execute("show transaction_isolation").fetchall()
+            if isolation_level(current) < level:
+                self.too_weak = IsolationTooWeak(level)
+                raise self.too_weak
 
     def adopt(self, connection: psycopg.Connection[Any], settings: dict[str, str]) -> None:
         if settings != self.settings and connection.info.transaction_status != TransactionStatus.INERROR:
-            [(role, _, _, new_role)] = connection.execute(_ADOPT, settings).fetchall()
-            self.settings, self.role = settings, self.role or (new_role and role)
+            undone = {name: value for name, value in self.original.items() if name not in settings}
+            changed = connection.execute(_ADOPT, [json.dumps(undone | settings)]).fetchall()
+            self.settings, self.original = settings, {name: before for name, before, _ in changed} | self.original
 
     def hooks(self) -> list[Callable[[], Any]]:
         """Return what ``on_commit`` was given. Raises `NotAllowedHere` if Django would roll back instead."""
@@ -159,8 +201,8 @@ def joined(db: psycopg.Connection[Any], database: Database, hooks: list[Callable
     finally:
         step.close()
     hooks += step.hooks()
-    if step.role is not None:
-        db.execute(_RESTORE, [step.role])
+    if "role" in step.original:
+        db.execute(_RESTORE, [step.original["role"]])
 
 
 @asynccontextmanager
@@ -179,8 +221,8 @@ async def joined_async(
                 await sync_to_async(step.close)()
                 await sync_to_async(connections.close_all)()
     hooks += [sync_to_async(functools.partial(hook)) for hook in step.hooks()]
-    if step.role is not None:
-        await db.execute(_RESTORE, [step.role])
+    if "role" in step.original:
+        await db.execute(_RESTORE, [step.original["role"]])
 
 
 @functools.cache
@@ -214,6 +256,8 @@ def _refuse_writes(execute: Callable[..., Any], sql: object, params: object, man
                 "in each step."
             )
         connection = context["connection"]
+        if getattr(connection, "profile", None) is not None:
+            raise NotAllowedHere(f"Django's {connection.alias!r} is read-only, by its setting default_transaction_read_only")
         why = getattr(connection, "why_apart", "is another database")
         raise NotAllowedHere(
             f"this transaction runs on {step.database}, and Django's {connection.alias!r} {why}, so a write there would survive a "
@@ -251,12 +295,13 @@ class _StandIn:
         connection = _SharedConnection(self.step)
         self.profile = self._joinable(connection)
         if self.profile is not None:
+            self.step.demand(connection, self.profile.level)
             connection.own_adapters, connection.cursor_factory = AdaptersMap(self.profile.adapters), self.profile.cursor_factory
         else:
             self.own.set_autocommit(False)
             connection = self.own.connection
             connection.execute("set transaction read only")  # for the writes that do not look like writes
-        if self.profile is None or self.step.has_session:
+        if self.profile is None or self.profile.is_read_only or self.step.has_session:
             self.execute_wrappers.insert(0, _refuse_writes)
         connection.execute(f"savepoint django_{id(self)}")
         self.connection = connection

@@ -1,6 +1,7 @@
 """A SQLAlchemy session inside the transaction of a step. Only a step with ``session=`` imports this module.
 
 The session gets an engine of its own, whose only connection is the step's. In that engine's dialect, a transaction is a savepoint.
+Of the engine that a ``sessionmaker`` is bound to, the step keeps the isolation level and the execution options.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from sqlalchemy.orm import Session
 
 from durable.errors import NotAllowedHere
-from durable.postgres.database import AsyncConnection
+from durable.postgres.database import AsyncConnection, isolation_level
 
 _OFFERED: ContextVar[Any] = ContextVar("durable_connection", default=None)
 """The connection that the engine gets when it next connects."""
@@ -108,11 +109,30 @@ def check_factory(factory: Any, *, is_async: bool) -> None:
         raise TypeError(f"as its session=, {wanted}, not {made.__name__ if isinstance(made, type) else f'a {type(made).__name__}'}")
 
 
+def _bound_engine(factory: Any) -> Any:
+    bind = getattr(getattr(factory, "session_factory", factory), "kw", {}).get("bind")
+    return getattr(bind, "sync_engine", bind)
+
+
+def level_of(factory: Any) -> psycopg.IsolationLevel | None:
+    """Return the isolation level of the engine that a factory is bound to, if it has chosen one."""
+    if (engine := _bound_engine(factory)) is None:
+        return None
+    name = engine.get_execution_options().get("isolation_level") or engine.dialect._on_connect_isolation_level
+    return None if name is None or name.upper() == "AUTOCOMMIT" else isolation_level(name)
+
+
+def _execution_options(factory: Any) -> dict[str, Any]:
+    """Return the options of that engine, such as ``schema_translate_map``, except those that would configure the connection."""
+    options = {} if (engine := _bound_engine(factory)) is None else engine.get_execution_options()
+    return {name: value for name, value in options.items() if name not in StepDialect.connection_characteristics}
+
+
 @contextmanager
 def session_on(db: psycopg.Connection[Any], factory: Any, hooks: list[Callable[[], Any]]) -> Iterator[Session]:
     """Yield a session on ``db``, and commit it unless the block raises. What must wait for the real commit goes into ``hooks``."""
     with _offering(db) as engine:
-        connection = engine.connect()
+        connection = engine.connect().execution_options(**_execution_options(factory))
     with _session(factory, connection) as session:
         listeners = _confine(session, connection)
         try:
@@ -128,7 +148,7 @@ def session_on(db: psycopg.Connection[Any], factory: Any, hooks: list[Callable[[
 async def async_session_on(db: AsyncConnection, factory: Any, hooks: list[Callable[[], Any]]) -> AsyncIterator[Any]:
     """Like `session_on`, for an ``async def``."""
     with _offering(db) as engine:
-        connection = await engine.connect()
+        connection = await (await engine.connect()).execution_options(**_execution_options(factory))
     with _session(factory, connection) as session:
         listeners = _confine(session.sync_session, connection.sync_connection)
         try:

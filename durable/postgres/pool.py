@@ -93,7 +93,7 @@ class Pool:
             if not self.is_checked:
                 await asyncio.to_thread(self._check)
             with self._loan(call, psycopg.AsyncConnection) as loan:
-                loan.connection = loan.connection or await self.database.connect()
+                loan.connection = loan.connection or await self.database.connect(for_steps=True)
                 yield loan
 
     @contextmanager
@@ -102,7 +102,7 @@ class Pool:
             if not self.is_checked:
                 self._check()
             with self._loan(call, psycopg.Connection) as loan:
-                loan.connection = loan.connection or self.database.connect_blocking()
+                loan.connection = loan.connection or self.database.connect_blocking(for_steps=True)
                 yield loan
 
     @contextmanager

@@ -30,7 +30,8 @@ class Shop:
         clerk = f"{self.db.name}_clerk"
         self.db.sql(f"""
             create table durable.entries (id int generated always as identity, name text unique, details jsonb, at timestamptz);
-            create role {clerk} login; grant usage on schema {self.db.name} to {clerk}; grant all on durable.entries to {clerk}""")
+            create role {clerk} login; alter role {clerk} set app.desk = 'front';
+            grant usage on schema {self.db.name} to {clerk}; grant all on durable.entries to {clerk}""")
         self.client = durable.connect(self.db.url, patience=90).start()
         self.start()
 
@@ -80,6 +81,9 @@ def shop(shared: Shop) -> Shop:
         ("converts", True, ["a"], []),
         ("submits", "KeyError", [], []),
         ("has_roles", ["_clerk", "app", "_clerk"], ["a"], []),
+        ("is_strict", "serializable in attempt 1", ["a", "b"], []),
+        ("has_settings", ["73son", "front0on", "0on"], [], []),
+        ("writes_to_a_replica", "NotAllowedHere", [], ["sees 1"]),
         ("reads_elsewhere", ["template1", 7], [], []),
         ("writes_elsewhere", "NotAllowedHere", [], []),
         ("writes_to_a_file", "NotAllowedHere", [], []),

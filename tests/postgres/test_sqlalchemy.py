@@ -20,7 +20,7 @@ require()
 import sqlalchemy
 from sqlalchemy import JSON, event, text
 from sqlalchemy.exc import IntegrityError
-from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker
+from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
 
 from durable import postgres
@@ -165,6 +165,26 @@ def test_a_sessionmaker_keeps_its_options_and_listeners_but_not_its_engine(db: S
         return session.info["shop"]
 
     assert (outcome_of(db, writes), SEEN) == (7, [["a"]])
+
+
+@pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
+def test_a_step_has_the_isolation_level_and_the_schemas_of_its_sessions_engine(db: Schema, is_async: bool) -> None:
+    db.sql(f"create schema {db.name}_tenant; create table {db.name}_tenant.entries (name text primary key, details json)")
+    schemas = {"schema_translate_map": {None: f"{db.name}_tenant"}}
+    engine = sqlalchemy.create_engine("postgresql+psycopg://", isolation_level="SERIALIZABLE", execution_options=schemas)
+    async_engine = create_async_engine("postgresql+asyncpg://").execution_options(isolation_level="SERIALIZABLE", **schemas)
+
+    @durable.transaction(session=sessionmaker(engine))
+    def blocking(session: Session) -> Any:
+        add(session, "a")
+        return session.scalar(text("show transaction_isolation"))
+
+    @durable.transaction(session=async_sessionmaker(async_engine), isolation="repeatable read")
+    async def on_loop(session: AsyncSession) -> Any:
+        return await session.run_sync(blocking)
+
+    assert (outcome_of(db, on_loop if is_async else blocking), entries(db)) == ("serializable", [])
+    assert db.sql(f"select name from {db.name}_tenant.entries") == [("a",)]
 
 
 def test_a_scoped_session_stands_for_the_steps_session(db: Schema) -> None:

@@ -7,10 +7,12 @@ import os
 import signal
 import threading
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
+from bench.slow_link import SlowLink
 from support.postgres_servers import Pooler, Schema, Server, require, wait_for
 
 import durable
@@ -160,6 +162,43 @@ def test_a_statement_may_take_longer_than_a_lease(db: Schema, tmp_path: Path) ->
     with durable.open(tmp_path) as folder:
         pays = paying("async", "select 7 from pg_sleep(2)", runs=runs, database=db.url + "&lease=1")
         assert (folder.submit(pays, 1).result(90), runs) == ([[1, 7]], [1])
+
+
+@both_kinds
+def test_a_step_gives_a_slow_reader_time_at_both_ends_of_its_connection(db: Schema, kind: str) -> None:
+    """A Unix socket has no such timeout, so this looks at what the step asks for."""
+    with closing(SlowLink(db.server.folder)) as link, durable.open(link.before(db.url)) as worker:
+        assert worker.submit(paying(kind, "show lock_timeout"), 1).result(90) == [[1, "0"]]
+        [loan] = transactions.POOLS[worker._thread.runtime._engine]._idle
+        assert "tcp_user_timeout=0" in loan.connection.info.dsn
+        assert b"'tcp_user_timeout', '10min'" in b"".join(link.trips)
+
+
+def test_the_next_attempt_ends_one_that_is_stuck_in_the_middle_of_a_result(db: Schema) -> None:
+    db.sql("create table durable.paid (attempt int)")
+    thawed = threading.Event()
+
+    @durable.transaction(timeout=3600)
+    def reads(connection: Any) -> int:
+        connection.execute(f"insert into {db.name}.paid values (%s)", [epoch := durable.current_call().epoch])
+        if epoch == 1:
+            for _ in connection.cursor().stream("select repeat('x', 1000) from generate_series(1, 100000)"):
+                thawed.wait(90)
+        return epoch
+
+    @durable.workflow
+    async def pg_reads(ctx: Context) -> int:
+        return await ctx.call(reads)
+
+    with durable.open(f"{db.url}&lease=3600") as worker:  # its own pool would take an hour to give up
+        handle = worker.submit(pg_reads)
+        wait_for(lambda: db.sql("select 1 from pg_stat_activity where wait_event = 'ClientWrite'"), "a full socket")
+        db.sql("delete from durable.workers")
+        try:
+            assert handle.result(60) == 2
+        finally:
+            thawed.set()
+    assert db.sql("select * from durable.paid") == [(2,)]
 
 
 def test_transactions_leave_a_hung_primary_for_the_promoted_replica(server: Callable[..., Server], tmp_path: Path) -> None:

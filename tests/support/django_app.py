@@ -36,6 +36,9 @@ settings.configure(
     DATABASES={
         "default": DEFAULT,
         "clerk": DEFAULT | {"USER": f"{SCHEMA}_clerk"},
+        "strict": DEFAULT | {"OPTIONS": DEFAULT["OPTIONS"] | {"isolation_level": psycopg.IsolationLevel.SERIALIZABLE}},
+        "tenant": DEFAULT | {"OPTIONS": {"options": "-c app.tenant=7 -clock_timeout=3s -c synchronous_commit=off"}},
+        "replica": DEFAULT | {"OPTIONS": {"options": f"-csearch_path={SCHEMA} -cdefault_transaction_read_only=on"}},
         "other": DEFAULT | {"NAME": "template1"},
         "file": {"ENGINE": "django.db.backends.sqlite3", "NAME": FOLDER / "file.sqlite3"},
     }
@@ -141,6 +144,25 @@ def has_roles() -> list[str]:
         raise KeyError
     Entry.objects.using("clerk").create(name="a")
     return [run_sql(alias, "select current_user").removeprefix(SCHEMA) for alias in ("clerk", "default", "clerk")]
+
+
+def is_strict() -> str:
+    add("a")
+    with suppress(Exception):
+        Entry.objects.using("strict").create(name="b")
+    return f"{run_sql('default', 'show transaction_isolation')} in attempt {durable.current_call().attempt}"
+
+
+def has_settings() -> list[str]:
+    names = ("app.tenant", "app.desk", "lock_timeout", "synchronous_commit")
+    values = ", ".join(f"current_setting('{name}', true)" for name in names)
+    return [run_sql(alias, f"select concat({values})") for alias in ("tenant", "clerk", "default")]
+
+
+def writes_to_a_replica() -> None:
+    add("a")
+    note(f"sees {Entry.objects.using('replica').count()}")
+    Entry.objects.using("replica").create(name="b")
 
 
 def reads_elsewhere() -> list[Any]:
