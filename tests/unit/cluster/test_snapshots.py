@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from itertools import pairwise
 
 import pytest
 
@@ -116,6 +117,22 @@ def test_a_link_that_takes_nothing_is_given_up_and_the_others_have_their_turn(mo
 
     with_sender(link, body)
     assert {piece.partition for piece in link.arrived} == {8}
+
+
+def test_the_sender_pauses_when_its_time_is_up_however_many_ask(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshots, "WORK_S", 1e-9)  # so each piece uses it up
+    link, counts = SlowLink(room=10**6), [0]
+
+    async def body(sender: SnapshotSender, store: InMemoryStore) -> None:
+        for partition in range(40):
+            sender.send(order(partition))
+        while sum(not piece.more for piece in link.queue) < 40:
+            counts.append(len(link.queue))
+            await asyncio.sleep(0)
+
+    with_sender(link, body)
+    assert max(after - before for before, after in pairwise(counts)) == 1
+    assert [row for piece in link.queue if piece.partition == 7 for row in piece.rows] == ROWS
 
 
 def test_what_is_read_late_is_not_given_under_the_name_of_a_generation_that_was_left() -> None:
