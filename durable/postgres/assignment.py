@@ -2,6 +2,8 @@
 
 After each beat of its session, a worker claims free partitions up to its fair share, or releases those above it. Nobody ever takes
 a partition from a live session. The time that it takes to adopt one depends on its current work, not on its history.
+
+A worker that closes has a share of 0. It keeps only the partitions in which a function still runs, each until that function ends.
 """
 
 from __future__ import annotations
@@ -52,11 +54,12 @@ class Assignment:
         self._cache = cache
         self._engine = engine
         self._leave_by_s = 0.0
+        self._is_stopping = False
         self._timers_until_ms: dict[int, int] = {}
         """How far the timers of each partition have been read, in that partition's time."""
 
     async def keep(self) -> None:
-        while not self._engine.closed:
+        while True:
             await self._session.beaten.wait()
             self._session.beaten.clear()
             session = self._log.session
@@ -68,13 +71,21 @@ class Assignment:
 
     async def balance(self) -> None:
         session, here = self._log.session, self._engine.ownerships
-        if session is None or self._engine.closed:
+        if session is None:
+            return
+        if self._is_stopping:
+            self._engine.calls.leaving.update(here)
+            await self._release(session, len(here))
             return
         if len(here) > self._session.fair or self._engine.calls.leaving:
             await self._release(session, len(here) - self._session.fair)
         elif not len(here) == self._session.fair == self._session.owned:
             await self._claim(session)
         await self.read_timers()
+
+    def stop(self) -> None:
+        """Release all partitions from the next beat on. The engine, which is closing, decides how long functions may run."""
+        self._is_stopping = True
 
     async def _claim(self, session: int) -> None:
         await self._log.drained()
@@ -85,7 +96,7 @@ class Assignment:
             self._log.end(session, ClusterError("the database no longer lists it as the owner of its partitions"))
         elif won := owned.keys() - self._engine.ownerships.keys():
             await self._cache.adopt(won)
-            if self._log.session != session:
+            if self._log.session != session or self._engine.closed:
                 self._cache.drop(won)
                 return
             self._engine.scheduler.hold()  # until the executions have what was sent to them while they had no owner
@@ -106,12 +117,14 @@ class Assignment:
             leaving.update(sorted(engine.ownerships, key=lambda each: (each in running, each in busy))[:count])
             self._leave_by_s = monotonic_s() + engine.config.drain
         executions = [each for each in engine.live.values() if each.partition in leaving]
-        staying = {each.partition for each in executions if each.calls} if monotonic_s() < self._leave_by_s else set()
+        may_stay = self._is_stopping or monotonic_s() < self._leave_by_s
+        staying = {each.partition for each in executions if each.calls and may_stay}
         for execution in executions:
             if execution.partition not in staying:
                 engine.calls.hand_over(execution)
         engine.batches.flush()
-        going = list(leaving - staying)
+        if not (going := list(leaving - staying)):
+            return
         epochs = [engine.epoch(partition) for partition in going]
         self._drop(going)
         await self._log.drained()
@@ -125,7 +138,7 @@ class Assignment:
 
     def _drop(self, partitions: Collection[int]) -> None:
         for partition in partitions:
-            self._engine.drop(partition, NotOwner(partition))
+            self._engine.release(partition, NotOwner(partition))
         self._engine.calls.leaving.difference_update(partitions)
         self._cache.drop(partitions)
 

@@ -19,6 +19,9 @@ from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 log = logging.getLogger("durable")
 NEARLY_FULL = "(nearly full)"
 """A worker that is close to ``max_pending`` announces this among its workflows."""
+STOPPING = "(stopping)"
+"""A worker that has begun to close announces this, and the others divide its share among them."""
+NOTICES = frozenset({NEARLY_FULL, STOPPING})
 
 _MISSING = """
     select string_agg(privilege || ' on ' || relname, ', ')
@@ -71,7 +74,7 @@ async def check_workflows(connection: ReconnectingConnection, session: int, *, w
     """Raise `StoreError` if a live worker has entirely different workflows. A smaller difference may be a deploy under way."""
     own = own_workflows()
     for name, announced in await connection.run(_OTHERS, [session]):
-        workflows = set(announced) - {NEARLY_FULL}
+        workflows = set(announced) - NOTICES
         if own and workflows and own.isdisjoint(workflows):
             raise StoreError(
                 f"the worker {name!r} of {connection.database} has none of this process's workflows, and each would get "

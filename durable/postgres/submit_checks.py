@@ -23,7 +23,7 @@ from durable.postgres.columns import text
 from durable.postgres.log import PostgresLog
 from durable.postgres.query_batching import BackgroundTasks, Gathering
 from durable.postgres.reconnecting import ReconnectingConnection
-from durable.postgres.startup_checks import NEARLY_FULL, announce_workflows, own_workflows
+from durable.postgres.startup_checks import NEARLY_FULL, NOTICES, STOPPING, announce_workflows, own_workflows
 from durable.postgres.worker_session import BEAT_S
 from durable.runtime.engine import Engine
 from durable.world import monotonic_s
@@ -52,7 +52,7 @@ class Workers(NamedTuple):
     def of(cls, rows: Sequence[Sequence[Any]]) -> Workers:
         """Read the result of `WORKERS`."""
         workers = [(set(json.loads(names or "null") or ()), json.loads(owned or "[]")) for names, owned in rows]
-        workflows = [names - {NEARLY_FULL} for names, _ in workers]
+        workflows = [names - NOTICES for names, _ in workers]
         nearly_full = frozenset(each for names, owned in workers if NEARLY_FULL in names for each in owned)
         return cls(frozenset[str]().union(*workflows) if workflows and all(workflows) else None, nearly_full)
 
@@ -94,6 +94,7 @@ class Announcer:
     """Keeps a worker's announcement current."""
 
     def __init__(self, connection: ReconnectingConnection, durable_log: PostgresLog, engine: Engine) -> None:
+        self.is_stopping = False
         self._connection = connection
         self._log = durable_log
         self._engine = engine
@@ -109,6 +110,8 @@ class Announcer:
         session, names = self._log.session, own_workflows()
         if self._engine.config.max_pending - len(self._engine.live) < FEW_PLACES:
             names.add(NEARLY_FULL)
+        if self.is_stopping:
+            names.add(STOPPING)
         if session is not None and (session, names) != self._last:
             if await self._connection.run("select 1 from durable.durable_version where version >= 2"):
                 await announce_workflows(self._connection, session, names)

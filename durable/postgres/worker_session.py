@@ -29,7 +29,7 @@ from durable.postgres.poolers import keeps_sessions
 from durable.postgres.query_batching import Backoff
 from durable.postgres.reconnecting import ReconnectingConnection, StatementRefused
 from durable.postgres.schema import SESSION_BITS, check_version
-from durable.postgres.startup_checks import announce_workflows, check_privileges, check_workflows, refresh_keys
+from durable.postgres.startup_checks import STOPPING, announce_workflows, check_privileges, check_workflows, refresh_keys
 from durable.world import monotonic_s
 
 log = logging.getLogger("durable")
@@ -43,10 +43,11 @@ REGISTER = """
 _RENEW = """
     with renewed as (update durable.workers set renewed_at = clock_timestamp() where session = %s)
     select version from durable.durable_version"""
-_SURVEY = """
+_SURVEY = f"""
     select session, to_json(renewed_at), (select count(*) from durable.partitions p where p.session = w.session),
            greatest(renewed_at, pg_postmaster_start_time()) + lease < clock_timestamp(),
-           session > 0 and renewed_at > pg_postmaster_start_time() and pg_try_advisory_xact_lock_shared(session)
+           session > 0 and renewed_at > pg_postmaster_start_time() and pg_try_advisory_xact_lock_shared(session),
+           to_jsonb(w) -> 'workflows' ? '{STOPPING}'
     from durable.workers w order by started_at, session"""
 
 
@@ -113,10 +114,10 @@ class Session:
             self._log.confirm(0)  # a failover may have lost its last commits, which a quiet worker would never notice
         workers = await self._connection.run(_SURVEY)
         dead = await self._judge(workers)
-        alive = {session: owned for session, _, owned, _, _ in workers if session not in dead}
+        alive = {session: owned for session, _, owned, *_ in workers if session not in dead}
         if self.number in alive:
-            each, left_over = divmod(keys.PARTITIONS, len(alive))
-            self.fair, self.owned = each + (list(alive).index(self.number) < left_over), alive[self.number]
+            staying = [session for session, *_, is_stopping in workers if session in alive and not is_stopping]
+            self.fair, self.owned = _share(self.number, staying), alive[self.number]
             self.beaten.set()
         else:
             self._log.end(self.number, ClusterError("it was silent for too long, and another worker declared it dead"))
@@ -149,14 +150,14 @@ class Session:
         self._locked_on = self._connection.connections if locked else 0
         self._renewed_s = 0.0
 
-    async def _judge(self, workers: list[tuple[int, str, int, bool, bool]]) -> set[int]:
+    async def _judge(self, workers: list[tuple[int, str, int, bool, bool, bool | None]]) -> set[int]:
         """Delete the dead among these workers, and return their sessions."""
         now_s, (connections, last_s) = monotonic_s(), self._contact
         self._contact = self._connection.connections, now_s
         if connections != self._connection.connections or now_s - last_s > self._lease_s / 2:
             self._judges_from_s = now_s + self._lease_s
         before, self._unlocked_since_s, dead = self._unlocked_since_s, {}, set()
-        for session, renewed_at, _, expired, unlocked in workers:
+        for session, renewed_at, _, expired, unlocked, _ in workers:
             since_s = now_s
             if unlocked:
                 since_s = self._unlocked_since_s[session, renewed_at] = before.get((session, renewed_at), now_s)
@@ -170,3 +171,10 @@ class Session:
     async def leave(self, connection: ReconnectingConnection) -> None:
         """Delete the row, so that other workers take the partitions at once."""
         await connection.run("delete from durable.workers where session = %s", [self.number])
+
+
+def _share(session: int, staying: list[int]) -> int:
+    if session not in staying:
+        return 0
+    each, left_over = divmod(keys.PARTITIONS, len(staying))
+    return each + (staying.index(session) < left_over)

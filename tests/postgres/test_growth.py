@@ -126,3 +126,38 @@ async def test_busy_partitions_move_between_two_calls(db: Schema) -> None:
             moved.set()
             await asyncio.gather(*handles)
     assert len(ran) == len(set(ran))
+
+
+@asynchronous
+async def test_a_draining_worker_keeps_only_the_partitions_in_which_a_function_runs(db: Schema) -> None:
+    gates, ran = {"film-1": asyncio.Event(), "film-2": asyncio.Event()}, []
+
+    @durable.function(once=True)
+    async def pg_renders() -> None:
+        ran.append(name := durable.current_call().workflow_id)
+        if name in gates:
+            await gates[name].wait()
+
+    @durable.workflow
+    async def pg_film(ctx: Context) -> None:
+        await ctx.call(pg_renders)
+
+    partition = durable.journal.keys.partition_of
+    neighbour = next(name for n in range(10**6) if partition(name := f"beside-{n}") == partition("film-1"))
+    others = [name for n in range(20) if partition(name := f"order-{n}") not in map(partition, gates)]
+    old = await durable.open(db.url, NodeConfig(drain=3600, max_concurrent_workflows=2))
+    for name in [*gates, *others[:10]]:  # the orders wait for a slot
+        await old.submit(pg_film, workflow_id=name)
+    await until(lambda: len(ran) == 2)
+    stopping = asyncio.create_task(old.close())
+    async with durable.open(f"{db.url}&lease=11") as new:
+        beside = await new.submit(pg_film, workflow_id=neighbour)
+        for handle in [await new.submit(pg_film, workflow_id=name) for name in others]:
+            await handle.result(90)
+        await until(lambda: new.counts["partitions"] == 254)
+        gates["film-1"].set()
+        await asyncio.gather(beside.result(90), new.handle("film-1").result(90))
+        assert not stopping.done()
+        gates["film-2"].set()
+        await asyncio.gather(stopping, new.handle("film-2").result(90))
+    assert sorted(ran) == sorted([*gates, *others, neighbour])
