@@ -36,7 +36,7 @@ from durable.client.handle import WorkflowHandle
 from durable.client.limits import LimitQueues
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
 from durable.client.requests import Count, Declare, Export, Listing, Purge, Search, Submit, VersionsInUse, WorkersAtWork, survey
-from durable.client.submit_options import SubmitKeywords, with_options
+from durable.client.submit_options import Inputs, SubmitKeywords, portions, with_options
 from durable.client.versions import Versions, summed
 from durable.client.workers import Workers
 from durable.errors import DurableError, NotRegistered, WorkflowError
@@ -157,6 +157,37 @@ class Client:
             request = replace(request, trace=self._observers.tell("submitted", request.workflow, request.workflow_id, ""))
         await self._desk.ask(request)  # calls `LocalDesk.submit` with the request's fields, here or on the owner's node
         return WorkflowHandle(self, request.workflow_id, result_type)
+
+    @overload
+    async def submit_many(
+        self, workflow: Workflow[I, R], inputs: Inputs[I], **keywords: Unpack[SubmitKeywords]
+    ) -> Sequence[WorkflowHandle[R]]: ...
+    @overload
+    async def submit_many(
+        self, workflow: str, inputs: Inputs[Any], **keywords: Unpack[SubmitKeywords]
+    ) -> Sequence[WorkflowHandle[Any]]: ...
+    async def submit_many(
+        self, workflow: Workflow[Any, Any] | str, inputs: Inputs[Any], **keywords: Unpack[SubmitKeywords]
+    ) -> Sequence[WorkflowHandle[Any]]:
+        """Start many executions, hundreds in one commit. Returns their handles, in order, when all are durable.
+
+        It is not atomic, but it is safe to repeat: after an error or a crash, call it again with the same inputs. It stops at the
+        first submit that fails, for example with `Overloaded` at ``max_pending``, and raises that error with a note of the id.
+
+        Args:
+            workflow: the workflow, or its name.
+            inputs: the input for each workflow id, as a mapping or as pairs. An iterator is read a few hundred pairs at a time.
+            keywords: those of `submit`. They apply to every execution.
+        """
+        handles: list[WorkflowHandle[Any]] = []
+        for pairs in portions(inputs):
+            submits = [self.submit(workflow, input, workflow_id, **keywords) for workflow_id, input in pairs]
+            for (workflow_id, _), outcome in zip(pairs, await asyncio.gather(*submits, return_exceptions=True), strict=True):
+                if isinstance(outcome, BaseException):
+                    outcome.add_note(f"submit_many stopped at {workflow_id!r:.80}. All before it were accepted, maybe others.")
+                    raise outcome
+                handles.append(outcome)
+        return handles
 
     def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
         """Return a handle, without checking that the execution exists. If it does not, the handle raises `WorkflowNotFound`.

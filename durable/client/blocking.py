@@ -17,7 +17,7 @@ from durable.client.following import Entries, Heartbeat, Position, Recorded, Sta
 from durable.client.handle import WorkflowHandle
 from durable.client.limits import LimitQueues
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals
-from durable.client.submit_options import SubmitKeywords
+from durable.client.submit_options import Inputs, SubmitKeywords, portions
 from durable.client.versions import Versions
 from durable.client.workers import Workers
 from durable.journal.codec import ANY, MISSING, ValueType
@@ -89,6 +89,25 @@ class BlockingClient(ABC):
         keywords = SubmitKeywords(delay=delay, at=at, timeout=timeout, labels=labels, again=again, send=send, key=key)
         handle: WorkflowHandle[Any] = self._wait(lambda client: client.submit(workflow, input, workflow_id, **keywords))
         return BlockingHandle(self, handle.workflow_id, handle._result_type)
+
+    @overload
+    def submit_many(
+        self, workflow: Workflow[I, R], inputs: Inputs[I], **keywords: Unpack[SubmitKeywords]
+    ) -> Sequence[BlockingHandle[R]]: ...
+    @overload
+    def submit_many(
+        self, workflow: str, inputs: Inputs[Any], **keywords: Unpack[SubmitKeywords]
+    ) -> Sequence[BlockingHandle[Any]]: ...
+    def submit_many(
+        self, workflow: Workflow[Any, Any] | str, inputs: Inputs[Any], **keywords: Unpack[SubmitKeywords]
+    ) -> Sequence[BlockingHandle[Any]]:
+        """Start many executions; returns when all are durable. See `NodeRuntime.submit_many`."""
+
+        def submit(pairs: Inputs[Any]) -> Sequence[WorkflowHandle[Any]]:
+            return self._wait(lambda client: client.submit_many(workflow, pairs, **keywords))
+
+        # The inputs are read in the caller's thread, because they may come from a file or a query.
+        return [BlockingHandle(self, each.workflow_id, each._result_type) for pairs in portions(inputs) for each in submit(pairs)]
 
     def handle(self, workflow_id: str) -> BlockingHandle[Any]:
         """Return a handle, without checking that the execution exists. See `NodeRuntime.handle`."""

@@ -10,9 +10,10 @@ True
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
-from typing import Any, TypedDict
+from itertools import islice
+from typing import Any, TypeAlias, TypedDict, TypeVar
 
 from msgspec.structs import replace
 
@@ -20,6 +21,12 @@ from durable.client.arguments import check_name, checked_labels, checked_seconds
 from durable.client.requests import Options, Submit
 from durable.journal.codec import encode_value
 from durable.journal.retry import LONGEST_DELAY_S
+
+I = TypeVar("I")  # noqa: E741
+Inputs: TypeAlias = Mapping[str, I] | Iterable[tuple[str, I]]
+"""The input for each workflow id."""
+SUBMITTED_AT_ONCE = 500
+"""How many submits of ``submit_many`` are under way together."""
 
 
 class SubmitKeywords(TypedDict, total=False):
@@ -32,6 +39,16 @@ class SubmitKeywords(TypedDict, total=False):
     again: bool
     send: tuple[str, Any] | None
     key: str | None
+
+
+def portions(inputs: Inputs[I]) -> Iterator[list[tuple[str, I]]]:
+    """Yield the pairs of ``submit_many``, `SUBMITTED_AT_ONCE` at a time. Raises `TypeError` for anything but an id and an input."""
+    pairs = iter(inputs.items() if isinstance(inputs, Mapping) else inputs)
+    while portion := list(islice(pairs, SUBMITTED_AT_ONCE)):
+        for pair in portion:
+            if not (isinstance(pair, tuple | list) and len(pair) == 2 and isinstance(pair[0], str)):
+                raise TypeError(f'submit_many needs a workflow id for each input, as in {{"order-1": order}}, but got {pair!r:.80}')
+        yield portion
 
 
 def with_options(

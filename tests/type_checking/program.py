@@ -88,6 +88,8 @@ async def async_client() -> None:
             assert_type(item.value, Order)
         async for plain in handle.stream():
             show(plain)
+        assert_type((await runtime.submit_many(ship, {"order-1": Order("tea")}, delay=5))[0], WorkflowHandle[int])
+        await runtime.submit_many(ship, {"order-1": "tea"})  # wrong
         await runtime.submit(ship, "tea")  # wrong
         await runtime.submit(pack, "tea")  # wrong
         await runtime.submit(pack)  # wrong
@@ -102,6 +104,8 @@ def blocking_client() -> None:
         assert_type(runtime.submit(count).result(), float)
         assert_type(handle.ask("price", type=list[int]), list[int])
         assert_type(next(handle.stream(type=str)).value, str)
+        assert_type(runtime.submit_many(ship, ((item, Order(item)) for item in ("tea", "rye")))[0].result(), int)
+        runtime.submit_many(ship, [Order("tea")])  # wrong
         runtime.submit(ship, "tea")  # wrong
         runtime.submit(ship)  # wrong
 
