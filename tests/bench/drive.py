@@ -20,6 +20,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable
 from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 from bench.peer import Kind, Peer, adapter
 from bench.processes import allow_many_files, resident_bytes
@@ -62,6 +63,24 @@ async def latency(peer: Peer, folder: Path, size: Size) -> Metrics:
     """W3: one at a time, from submit to result."""
     await _opened_and_warm(peer, folder)
     return latencies([await _timed(peer.run("steps", f"one-{n}", size.steps)) for n in range(size.workflows)])
+
+
+async def far_away(peer: Any, folder: Path, size: Size) -> Metrics:
+    """W3F: a `DatabasePeer` behind a slow link does one thing at a time, so each round trip counts."""
+    import psycopg
+
+    from bench import postgres
+
+    with psycopg.connect(postgres.url(folder)) as connection:
+        connection.execute("create table paid (number int)")
+    await peer.open_for_clients(postgres.far(folder))
+    metrics = {}
+    for kind, name in (("steps", "step_ms"), ("transactions", "transaction_ms")):
+        await peer.run(kind, f"warm-up-{kind}", WARM_UP_STEPS)
+        metrics[name] = 1e3 * await _timed(peer.run(kind, kind, size.steps)) / size.steps
+    for name, once in (("submit_to_result_ms", lambda each: peer.run("steps", each, 1)), ("client_submit_ms", peer.enqueue)):
+        metrics[name] = latencies([await _timed(once(f"{name}-{n}")) for n in range(size.workflows)])["p50_ms"]
+    return metrics
 
 
 async def sleepers(peer: Peer, folder: Path, size: Size) -> Metrics:
@@ -151,7 +170,7 @@ def latencies(seconds: list[float]) -> Metrics:
 def drivers() -> dict[str, Driver]:
     from bench import drive_cluster, drive_own
 
-    common = (sequence, fan, fan_of_orders, latency, sleepers, waiting, until_killed, recovered)
+    common = (sequence, fan, fan_of_orders, latency, far_away, sleepers, waiting, until_killed, recovered)
     return {driver.__name__: driver for driver in itertools.chain(common, drive_own.DRIVERS, drive_cluster.DRIVERS)}
 
 

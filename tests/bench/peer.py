@@ -7,7 +7,7 @@ version and what it syncs by default. It may have a context manager ``server(fol
 
 The kinds: ``steps`` calls one function ``count`` times in sequence; ``orders`` does the same with `bench.orders.ORDER`;
 ``sleep`` sleeps ``count`` seconds;
-``wait`` waits for a message that never comes.
+``wait`` waits for a message that never comes; ``transactions``, only of a `DatabasePeer`, inserts ``count`` rows, a step each.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Literal, Protocol
 
-Kind = Literal["steps", "orders", "sleep", "wait"]
+Kind = Literal["steps", "orders", "sleep", "wait", "transactions"]
 
 
 class Peer(Protocol):
@@ -42,6 +42,14 @@ class Peer(Protocol):
 
     async def close(self) -> None:
         """Stop everything that `open` started."""
+
+
+class DatabasePeer(Peer, Protocol):
+    async def open_for_clients(self, folder: Path) -> None:
+        """Like `open`, with the kind ``transactions``, and with a client that has connections of its own."""
+
+    async def enqueue(self, workflow_id: str) -> None:
+        """Submit a workflow of one step through that client; return when it is accepted durably."""
 
 
 def adapter(name: str) -> ModuleType:
