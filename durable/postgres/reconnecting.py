@@ -9,19 +9,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
-from typing import Any
+from typing import Any, TypeVar
 
 import psycopg
 from psycopg import errors
 from psycopg.adapt import Buffer, Dumper
+from psycopg.pq import TransactionStatus
 
 from durable.errors import ClusterError, Unreachable
 from durable.postgres.database import SYNCHRONOUS, VERSION, Arguments, AsyncConnection, Database, Silence, cut, deadline, reason
 from durable.postgres.query_batching import PAUSE_MAX_S, PAUSE_MIN_S, closed
 from durable.world import monotonic_s
 
+T = TypeVar("T")
 log = logging.getLogger("durable")
 LIGHTLY = "set_config('synchronous_commit', 'off', true)"
 """Lets a statement commit without waiting for the disk, if it may be lost."""
@@ -41,6 +43,19 @@ def _may_pass(error: psycopg.Error) -> bool:
     """Whether a statement may succeed later: after a restart, a failover or a deadlock, or once the disk has room."""
     is_beyond_limits = (error.sqlstate or "").startswith("54")
     return isinstance(error, psycopg.OperationalError | errors.ReadOnlySqlTransaction) and not is_beyond_limits
+
+
+async def _rows(cursor: psycopg.AsyncCursor[Any]) -> list[Any]:
+    return await cursor.fetchall() if cursor.rownumber is not None else []
+
+
+async def _answers(connection: AsyncConnection, statements: str, arguments: Arguments) -> list[list[Any]]:
+    """Send several statements in one message, and return the rows of each."""
+    cursor = await psycopg.AsyncClientCursor(connection).execute(statements, arguments)
+    answers = [await _rows(cursor)]
+    while cursor.nextset():
+        answers.append(await _rows(cursor))
+    return answers
 
 
 class _Hex(Dumper):
@@ -116,14 +131,30 @@ class ReconnectingConnection:
 
     async def run(self, statement: str, arguments: Arguments = ()) -> list[Any]:
         """Run one statement in its own transaction and return its rows. Raises `StatementRefused`, or `StoreClosed` if closed."""
-        statement, began_s, tries = self.database.sql(statement), monotonic_s(), 0
+        statement = self.database.sql(statement)
+
+        async def send(connection: AsyncConnection) -> list[Any]:
+            if not self.is_direct:
+                return (await _answers(connection, self._for_transaction + statement, arguments))[-1]
+            return await _rows(await connection.execute(statement, arguments, binary=True))
+
+        return await self._insist(send)
+
+    async def write_and_read(self, write: str, read: str, arguments: Sequence[Any]) -> tuple[list[Any], list[Any]]:
+        """Like `run` for ``write`` and then for ``read``, in one round trip. ``read`` begins when ``write`` has committed."""
+        script = self.database.sql(f"begin; {self._for_transaction} {write}; commit; {self._for_transaction} {read}")
+        _begin, _isolation, _settings, written, *_, found = await self._insist(lambda each: _answers(each, script, arguments))
+        return written, found
+
+    async def _insist(self, send: Callable[[AsyncConnection], Awaitable[T]]) -> T:
+        began_s, tries = monotonic_s(), 0
         pause_s, deadline_s = PAUSE_MIN_S, self.database.deadline_s
         for_all_tries, for_one_try = (self._turn, nullcontext()) if self._patience_s is None else (nullcontext(), self._turn)
         async with for_all_tries:
             while True:
                 try:
                     async with for_one_try:
-                        return await self._try(statement, arguments, deadline_s)
+                        return await self._try(send, deadline_s)
                 except psycopg.Error as error:
                     tries += not isinstance(error, errors.LockNotAvailable)
                     if not _may_pass(error) or (tries >= TRIES and self._gives_up(error, began_s)):
@@ -144,30 +175,27 @@ class ReconnectingConnection:
         patience_s = self._patience_s
         return patience_s is not None and (isinstance(error, errors.QueryCanceled) or monotonic_s() - began_s > patience_s)
 
-    async def _try(self, statement: str, arguments: Arguments, deadline_s: float) -> list[Any]:
+    async def _try(self, send: Callable[[AsyncConnection], Awaitable[T]], deadline_s: float) -> T:
         connection = None
         try:
             connection = await self.open()
             with deadline(connection, deadline_s):
-                if self.is_direct:
-                    cursor = await connection.execute(statement, arguments, binary=True)
-                else:
-                    cursor = await psycopg.AsyncClientCursor(connection).execute(self._for_transaction + statement, arguments)
-                    while cursor.nextset():
-                        pass
+                answer = await send(connection)
         except psycopg.Error as error:
             if connection is None or connection.broken:
                 await self._hang_up()
                 if not isinstance(error, psycopg.OperationalError):  # whatever the server's last words were
                     raise psycopg.OperationalError(reason(error)) from error
-            elif isinstance(error, errors.ReadOnlySqlTransaction):  # another host may be the primary now
+            elif (
+                isinstance(error, errors.ReadOnlySqlTransaction) or connection.info.transaction_status != TransactionStatus.IDLE
+            ):  # another host may be the primary now
                 await self._hang_up()
             raise
         except BaseException:
             await self._hang_up()
             raise
         self._failing_since_s = None
-        return await cursor.fetchall() if cursor.rownumber is not None else []
+        return answer
 
     def _failed(self, why: str, began_s: float) -> None:
         """Note a failed try of a statement that began at that time. Other statements may have succeeded meanwhile."""

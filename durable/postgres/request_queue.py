@@ -22,14 +22,14 @@ from msgspec import msgpack
 from durable.client.requests import Cancel, Options, Request, SendMessage, Submit
 from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.net.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
-from durable.postgres.columns import ANSWER, request_place, text
-from durable.postgres.encryption import Cipher
+from durable.postgres.columns import ANSWER, LOAD, request_place, text
+from durable.postgres.encryption import PROOFS, Cipher
 from durable.postgres.id_reservations import TAKE_OVER
 from durable.postgres.log import GROUP_BYTES, PostgresLog
 from durable.postgres.query_batching import AT_ONCE_MAX, BackgroundTasks, Gathering, Watch, nap
 from durable.postgres.reconnecting import LIGHTLY, ReconnectingConnection
 from durable.postgres.row_cache import RowCache
-from durable.postgres.startup_checks import refresh_keys
+from durable.postgres.startup_checks import NEARLY_FULL, refresh_keys
 from durable.runtime.engine import Engine
 from durable.workflows.registry import REGISTRY
 from durable.world import SystemClock
@@ -41,10 +41,19 @@ LOOK_S = 0.1
 _INTO = "insert into durable.requests as r (token, partition, workflow_id, workflow, body, asker)"
 INSERT = f"{_INTO} values (%s, %s, %s, %s, %s, %s)"
 """For the application's connection. It takes no arrays, because settings such as ``array_nulls`` change their meaning."""
-# On a conflict this locks the row even if it changes nothing. That is a write, so the commit waits for synchronous replicas.
-_LEAVE = f"""
+_INSERT_MANY = f"""
     {_INTO} select * from unnest(%s::bytea[], %s::smallint[], %s::text[], %s::text[], %s::bytea[], %s::bigint[])
-    {TAKE_OVER} and excluded.workflow is not null"""
+    as wanted (token, partition, id) where ({PROOFS}) is not distinct from %s"""
+"""It inserts nothing if the schema's keys have changed since the requests were sealed."""
+# On a conflict this locks the row even if it changes nothing. That is a write, so the commit waits for synchronous replicas.
+_LEAVE = f"{_INSERT_MANY} {TAKE_OVER} and excluded.workflow is not null"
+# Unlike NOT EXISTS, these subqueries cannot become a join that reads a whole table.
+_OFFER = f"""{_INSERT_MANY}
+    and (select true from durable.executions where workflow_id = wanted.id) is null
+    and (select true from durable.rows where workflow_id = wanted.id limit 1) is null
+    and (select true from durable.requests where workflow_id = wanted.id limit 1) is null
+    and not (%s and exists (select from durable.workers w where to_jsonb(w) -> 'workflows' ? '{NEARLY_FULL}'))
+    on conflict do nothing returning workflow_id"""
 _NOTIFY = f"""
     select {LIGHTLY}, pg_notify('durable_' || session, 'asked')
     from durable.partitions where partition = any(%s::smallint[]) and session > 0 group by session"""
@@ -131,13 +140,40 @@ class Asking:
 
     async def _insert(self, requests: list[QueuedRequest]) -> None:
         firsts: dict[bytes, QueuedRequest] = {}
-        if not (cipher := self._connection.database.cipher).is_worker:  # the keys may have changed since a client connected
-            await refresh_keys(self._connection)
         for queued in requests:
-            firsts.setdefault(queued.token, queued.sealed(cipher))
+            firsts.setdefault(queued.token, queued)
         for portion in _portions(list(firsts.values())):
-            await self._connection.run(_LEAVE, columns(portion))
-        await self._connection.run(_NOTIFY, [list({queued.partition for queued in requests})])
+            while True:
+                sealed_for = await self._current_proofs()
+                _, [(proofs,)] = await self._send(portion, _LEAVE, [sealed_for], PROOFS, [])
+                if proofs == sealed_for:
+                    break
+                await refresh_keys(self._connection)
+
+    async def offer(self, submits: list[QueuedRequest]) -> tuple[set[str], list[Any]]:
+        """Leave the submits that need no check: their ids are unused, and no worker is nearly full. Returns those ids, and the
+        heads of all as they were after the commit, which show any rival."""
+        left, heads = set[str](), []
+        for portion in _portions(submits):
+            conditions = [await self._current_proofs(), self._connection.database.checks_submits]
+            written, found = await self._send(portion, _OFFER, conditions, LOAD, [[each.workflow_id for each in portion], False])
+            left.update(workflow_id for (workflow_id,) in written)
+            heads += found
+        return left, heads
+
+    async def _current_proofs(self) -> str | None:
+        """Return the proofs of the keys that seal requests now."""
+        if self._connection.database.cipher.is_unproven:
+            await refresh_keys(self._connection)
+        return self._connection.database.cipher.proofs
+
+    async def _send(
+        self, requests: list[QueuedRequest], insert: str, conditions: list[Any], read: str, wanted: list[Any]
+    ) -> tuple[list[Any], list[Any]]:
+        """Insert the requests, commit, notify their owners and read, in one round trip."""
+        rows = columns([each.sealed(self._connection.database.cipher) for each in requests])
+        partitions = list({each.partition for each in requests})
+        return await self._connection.write_and_read(insert, f"{_NOTIFY}; {read}", [*rows, *conditions, partitions, *wanted])
 
     async def _hear(self, tokens: list[bytes]) -> dict[bytes, bytes | None]:
         """Collect answers. None means that the row is gone, because its answer was lost on the way here."""

@@ -45,6 +45,7 @@ from durable.ports import Entropy
 from durable.postgres import searches, surveys
 from durable.postgres.columns import EXCERPT, LOAD
 from durable.postgres.encryption import PROOFS
+from durable.postgres.followed_rows import FollowedRows
 from durable.postgres.id_reservations import Reservations, token_of
 from durable.postgres.log import PostgresLog
 from durable.postgres.purging import Purger, worth_purging
@@ -54,7 +55,6 @@ from durable.postgres.request_queue import Asking, QueuedRequest, value_of
 from durable.postgres.row_cache import RowCache
 from durable.postgres.schema import name_of
 from durable.postgres.snapshot_reads import Reading
-from durable.postgres.stream_reads import head_row, value_rows
 from durable.postgres.submit_checks import ANNOUNCED_S, WorkersCache
 from durable.runtime import inspection, streams, time_index, watchers
 from durable.runtime.engine import Engine
@@ -81,7 +81,6 @@ _QUEUED = "select workflow_id from durable.requests where workflow_id = any(%s::
 _PATCHES = """
     select workflow_id, array_agg(name) from durable.executions join durable.journal using (workflow_id, incarnation, run)
     where workflow_id = any(%s::text[]) and operation = 'PATCH' group by 1"""
-_REPLY = "select value from durable.rows where workflow_id = %s and digest = sha256(%s)"
 _TICKETS = """
     select workflow_id, array_agg(key), array_agg(value) from durable.rows
     where workflow_id = any(%s::text[]) and get_byte(key, 2) = ascii('o') and position(%s in key) > 0 group by 1"""
@@ -124,6 +123,8 @@ class PostgresDesk:
         """The page stops waiting for a slow count. That must not cancel the statement, which would close the connection."""
         self._heads = Gathering(background, partial(self._load, whole=False))
         self._journals = Gathering(background, partial(self._load, whole=True))
+        self._offers = Gathering(background, self._offer_all)
+        self._followed = FollowedRows(connection, background)
         self._owners = Gathering(background, self._load_owners)
         self._tickets = Gathering(background, self._load_tickets)
         self._endings = Watch(background, self._ended)
@@ -291,9 +292,7 @@ class PostgresDesk:
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         async def look(after: Position | None = position) -> Recorded | None:
             await self._own_writes([keys.partition_of(workflow_id)])
-            reading = self._reading(
-                await self._connection.run(EXCERPT, [[workflow_id], after.rows if after else 0, watchers.ROWS_MAX + 1])
-            )
+            reading = self._reading(await self._followed.journal(workflow_id, after.rows if after else 0))
             row = reading.existing(workflow_id)
             if after is not None and after.edition != watchers.edition_of(reading, workflow_id, row):
                 return await look(None)
@@ -304,8 +303,8 @@ class PostgresDesk:
     async def stream_after(self, workflow_id: str, timeout_s: float | None, after: int) -> StreamPage | None:
         async def look() -> StreamPage | None:
             row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may emit and then finish
-            rows = await head_row(self._connection, head := keys.stream_head(workflow_id, row.incarnation))
-            rows += await value_rows(self._connection, head, streams.wanted(self._reading(rows), head, after))
+            rows = await self._followed.stream_head(head := keys.stream_head(workflow_id, row.incarnation))
+            rows += await self._followed.stream_values(head, streams.wanted(self._reading(rows), head, after))
             return streams.page(self._reading(rows), workflow_id, row, after)
 
         return await self._poll(look, timeout_s)
@@ -313,8 +312,8 @@ class PostgresDesk:
     async def reply_to(self, workflow_id: str, timeout_s: float | None, key: str) -> bytes | None:
         async def look() -> bytes | None:
             row = (await self._heads.add(workflow_id)).existing(workflow_id)  # first, because it may reply and then finish
-            found = await self._connection.run(_REPLY, [workflow_id, row_key := keys.reply(workflow_id, row.incarnation, key)])
-            return watchers.replied(workflow_id, row, self._cipher.open(row_key, found[0][0]) if found else None)
+            found = await self._followed.by_keys(workflow_id, row_key := keys.reply(workflow_id, row.incarnation, key))
+            return watchers.replied(workflow_id, row, self._reading(found).get(row_key))
 
         return await self._poll(look, timeout_s)
 
@@ -399,7 +398,9 @@ class PostgresDesk:
         async with self._patiently(request.repeat_id):
             if not isinstance(request, Submit):
                 return await self._ask(request, partition, workflow_id)
-            reading = await self._heads.add(workflow_id)
+            is_left, reading = await self._offer(request)
+            if is_left and reading.knows(request):
+                return None if request.version is not None else await self._hear_refusal(request)
             # A submit that is already queued is left again, because its first commit may not have reached the replicas.
             if not (is_known := reading.knows(request)):
                 await self._check_submit(request, reading.status(workflow_id))
@@ -410,6 +411,21 @@ class PostgresDesk:
                 if request.version is None or request.workflow in REGISTRY.limited:
                     await self._wait_for_owner(request)
             return None
+
+    async def _offer(self, request: Submit) -> tuple[bool, Reading]:
+        """The usual submit, in one round trip. Returns whether it was left, and how its id stands now."""
+        workflow_id = request.workflow_id
+        is_in_doubt = request.version is None and (await self._workers.recent()).lack(request)
+        if is_in_doubt or (request.options is not None and request.options.needs_key):
+            return False, await self._heads.add(workflow_id)
+        queued = QueuedRequest.of(request, token_of(workflow_id), keys.partition_of(workflow_id), workflow_id)
+        left, reading = await self._offers.add(queued)
+        return workflow_id in left, reading
+
+    async def _offer_all(self, submits: list[QueuedRequest]) -> tuple[set[str], Reading]:
+        await self._own_writes({each.partition for each in submits})
+        left, heads = await self.asking.offer(submits)
+        return left, self._reading(heads)
 
     async def _check_submit(self, request: Submit, row: StatusRow | None) -> None:
         """Raise `NotRegistered` or `Overloaded` for a new execution or run, if the workers would."""
