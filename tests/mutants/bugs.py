@@ -33,8 +33,8 @@ BUGS = [
         "write before act",
         "a function begins before its command is durable",
         "runtime/calls.py",
-        "= operation\n        batch.effects.append((self.run, execution, operation))",
-        "= operation\n        self._engine.loop.call_soon(self.run, execution, operation)",
+        "else:\n            batch.effects.append((self.run, execution, operation))",
+        "else:\n            self._engine.loop.call_soon(self.run, execution, operation)",
         "unit/testing/test_crashes.py::test_the_table_says_how_often_each_body_ran",
     ),
     Bug(

@@ -70,7 +70,7 @@ def test_inputs_without_ids_are_refused(inputs) -> None:
 def test_a_blocking_caller_shares_its_commits(tmp_path) -> None:
     with durable.open(tmp_path) as runtime:
         runtime.submit_many(waits, {f"order-{number}": number for number in range(1_200)}, delay=3_600)
-        assert runtime.counts["syncs"] < 60 and runtime.totals().all == 1_200
+        assert runtime._thread.runtime.counts["syncs"] < 60 and runtime.totals().all == 1_200
 
 
 def test_it_raises_at_max_pending() -> None:
