@@ -17,7 +17,7 @@ from durable.client.workers import WorkerInfo, WorkerReport, combined
 from durable.errors import DurableError
 from durable.postgres.columns import text
 from durable.postgres.reconnecting import ReconnectingConnection
-from durable.postgres.startup_checks import NEARLY_FULL
+from durable.postgres.startup_checks import NOTICES
 
 ANSWER_S = 3.0
 """How long a worker may take to answer."""
@@ -50,7 +50,7 @@ async def workers(connection: ReconnectingConnection, ask: Callable[[WorkersAtWo
                     report = await ask(WorkersAtWork(None), partitions[0])
                 if any(text(each.name) == name and each.partitions for each in report.workers):  # the partition may have moved
                     return report
-        workflows = sorted(set(json.loads(announced or "null") or ()) - {NEARLY_FULL})
+        workflows = sorted(set(json.loads(announced or "null") or ()) - NOTICES)
         return WorkerReport([WorkerInfo(name, len(partitions), {each: [] for each in workflows}, has_answered=False)])
 
     return combined(await asyncio.gather(*(report_of(*row) for row in await connection.run(_WORKERS))))
