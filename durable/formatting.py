@@ -12,6 +12,7 @@ from typing import Any
 
 from durable.journal.entries import EntryType, Failure, JournalEntry, QueueWait
 from durable.journal.unawaited_operations import TIMEOUT
+from durable.journal.values.summaries import summarized
 from durable.os_compat import utc_datetime
 
 KIND = {
@@ -66,7 +67,7 @@ def shorten(value: object, characters: int = 60) -> str:
 def arguments(entry: JournalEntry) -> str:
     """An operation's arguments, as its author would write them."""
     try:
-        given = json.loads(entry.input_json) if entry.input_json else None
+        given = json.loads(summarized(entry.input_json)) if entry.input_json else None
     except ValueError:
         return entry.input_json
     return _ARGUMENTS.get(entry.entry_type, _plain)(entry, given)
@@ -153,12 +154,12 @@ def outcome(entry: JournalEntry) -> tuple[str, str]:
 
 def value(recorded: str | None) -> str:
     """A recorded value with spaces after its commas, so that it can wrap in a narrow column. Empty for null."""
-    return "" if recorded in (None, "null") else _json(json.loads(str(recorded)))
+    return "" if recorded in (None, "null") else _json(json.loads(summarized(str(recorded))))
 
 
 def plain(recorded: str | None) -> Any:
     """A recorded value as lists, dicts and scalars; None if there is none."""
-    return json.loads(recorded) if recorded else None
+    return json.loads(summarized(recorded)) if recorded else None
 
 
 def when(ms: int) -> str:

@@ -32,6 +32,7 @@ from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal import keys
 from durable.journal.entries import Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import Journal, entries
+from durable.journal.values.summaries import summarized
 from durable.runtime.inspection import candidates, export
 from durable.storage.queries import NodeStorage
 from durable.storage.search_rows import SearchRows
@@ -112,8 +113,8 @@ def _show(options: argparse.Namespace) -> int:
         ("workflow", f"{one.workflow} (version {one.version})"),
         ("status", one.status),
         *(("waits for", f"limit {name}") for name in one.waits_for_limits),
-        ("input", one.input_json),
-        ("result", one.output_json or "-"),
+        ("input", summarized(one.input_json)),
+        ("result", summarized(one.output_json or "-")),
         ("error", error),
         *(("", line) for line in further),
         ("created", when(one.created_at)),
@@ -140,7 +141,7 @@ def _remarks(options: argparse.Namespace, one: WorkflowMetadata) -> list[tuple[s
     with contextlib.suppress(JournalCorrupted):  # `show` must still say where the execution stands
         _, journal = ask_remote(options, lambda cluster: _look(cluster, options.id)) if is_remote(options) else _entries(options)
         aside = [(entry.name, each) for entry in journal for each in entry.set_aside]
-        rows = [("set aside", f"{each.message_json} in channel {channel!r}: {each.error.message}") for channel, each in aside]
+        rows = [("set aside", f"{summarized(each.message_json)} in channel {name!r}: {each.error.message}") for name, each in aside]
         for entry in [] if one.status.finished else journal:
             if entry.unserved or (entry.queued and (entry.queued.label or not one.waits_for_limits)):
                 rows.append(("waits", f"{entry.name} (step {entry.sequence_number}): {entry.unserved or outcome(entry)[1]}"))

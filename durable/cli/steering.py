@@ -21,7 +21,7 @@ from durable.cli.store_access import (
     steer,
 )
 from durable.client.base import Client
-from durable.journal.codec import MISSING
+from durable.journal.codec import MISSING, SUMMARIES
 from durable.workflows.registry import REGISTRY
 
 if TYPE_CHECKING:
@@ -68,6 +68,7 @@ def _submit(options: argparse.Namespace) -> int:
         given = None if options.input is MISSING and known and not known.has_default else options.input
         keywords = {name: getattr(options, name) for name in ("delay", "at", "timeout", "labels", "again", "key")}
         handle = await client.submit(options.workflow, given, options.id, send=message, **keywords)
+        handle._result_type = SUMMARIES
         if options.wait and options.id is None and message is None:
             complain(f"waiting for {handle.workflow_id}. If this is interrupted, run it again with --id {handle.workflow_id}")
         try:

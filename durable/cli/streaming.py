@@ -17,6 +17,7 @@ from durable.client.base import Client
 from durable.client.following import StreamPage
 from durable.journal.entries import Emitted
 from durable.journal.failures import one_line
+from durable.journal.values.summaries import summarized
 from durable.runtime import streams
 from durable.runtime.local_desk import not_found
 
@@ -73,9 +74,9 @@ def _put_for_people(position: int, emitted: Emitted, *, as_text: bool, is_new_ru
         repeat = f"{emitted.name} (step {emitted.sequence_number}) begins again, in attempt {emitted.attempt}"
         complain("a new run begins" if is_new_run else repeat)
     if not as_text:
-        sys.stdout.write(f"{position}\t{one_line(emitted.name)}\t{one_line(emitted.value_json.decode())}\n")
+        sys.stdout.write(f"{position}\t{one_line(emitted.name)}\t{one_line(summarized(emitted.value_json.decode()))}\n")
         return
-    text = f"{emitted.value_json.decode()}\n"
+    text = f"{summarized(emitted.value_json.decode())}\n"
     with suppress(msgspec.ValidationError):
         text = msgspec.json.decode(emitted.value_json, type=str)
     sys.stdout.write(re.sub("[^\n\t]+", lambda found: one_line(found[0]), text))

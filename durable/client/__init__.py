@@ -3,5 +3,6 @@
 In reading order: `requests` (as plain data), `desk` (where they are answered), `base` (the same with Python values: submit, list,
 export), `arguments` and `submit_options` (its checks), `listing`, `versions`, `limits` and `workers` (its lists), `deadlocks`
 (which queues are stuck), `scheduling` (its schedules), `handle` (one execution, seen from outside), `following` (its progress),
-`blocking` (for callers that are not async). On one node, the answers come from `durable.runtime.local_desk`.
+`blocking` (for callers that are not async), `downgrades` (for earlier releases). On one node, the answers come from
+`durable.runtime.local_desk`.
 """

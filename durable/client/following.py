@@ -15,7 +15,7 @@ import msgspec
 
 from durable.client.arguments import check_number
 from durable.errors import WorkflowNotFound
-from durable.journal.codec import ANY, undeclared_type
+from durable.journal.codec import ANY, ValueType, undeclared_type
 from durable.journal.entries import CANCEL, INSTANT, OPEN, Command, Emitted, EntryType, JournalEntry, Row, Start, Status
 from durable.journal.journal import cancel_entry, entry_of
 
@@ -126,7 +126,8 @@ class StreamReader:
 class States:
     """Rebuilds ``ctx.state`` from rows."""
 
-    def __init__(self) -> None:
+    def __init__(self, wanted: ValueType[Any] = ANY) -> None:
+        self._type = wanted
         self._state: dict[str, bytes] = {}
         self._told: dict[str, bytes] | None = None
 
@@ -142,7 +143,7 @@ class States:
                     self._state.pop(row.name, None)
         if not recorded.more and self._state != self._told:
             self._told = dict(self._state)
-            yield {key: ANY.decode(value) for key, value in self._state.items()}
+            yield {key: self._type.decode(value) for key, value in self._state.items()}
 
 
 class Entries:

@@ -42,7 +42,7 @@ from durable.errors import (
     WorkflowFailed,
 )
 from durable.journal import failures
-from durable.journal.codec import ValueType, encode_value, undeclared_type
+from durable.journal.codec import SUMMARIES, ValueType, encode_value, undeclared_type
 from durable.journal.entries import JournalEntry, Row, Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import Journal, entries
 from durable.notebook_hooks import Displayed
@@ -100,6 +100,10 @@ class WorkflowHandle(Displayed, Generic[R]):
     async def state(self) -> dict[str, Any]:
         """Return ``ctx.state`` as it was last recorded, in plain JSON values. None of the workflow's code runs for this."""
         async with aclosing(self.states()) as states:
+            return await anext(states)
+
+    async def _summarized_state(self) -> dict[str, Any]:
+        async with aclosing(self._follow(States(SUMMARIES).feed)) as states:
             return await anext(states)
 
     def states(self) -> AsyncGenerator[dict[str, Any], None]:

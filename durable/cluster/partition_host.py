@@ -49,6 +49,7 @@ from durable.cluster.replication.voter_status import Role
 from durable.cluster.routing.partitions import PartitionRing
 from durable.cluster.routing.router import Router
 from durable.cluster.stale_disk import Stamps
+from durable.cluster.upgrade import OwnRequests, Upgrade
 from durable.errors import (
     ClusterError,
     JoinRejected,
@@ -171,7 +172,9 @@ class Host:
         claim(storage.store, self.core)
         notice_copy(storage.store, self.core)
         stamps = Stamps(storage.store, self.core.shared.store_id, life)
-        self.peer_reports = PeerReports(self.core, stamps, clock, self._link_to, self._set_back)
+        self.calls = RpcClient(self.peers)
+        self._upgrade = Upgrade(storage, self.core, self.calls)
+        self.peer_reports = PeerReports(self.core, stamps, self._upgrade, clock, self._link_to, self._set_back)
         self.log = ReplicatedLog(self.core, storage.store, syncer, self._post, self, self.peer_reports)
         self.departures = Departures(self.log, self.peer_reports, node_config.drain)
         self.engine = Engine(storage, node_config, self.log, clock, entropy, courier=self, elsewhere=self._elsewhere)
@@ -184,14 +187,13 @@ class Host:
 
     def _open_desks(self, config: ClusterConfig, ring: PartitionRing) -> None:
         self.router = Router(ring, self._me)
-        self.calls = RpcClient(self.peers)
         local = LocalDesk(self.engine)
         self.desk = RemoteDesk(
             self.router,
             self.calls,
-            self._addresses.get,
+            self._address_of,
             self._entropy,
-            local=local,
+            local=OwnRequests(local, self._upgrade),
             copy=self._final,
             rpc_timeout_s=config.rpc_timeout,
             replicas=config.replicas,
@@ -201,7 +203,9 @@ class Host:
         self.engine.desk = self.engine.calls.desk = self.desk
         serves = self.engine.config.serves
         self._serving = CallServer(self.desk, self.engine.config, self._entropy, self._settled, self._me) if serves else None
-        self.server = RpcServer(local, self._dropped, owners=self.owners, copy=self._final, relay=self._relay)
+        self.server = RpcServer(
+            local, self._dropped, owners=self.owners, copy=self._final, relay=self._relay, encoding=self._upgrade.encoding
+        )
 
     async def _settled(self) -> None:
         """Wait until the partitions have stopped moving after this node's start. A move interrupts the calls of a partition."""
@@ -258,12 +262,16 @@ class Host:
             raise Unreachable(f"{self._me} knows no member at {to}. Nothing was sent")
         return await self.calls.call(to, request, self.desk.rpc_timeout_s + SLICE_S)
 
+    def _address_of(self, node: NodeId) -> NodeAddress | None:
+        """Return where a member listens, unless it is too old to be told anything."""
+        return None if self._upgrade.excludes(node) else self._addresses.get(node)
+
     def _link_to(self, node: NodeId) -> Link | None:
         address = self._addresses.get(node)
         return None if address is None else self.peers.open_link(address)
 
     def _post(self, to: NodeId, frame: bytes) -> bool:
-        address = self._addresses.get(to)
+        address = self._address_of(to)
         if address is None:
             self._dropped["not sent: unknown member"] += 1
             return False

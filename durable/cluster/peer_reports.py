@@ -26,7 +26,9 @@ from durable.cluster.replication.lag import LATE_INTERVALS, being_copied
 from durable.cluster.replication.messages import Hello
 from durable.cluster.replication.node_replicas import Replication
 from durable.cluster.stale_disk import Stamp, Stamps
+from durable.cluster.upgrade import Upgrade
 from durable.errors import ProtocolError
+from durable.journal.entries import ENCODING
 from durable.ports import Clock, Link
 
 PEERS_MAX = 4_096
@@ -46,6 +48,10 @@ class PeerReport(msgspec.Struct, frozen=True, array_like=True):
     """The last ``your_stamp`` that you sent me. My disk holds what it stands for."""
     copying: int
     """How many of my partitions are still being copied to new members. Only counted for a peer that may be leaving."""
+    reads: int = 1
+    """The newest encoding of values that I can read."""
+    uses: int = 1
+    """The encoding that I begin runs with: see `durable.cluster.upgrade`."""
 
 
 _decode = msgspec.msgpack.Decoder(PeerReport).decode
@@ -65,13 +71,15 @@ class _Peer:
     due_at: float = 0.0
     link: Link | None = None
     """The link that carried our last report."""
+    uses: int = 0
+    """The encoding that our last report named."""
 
 
 class PeerReports:
     """The reports of one node.
 
     Args:
-        core, stamps, clock: the node's own.
+        core, stamps, upgrade, clock: the node's own.
         link_to: returns the open link to a member, if there is one.
         set_back: called with the peer whose stamp proves that this disk was set back, and the version of that peer's voter set. It
             raises to stop the node.
@@ -81,11 +89,13 @@ class PeerReports:
         self,
         core: Replication,
         stamps: Stamps,
+        upgrade: Upgrade,
         clock: Clock,
         link_to: Callable[[NodeId], Link | None],
         set_back: Callable[[NodeId, int], None],
     ) -> None:
         self.stamps = stamps
+        self._upgrade = upgrade
         self._core = core
         self._clock = clock
         self._link_to = link_to
@@ -100,9 +110,10 @@ class PeerReports:
         """Return the report for the next frame to a peer; empty if none is due."""
         shared, peer, link = self._core.shared, self._peer(to), self._link_to(to)
         is_urgent = peer.report is not None and not self.stamps.is_of_this_life(peer.report.your_stamp) and self._core.voter
-        if link is not None and link is peer.link and shared.now < peer.due_at and not is_urgent:
+        uses = self._upgrade.encoding()
+        if link is not None and link is peer.link and shared.now < peer.due_at and uses == peer.uses and not is_urgent:
             return b""
-        peer.link, peer.due_at = link, shared.now + shared.tuning.gossip_interval_s / 2
+        peer.link, peer.due_at, peer.uses = link, shared.now + shared.tuning.gossip_interval_s / 2, uses
         report = PeerReport(
             version=durable.__version__,
             now_ms=self._clock.now_ms(),
@@ -111,6 +122,8 @@ class PeerReports:
             your_stamp=self.stamps.of_peers.get(to),
             checked=peer.report.your_stamp if peer.report is not None else None,
             copying=being_copied(self._core) if to in shared.unelectable else 0,
+            reads=ENCODING,
+            uses=uses,
         )
         return msgspec.msgpack.encode(report)
 
@@ -123,11 +136,16 @@ class PeerReports:
         self._heard_at = now
         if not hello.report:
             peer.version = peer.version or OLDER  # a newer node's first frame has a report
+            if peer.report is None:
+                self._upgrade.heard(sender, 1, 1)
+            self._upgrade.check(sender)
             return
         try:
             report = _decode(hello.report)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise ProtocolError(f"a pulse was dropped: {error}") from error
+        self._upgrade.heard(sender, report.reads, report.uses)
+        self._upgrade.check(sender)
         is_checked = peer.report is not None and peer.report.your_stamp == report.your_stamp
         if report.your_stamp is not None and not is_checked:
             if self.stamps.lacks(report.your_stamp):

@@ -208,6 +208,7 @@ def _fill(url: str, replicas: Mapping[int, StoredReplica], keyring: Keyring | No
     store = open_store(url)
     try:
         storage = NodeStorage.make(store, keyring)
+        storage.upgrade()  # its runs may have the newest encoding
         for partition, replica in replicas.items():
             for batch in writes_of(partition, replica):
                 storage.store.write(batch)

@@ -7,7 +7,7 @@ models, and subclasses of text and of numbers. An exception among the values is 
 request, only the method and URL are recorded, and for a response, only the status and headers (`HttpSummary`). Bodies and
 cookies are left out, and so are request headers, because they may hold a key.
 
-`durable.journal.values.json_forms` writes the names of classes without their modules, ``{"Approved": {…}}``: the declared type says
+`durable.journal.values.writing` writes the names of classes without their modules, ``{"Approved": {…}}``: the declared type says
 which class is meant. Here, no type is declared.
 """
 
@@ -30,8 +30,8 @@ import msgspec
 from durable._moved import stored_name
 from durable.journal.codec import value_type
 from durable.journal.entries import Failure
-from durable.journal.values.json_forms import is_text, plain_of
-from durable.journal.values.type_introspection import fields
+from durable.journal.values import marks
+from durable.journal.values.type_introspection import fields, is_text, plain_of
 
 BYTES_MAX = 64 * 1024
 """The limit for all attributes of one exception together. An attribute that would exceed it is left out."""
@@ -41,6 +41,8 @@ PLAIN_DATA = frozenset({
 _IN_SLOTS = types.MemberDescriptorType | types.GetSetDescriptorType
 _JSON = frozenset({types.NoneType, bool, int, str})
 _TYPE, _VALUE = "$type", "$value"
+_NOTED = "$noted"
+"""The value once more, with its notes. A failure has no encoding, so an earlier release may read it, and ignores this key."""
 _EXCEPTION, _EXCHANGE, _HEADERS = "exception", "http", "headers"
 _OF_ITEMS = {kind.__name__: kind for kind in (tuple, deque)}
 _OF_PAIRS = {kind.__name__: kind for kind in (dict, Counter, OrderedDict)}
@@ -124,7 +126,10 @@ def _data(value: Any) -> Any:
     if isinstance(value, enum.Enum):
         form = {_TYPE: name_of(kind), _VALUE: value.value if isinstance(value, enum.Flag) else value.name}
     else:
-        form = {_TYPE: name_of(kind), _VALUE: value_type(kind).encode(value).decode()}
+        data = value_type(kind).encode(value)
+        if (unmarked := marks.as_encoding_1(data)) is None:
+            raise TypeError(f"an earlier release could not read this {kind.__qualname__}")
+        form = {_TYPE: name_of(kind), _VALUE: unmarked.decode(), **({_NOTED: data.decode()} if data != unmarked else {})}
     again = _read(form)
     if type(again) is not kind or again != value:
         raise TypeError(f"a {kind.__qualname__} would come back as another value")
@@ -183,7 +188,7 @@ def _read(form: Any) -> Any:
         raise TypeError(f"{name} is not a type that holds data")
     if issubclass(kind, enum.Enum):  # by its name: its value may be anything
         return kind(form[_VALUE]) if issubclass(kind, enum.Flag) else kind[form[_VALUE]]
-    return value_type(kind).decode(form[_VALUE].encode())
+    return value_type(kind).decode(form[_NOTED if _NOTED in form else _VALUE].encode())
 
 
 def _holds_data(kind: type) -> bool:

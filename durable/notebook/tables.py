@@ -25,6 +25,7 @@ from durable.journal.entries import JournalEntry
 from durable.journal.failures import one_line
 from durable.journal.replay import DECISIONS, Decision
 from durable.journal.unawaited_operations import settled
+from durable.journal.values.summaries import summarized
 from durable.notebook.figure import Figure, chip, code, esc, html_table, nothing, tag, text_table
 
 NAME_CHARS = 16
@@ -149,7 +150,7 @@ def _journal_cells(entry: JournalEntry, words: list[str]) -> list[str]:
     gave += brief(given, 90) if entry.error or not entry.completed else code(shorten(given), given)
     if entry.attempts:
         note = f"attempt {attempt(entry)}; before: {failure(entry.attempts[-1].error)}"
-        note = f"set aside: {', '.join(each.message_json for each in entry.set_aside)}" if entry.set_aside else note
+        note = f"set aside: {', '.join(summarized(each.message_json) for each in entry.set_aside)}" if entry.set_aside else note
         gave += tag("div", brief(note, 60), class_="durable-muted")
     if was_queued(entry):
         gave += tag("div", brief(was_queued(entry), 60), class_="durable-muted")

@@ -25,6 +25,7 @@ from hashlib import blake2b
 from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from durable.client import downgrades
 from durable.client.arguments import check_id, check_name, checked_seconds
 from durable.client.base import submission
 from durable.client.handle import result_of
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
     from durable.storage.keyring import Keyring
 
 T = TypeVar("T")
+R = TypeVar("R", bound=OfOne[Any])
 Verb = TypeVar("Verb", bound=Callable[..., Coroutine[Any, Any, Any]])
 Script = Generator[tuple[str, Sequence[Any]] | float, Any, T]
 """Yields a statement with its arguments, or a pause in seconds."""
@@ -291,6 +293,7 @@ def _submit(
     request, _ = submission(workflow, input, workflow_id, _ENTROPY, VALUE_BYTES_MAX, runs_code=False)
     request = with_options(request, workflow_id is not None, VALUE_BYTES_MAX, **keywords)
     cipher = yield from _check(schema, keyring)
+    request = yield from _fit(request)
     reading = yield from _read(request.workflow_id, cipher)
     if not reading.knows(request):
         if checks_name and request.version is None and not reading.exists(request.workflow_id):
@@ -333,7 +336,8 @@ def _send(workflow_id: str, channel: str, value: Any, key: str | None, schema: s
     if row is None or (row.status.finished and key is None):
         why = "does not exist" if row is None else "has finished"
         raise MailRefused(f"{workflow_id!r} {why}: the message to its channel {channel!r} was not accepted")
-    yield from _leave(SendMessage(workflow_id, channel, value_json, key).repeatable(_ENTROPY), cipher)
+    request = yield from _fit(SendMessage(workflow_id, channel, value_json, key))
+    yield from _leave(request.repeatable(_ENTROPY), cipher)
 
 
 def _cancel(workflow_id: str, schema: str, keyring: Keyring | None) -> Script[None]:
@@ -364,6 +368,14 @@ def _check(schema: str, keyring: Keyring | None) -> Script[Cipher]:
     if cipher.wants_proof():
         raise StoreError(f"{what} is not encrypted yet. Nothing was recorded; start a worker with the keys first.")
     return cipher
+
+
+def _fit(request: R) -> Script[R]:
+    """Return a request in a form that every worker of this schema can read."""
+    if not downgrades.is_affected(request):
+        return request
+    [(version,)] = yield "select version from durable.durable_version", []
+    return request if version >= 3 else downgrades.downgraded(request)
 
 
 def _read(workflow_id: str, cipher: Cipher) -> Script[Reading]:

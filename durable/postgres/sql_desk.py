@@ -18,6 +18,7 @@ from typing import Any
 from msgspec import msgpack
 from msgspec.structs import replace
 
+from durable.client import downgrades
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.limits import LimitReport
 from durable.client.listing import Found, Purged, Totals
@@ -132,7 +133,19 @@ class PostgresDesk:
 
     def ask(self, request: Request[A]) -> Awaitable[A]:
         """A change to one execution goes to its owner. Every other request has a method here."""
-        return self._change(request.repeatable(self._entropy)) if isinstance(request, Change) else request.of(self)
+        if not isinstance(request, Change):
+            return request.of(self)
+        if not self._connection.database.excludes_earlier_releases and downgrades.is_affected(request):
+            return self._change_with_marks(request.repeatable(self._entropy))
+        return self._change(request.repeatable(self._entropy))
+
+    async def _change_with_marks(self, request: Change[Any]) -> Any:
+        """The schema may have been upgraded since this process last looked."""
+        database = self._connection.database
+        async with self._patiently():
+            [(version,)] = await self._connection.run("select version from durable.durable_version")
+        database.schema_version = max(database.schema_version, version)
+        return await self._change(request if database.excludes_earlier_releases else downgrades.downgraded(request))
 
     # --- reading
 

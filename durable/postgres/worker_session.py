@@ -112,6 +112,8 @@ class Session:
             [(self._connection.database.schema_version,)] = await self._connection.run(_RENEW, [self.number])
             self._renewed_s = monotonic_s()
             self._log.confirm(0)  # a failover may have lost its last commits, which a quiet worker would never notice
+        elif not self._connection.database.excludes_earlier_releases:  # new runs wait for the upgrade to get the newest encoding
+            self._connection.database.schema_version = await self._version()
         workers = await self._connection.run(_SURVEY)
         dead = await self._judge(workers)
         alive = {session: owned for session, _, owned, *_ in workers if session not in dead}

@@ -19,10 +19,11 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from durable.errors import JournalCorrupted, MailRefused, WorkflowAlreadyExists, WorkflowError
+from durable.client.downgrades import downgraded
+from durable.errors import EncodingError, JournalCorrupted, MailRefused, WorkflowAlreadyExists, WorkflowError
 from durable.journal import keys
 from durable.journal.codec import RowType, encode_value, value_type
-from durable.journal.entries import CANCEL
+from durable.journal.entries import CANCEL, ENCODING
 from durable.runtime import creation, purging
 from durable.runtime.operations import Answer
 from durable.workflows.registry import REGISTRY, SCHEDULE_ID
@@ -48,7 +49,7 @@ def install(engine: NodeState, post: PostOffice, workflow_id: str) -> None:
     try:
         if not bring_in(engine, post, workflow_id, REGISTRY.schedules[workflow_id]):
             engine.batches.after(keys.partition_of(workflow_id), engine.loop.call_later, LOOK_S, install, engine, post, workflow_id)
-    except (JournalCorrupted, MailRefused, WorkflowAlreadyExists) as error:
+    except (EncodingError, JournalCorrupted, MailRefused, WorkflowAlreadyExists) as error:
         log.error("%r cannot be updated: %s", workflow_id, error)
 
 
@@ -91,6 +92,8 @@ def bring_in(engine: NodeState, post: PostOffice, workflow_id: str, plan: Declar
         raise WorkflowAlreadyExists(
             f"{workflow_id!r} is an execution of workflow {start.workflow!r}. Nothing was scheduled; use another name."
         )
+    if engine.storage.encoding < ENCODING and plan is not None and not plan.is_sent:
+        plan = downgraded(plan)
     execution = engine.find(workflow_id)
     if plan is None:
         if execution is not None:

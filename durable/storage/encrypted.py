@@ -5,7 +5,8 @@ The keys of rows stay readable, because they have to sort. They hold ids and tim
 Three kinds of row describe a sealed store:
 
 ============== =================================================================================================================
-`FORMAT_KEY`   `SEALED_FORMAT`, in clear. A process without keys refuses the store, and so does a version that cannot decrypt
+`FORMAT_KEY`   `SEALED_FORMAT`, in clear. A process without keys refuses the store, and so does a version that cannot decrypt.
+               In an upgraded store it is `UPGRADED_FORMAT`, sealed
 `PROOF_KEY`    one for each key that has sealed anything, sealed with that key. A missing or wrong key is found at opening
 `_MIXED`       present while values from before the first key may be left. Without it, a plain value counts as damage
 ============== =================================================================================================================
@@ -30,6 +31,7 @@ from durable.storage.format import (
     MOVED_TO_KEY,
     PROOF_KEY,
     SEALED_FORMAT,
+    UPGRADED_FORMAT,
     check_format,
     is_sealed,
     moved_to,
@@ -84,8 +86,13 @@ class SealedStore(SealedReader[Store]):
         if moved_to(store) is not None:
             check_format(store)
         proof = PROOF_KEY + bytes([keyring.newest])
-        if cls(store, keyring).get(proof) is None:
-            batch = [(FORMAT_KEY, keys.number(SEALED_FORMAT)), (proof, keyring.seal(proof, b""))]
+        if (sealed := cls(store, keyring)).get(proof) is None:
+            upgraded = keys.number(UPGRADED_FORMAT)
+            is_upgraded = upgraded in (store.get(FORMAT_KEY), sealed.get(FORMAT_KEY))
+            batch = [
+                (FORMAT_KEY, keyring.seal(FORMAT_KEY, upgraded) if is_upgraded else keys.number(SEALED_FORMAT)),
+                (proof, keyring.seal(proof, b"")),
+            ]
             if not is_sealed(store) and check_format(store) is not None:
                 batch.append((_MIXED, keyring.seal(_MIXED, b"")))
             store.write(batch)
@@ -120,9 +127,9 @@ def seal_all(store: DiskStore, keyring: Keyring) -> int:
     count = size = 0
     _drop_search_rows(sealed)
     for key, value in sealed.scan(b""):
-        if value and key != FORMAT_KEY:
+        if value and (key, value) != (FORMAT_KEY, keys.number(FORMAT)):
             batch.append((key, value))
-            count, size = count + 1, size + len(key) + len(value)
+            count, size = count + (key != FORMAT_KEY), size + len(key) + len(value)
         if size > BATCH_BYTES:
             sealed.write(batch)
             batch, size = [], 0

@@ -1,17 +1,15 @@
-"""The row that records a store's format: plain, encrypted, or moved to a database."""
+"""The row that records a store's format: plain, encrypted, or moved to a database; and whether earlier releases may use it."""
 
 from __future__ import annotations
-
-from typing import TYPE_CHECKING
 
 from durable.errors import StoreCorrupted, StoreError
 from durable.journal import keys
 from durable.ports import Reader
 
-if TYPE_CHECKING:
-    pass
-
 FORMAT = 1
+UPGRADED_FORMAT = 2
+"""The same rows, but runs may have encoding 2. Earlier releases would misread those, and refuse this number. In an encrypted store
+the number itself is sealed, because they take any number in clear for `FORMAT` there."""
 SEALED_FORMAT = 0x100 | FORMAT
 """The same rows with their values encrypted: see `durable.storage.encrypted`."""
 MOVED_FORMAT = 0x200 | FORMAT
@@ -27,8 +25,12 @@ MOVED_TO_KEY = keys.NODE + b"moved-to"
 
 
 def is_sealed(store: Reader) -> bool:
-    found = store.get(FORMAT_KEY)
-    return found == keys.number(SEALED_FORMAT) or (found == keys.number(MOVED_FORMAT) and any(store.scan(PROOF_KEY)))
+    found = store.get(FORMAT_KEY) or b""
+    return _says_sealed(found) or (found == keys.number(MOVED_FORMAT) and any(store.scan(PROOF_KEY)))
+
+
+def _says_sealed(found: bytes) -> bool:
+    return found == keys.number(SEALED_FORMAT) or found.startswith(MARK)
 
 
 def moved_to(store: Reader) -> str | None:
@@ -41,16 +43,16 @@ def check_format(store: Reader) -> int | None:
     found = store.get(FORMAT_KEY)
     if found is None:
         return None
-    if found == keys.number(SEALED_FORMAT):
+    if _says_sealed(found):
         raise StoreError(ENCRYPTED)
     if (database := moved_to(store)) is not None:
         raise StoreError(
             f"the store was moved to {database}, and its executions continue there. Nothing was changed; open that database "
             "instead. If `durable move` was interrupted, run it again."
         )
-    if found != keys.number(FORMAT):
+    if found not in (keys.number(FORMAT), keys.number(UPGRADED_FORMAT)):
         raise StoreCorrupted(
-            f"the store has format {int.from_bytes(found, 'big')}, and this version of durable reads format {FORMAT}. "
-            "Nothing was changed; open it with the version that wrote it."
+            f"the store has format {int.from_bytes(found, 'big')}, and this version of durable reads formats up to "
+            f"{UPGRADED_FORMAT}. Nothing was changed; open it with the version that wrote it."
         )
-    return FORMAT
+    return int.from_bytes(found, "big")

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, TypeVar
 from durable.errors import JournalCorrupted, StoreCorrupted, StoreError
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, RowType, pack
-from durable.journal.entries import Attempt, Emitted, Envelope, Mail, Row, Start, Status, StatusRow, WorkflowMetadata
+from durable.journal.entries import ENCODING, Attempt, Emitted, Envelope, Mail, Row, Start, Status, StatusRow, WorkflowMetadata
 from durable.journal.journal import decode_rows
 from durable.ports import Reader, Snapshot, Store, Write
-from durable.storage.format import ENCRYPTED, FORMAT, FORMAT_KEY, check_format, is_sealed
+from durable.storage.format import ENCRYPTED, FORMAT, FORMAT_KEY, UPGRADED_FORMAT, check_format, is_sealed
 
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring
@@ -70,16 +70,29 @@ class NodeStorage:
             store = SealedStore.around(store, keyring)
         storage = cls(store)
         storage.keyring = keyring
-        if storage.check_format() is None:
+        if (found := storage.check_format()) is None:
             store.write([(FORMAT_KEY, keys.number(FORMAT))])
             store.sync()
         storage._store = store
+        storage._is_upgraded = found == UPGRADED_FORMAT
         return storage
 
     _store: Store | None = None
+    _is_upgraded = False
     keyring: Keyring | None = None
     is_whole = True
     """Whether a scan of a table finds all of its rows. A database's worker has only those of the ids that it has cached."""
+
+    @property
+    def encoding(self) -> int:
+        """The encoding that new runs begin with: 1 for as long as an earlier release may work on the store."""
+        return ENCODING if self._is_upgraded else 1
+
+    def upgrade(self) -> None:
+        """Lock earlier releases out, for good. Writes become durable in order, so no later row is durable before this one."""
+        if not self._is_upgraded:
+            self.store.write([(FORMAT_KEY, keys.number(UPGRADED_FORMAT))])
+            self._is_upgraded = True
 
     @property
     def store(self) -> Store:

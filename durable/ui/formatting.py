@@ -11,6 +11,7 @@ from markupsafe import Markup
 
 from durable.formatting import queue, shorten
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, Status, WorkflowMetadata
+from durable.journal.values.summaries import summarized
 from durable.os_compat import utc_datetime
 from durable.ui.markup import el, join
 from durable.workflows.registry import SCHEDULE_WORKFLOW
@@ -66,7 +67,7 @@ def brief(text: str, characters: int) -> str:
 
 def value(json: str) -> Markup:
     """Show a recorded value, indented if it does not fit on a line."""
-    if len(json) > VALUE_CHARACTERS_MAX:
+    if len(json := summarized(json)) > VALUE_CHARACTERS_MAX:
         json = f"{json[:VALUE_CHARACTERS_MAX]}… and {len(json) - VALUE_CHARACTERS_MAX:,} more characters"
     else:
         with suppress(msgspec.DecodeError, RecursionError):

@@ -9,6 +9,7 @@ from markupsafe import Markup
 
 from durable.client.following import StreamPage
 from durable.journal.entries import Emitted
+from durable.journal.values.summaries import summarized
 from durable.ui.formatting import VALUE_CHARACTERS_MAX, brief
 from durable.ui.markup import el, join
 
@@ -34,6 +35,8 @@ def stream_section(page: StreamPage | None) -> Markup | None:
 
 
 def _text(values: list[Emitted]) -> str:
-    runs = groupby((each.value_json for each in values), key=lambda value_json: value_json.startswith(b'"'))
-    text = "\n".join("".join(map(msgspec.json.decode, run)) if is_text else b"\n".join(run).decode() for is_text, run in runs)
+    runs = groupby((each.value_json.decode() for each in values), key=lambda value_json: value_json.startswith('"'))
+    text = "\n".join(
+        "".join(map(msgspec.json.decode, run)) if is_text else "\n".join(map(summarized, run)) for is_text, run in runs
+    )
     return text if len(text) <= VALUE_CHARACTERS_MAX else f"…{text[-VALUE_CHARACTERS_MAX:]}"

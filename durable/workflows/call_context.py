@@ -47,6 +47,8 @@ class Call(msgspec.Struct, eq=False):
     """Made for the first value that it emits."""
     _heard_s: float | None = None
     """When the body last showed that it is alive, by the event loop's clock. None until it has begun."""
+    _encoding: int = 1
+    """The encoding of its result, heartbeats and emitted values: that of its run, but at least 1."""
     _has_beaten: bool = False
     """Whether this attempt has recorded a heartbeat of its own."""
     _resumes: bool = False

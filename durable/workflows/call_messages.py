@@ -41,6 +41,8 @@ class CallOrder(msgspec.Struct, frozen=True, array_like=True):
     attempt: int
     epoch: int
     last_heartbeat_json: bytes
+    encoding: int = 1
+    """The encoding of what the body returns and reports."""
 
 
 class Progress(msgspec.Struct, frozen=True, array_like=True, tag=True):

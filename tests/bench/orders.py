@@ -1,11 +1,13 @@
-"""The value of W2O: a pydantic order of 20 lines, as a real program would pass it. Every step takes one and returns it."""
+"""The value of W2O: a pydantic order of 20 lines, as a real program would pass it. Every step takes one and returns it.
+
+Each line has a constraint and a validator, as real models have."""
 
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import Enum
 from uuid import UUID
 
-from pydantic import BaseModel
+from pydantic import BaseModel, Field, field_validator
 
 
 class Product(Enum):
@@ -14,9 +16,14 @@ class Product(Enum):
 
 class Line(BaseModel):
     sku: str
-    count: int
+    count: int = Field(ge=0)
     price: Decimal
     product: Product
+
+    @field_validator("sku")
+    @classmethod
+    def _in_lower_case(cls, sku: str) -> str:
+        return sku.lower()
 
 
 class Order(BaseModel):

@@ -113,7 +113,7 @@ BUGS = [
         "changed code stops",
         "a replay accepts another command",
         "journal/replay.py",
-        "return recorded.input_json == input_json and recorded.name == name and",
+        "return has_same_values and recorded.name == name and",
         "return",
         "semantics/test_divergence.py::test_a_change_is_reported_with_both_lines_and_undone_by_putting_the_code_back",
     ),

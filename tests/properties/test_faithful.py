@@ -29,10 +29,11 @@ import pytest
 import typing_extensions
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from support import earlier_release
 
 from durable.errors import EncodingError
 from durable.journal.codec import ANY, encode_value, undeclared_type, value_type
-from durable.journal.values.json_forms import is_native
+from durable.journal.values.reading import is_native
 from durable.journal.values.type_introspection import named_members
 
 T = TypeVar("T")
@@ -376,10 +377,10 @@ def test_a_field_may_hold_a_subclass_of_what_it_declares() -> None:
     assert value_type(Approved).decode(encode_value(Approved(Whole(3)))) == Approved(3)
     assert value_type(Box[str]).decode(value_type(Box[str]).encode(Box(Name("Ada")))) == Box("Ada")
     wanted = value_type(Wallet)
-    regular, card = Regular(number=1), Card(number=1)
-    assert wanted.decode(wanted.encode(Wallet(card=regular, others={"a": [regular]}))) == Wallet(card=card, others={"a": [card]})
+    wallet = Wallet(card=Regular(number=1), others={"a": [Golden(number=1, limit=2)]})
+    assert wanted.decode(wanted.encode(wallet)) == wallet
     with pytest.raises(EncodingError, match=r"Wallet\.others\['a'\]\[0\]\.limit does not come back"):
-        wanted.encode(Wallet(card=regular, others={"a": [Golden(number=1, limit=2)]}))
+        wanted.encode(wallet, encoding=1)
 
 
 def test_the_numbers_of_numpy_come_back_as_they_are_declared() -> None:
@@ -456,6 +457,16 @@ def test_a_value_of_any_type_comes_back_or_is_refused(data: st.DataObject) -> No
     assert wanted.encode(back) == encoded  # the same classes, zones and order: they are all in it
 
 
+@pytest.mark.slow
+@settings(max_examples=100, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+@given(st.data())
+def test_a_run_of_an_old_encoding_keeps_its_bytes(data: st.DataObject) -> None:
+    annotation, values = data.draw(TYPES)
+    for hint, value in (annotation, data.draw(values)), data.draw(st.sampled_from(VALUES)):
+        earlier_release.assert_same_bytes(value, hint)
+        earlier_release.assert_same_bytes(value, Any)
+
+
 @given(st.lists(st.sampled_from(MEMBERS), min_size=2))
 def test_unions_that_msgspec_reads_are_left_to_it(inner: list[Any]) -> None:
     union: Any = cast(Any, typing.Union)[tuple(inner)]
@@ -463,7 +474,7 @@ def test_unions_that_msgspec_reads_are_left_to_it(inner: list[Any]) -> None:
         msgspec.json.Decoder(union)
     except TypeError:
         return
-    assert is_native(union, False) or Tagged in inner
+    assert is_native(union, 0) or Tagged in inner
     assert named_members(union) is None
 
 
@@ -475,7 +486,7 @@ def test_the_bytes_are_the_same_in_every_process() -> None:
         subprocess.run(
             [sys.executable, "-c", program],
             cwd=here,
-            env=dict(os.environ, PYTHONHASHSEED=seed),
+            env=dict(os.environ, PYTHONHASHSEED=seed, PYTHONPATH=str(here.parent)),
             capture_output=True,
             text=True,
             check=True,

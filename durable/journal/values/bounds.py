@@ -9,7 +9,8 @@ from itertools import accumulate
 from typing import Any
 
 from durable.errors import ValueTooLarge
-from durable.journal.values.type_introspection import PLAIN, fields
+from durable.journal.values import registered_types
+from durable.journal.values.type_introspection import PLAIN, fields, is_model, kept
 
 DEPTH_MAX = 200
 """How many lists and objects may lie inside each other. Reading a value takes several of Python's 1,000 frames for each."""
@@ -71,8 +72,13 @@ def least_bytes(value: Any, enough: int, known: dict[int, int]) -> int:
             parts: Any = value.values()
         elif isinstance(value, list | tuple | set | frozenset | deque):
             parts = value
+        elif (inner := fields(kind)) is not None:
+            parts = [getattr(value, field.name, None) for field in inner]
+        elif _allows_any_class(kind):  # of its other fields, pydantic may write less than they hold
+            parts = [part for part in vars(value).values() if registered_types.is_built_in(type(part))]
         else:
-            parts = [getattr(value, field.name, None) for field in fields(kind) or ()]
+            hook = registered_types.hook_of(kind)
+            return hook.least_bytes(value) if hook is not None and hook.least_bytes is not None else 1
         size = 1 + 2 * len(parts)  # each part has at least one byte, and a comma or a bracket after it
         for part in parts:
             if size > enough:
@@ -80,6 +86,11 @@ def least_bytes(value: Any, enough: int, known: dict[int, int]) -> int:
             size += least_bytes(part, enough, known) - 1
         known[id(value)] = size
     return size
+
+
+@kept
+def _allows_any_class(kind: Any) -> bool:
+    return is_model(kind) and bool(kind.model_config.get("arbitrary_types_allowed"))
 
 
 def holds_nan(value: Any, in_models: bool = False) -> bool:

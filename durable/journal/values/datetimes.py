@@ -28,6 +28,11 @@ def is_plain(moment: datetime | time) -> bool:
     return _name(zone) in (None, "UTC")
 
 
+def zone_of(moment: datetime | time) -> tuple[timedelta | None, str | None]:
+    """Return what must come back of a zone: the offset, and the name if the offset may change."""
+    return moment.utcoffset(), None if is_plain(moment) else _name(moment.tzinfo)
+
+
 def _name(zone: tzinfo | None) -> str | None:
     from zoneinfo import ZoneInfo  # imported here, because it takes time and most programs need no zones
 
@@ -42,6 +47,17 @@ def form(moment: datetime | time) -> msgspec.Raw:
     b'"2026-03-28T09:00:00+01:00\\\\u005bEurope/Zurich]"'
     """
     return msgspec.Raw(f'"{moment.isoformat()}'.encode() + MARK + f'{_name(moment.tzinfo) or ""}]"'.encode())
+
+
+def with_zoned_keys(written: dict[Any, Any]) -> msgspec.Raw:
+    """Return the JSON of a mapping that has dates or times among its keys, each with its zone."""
+    pairs = [
+        b"%b:%b" % (bytes(form(key)), msgspec.json.encode(item))
+        if isinstance(key, datetime | time) and not is_plain(key)
+        else msgspec.json.encode({key: item})[1:-1]
+        for key, item in written.items()
+    ]
+    return msgspec.Raw(b"{%b}" % b",".join(pairs))
 
 
 def without_zones(data: bytes) -> bytes:

@@ -2,15 +2,17 @@
 
 Most models hold only text, numbers, dates, lists and other such models, and their JSON is simply their fields. For such a class,
 a `ModelPlan` turns pydantic's schema into one small writer for each field. The writer checks that its value has exactly the
-declared type, because a model's fields can be changed after it is validated. A value that passes comes back unchanged, unless the
-schema also has validators, constraints or aliases.
+declared type, because a model's fields can be changed after it is validated. A field with a constraint or a validator is
+read back by itself. So a value that passes comes back unchanged, unless the schema has aliases, unions, or validators that see more
+than one field.
 
-A plan writes the same JSON as pydantic, or nothing: `durable.journal.values.pydantic_values` then takes its slower ways.
+A plan writes the same JSON as pydantic, or nothing: `durable.journal.values.writing` then takes its slower ways.
 """
 
 from __future__ import annotations
 
 import enum
+import functools
 import inspect
 import math
 from collections.abc import Callable, Mapping
@@ -21,11 +23,11 @@ from uuid import UUID
 
 import msgspec
 
+from durable.journal.values import sets
+
 Schema = Mapping[str, Any]
 Writer = Callable[[Any], Any]
-"""Turns a value into one that msgspec writes as pydantic would. Raises `Unusual`."""
-Sort = Callable[[Any], list[Any]]
-"""Puts the members of a set in order."""
+"""Turns a value into one that msgspec writes as pydantic would. Raises `Unusual`, or the `ValueError` of a validator."""
 
 _HARMLESS = frozenset({
     "type", "schema", "ref", "schema_ref", "metadata", "definitions", "items_schema", "keys_schema", "values_schema",
@@ -36,6 +38,11 @@ _HARMLESS = frozenset({
 """The settings of a schema that neither refuse nor change a value of exactly the declared type. Any other setting may."""
 _CHANGES_JSON = ("serialization", "serialization_exclude", "serialization_exclude_if", "serialize_by_alias", "computed_fields")
 _VALIDATORS = ("function-before", "function-after", "function-wrap")
+_LENGTHS = frozenset({"min_length", "max_length"})
+_PYDANTICS_OWN = ("timedelta", "url", "multi-host-url")
+"""Single values that only pydantic knows how to write."""
+_ANY_DEPTH_MAX = 50
+"""A deeper value without a declared type may be more than pydantic reads."""
 
 
 class Unusual(TypeError):
@@ -45,14 +52,15 @@ class Unusual(TypeError):
 class ModelPlan:
     """How to write the values of one schema. Raises `Unusual` if the schema has a part that only pydantic can write."""
 
-    def __init__(self, schema: Schema, sort: Sort) -> None:
-        self._sort = sort
+    def __init__(self, schema: Schema) -> None:
         self._named: dict[str, Writer] = {}
         """The writers of the schemas that occur more than once, by their ``ref``."""
         self._definitions = {each["ref"]: each for each in schema.get("definitions", ())}
         self._unfinished: set[str] = set()
         self.is_exact = True
         """Whether everything that `write` accepts is sure to come back unchanged."""
+        self.has_defaults = False
+        """Whether `write` may accept a model with a field that was not set."""
         self.write = self._writer(schema)
 
     def _note(self, settings: Schema) -> None:
@@ -66,9 +74,15 @@ class ModelPlan:
     def _writer(self, schema: Schema | None) -> Writer:
         """Return the writer for a part of the schema. A missing part stands for ``Any``."""
         schema = schema or {"type": "any"}
-        self._note(schema)
         kind = schema["type"]
-        self.is_exact &= kind not in ("any", "union", "tagged-union")
+        if _stands_alone(schema) and (kind in (*_VALIDATORS, *_PYDANTICS_OWN) or (kind in _SIMPLE and schema.keys() - _HARMLESS)):
+            return self._proven(schema)
+        if kind in ("list", "tuple", "dict") and schema.keys() & _LENGTHS:
+            rest = {name: setting for name, setting in schema.items() if name not in _LENGTHS}
+            return _of_length(self._writer(rest), schema.get("min_length") or 0, schema.get("max_length"))
+        self._note(schema)
+        self.is_exact &= kind not in ("union", "tagged-union")
+        self.has_defaults |= kind == "default"
         if kind in _SIMPLE:
             return _SIMPLE[kind]
         if kind in ("definitions", "default", "model-field", *_VALIDATORS):
@@ -79,7 +93,9 @@ class ModelPlan:
             case "model" if schema["schema"]["type"] == "model-fields":
                 self._note(schema.get("config", {}))
                 self._note(schema["schema"])
-                return _model(schema["cls"], {name: self._writer(field) for name, field in schema["schema"]["fields"].items()})
+                fields = schema["schema"]["fields"]
+                has_defaults = any(field["schema"]["type"] == "default" for field in fields.values())
+                return _model(schema["cls"], {name: self._writer(field) for name, field in fields.items()}, has_defaults)
             case "nullable":
                 return _optional(self._writer(schema["schema"]))
             case "list":
@@ -87,7 +103,7 @@ class ModelPlan:
             case "tuple" if schema.get("variadic_item_index") == 0 and len(schema["items_schema"]) == 1:
                 return _items(tuple, self._writer(schema["items_schema"][0]))
             case "set" | "frozenset":
-                return _set(set if kind == "set" else frozenset, self._writer(schema.get("items_schema")), self._sort)
+                return _set(set if kind == "set" else frozenset, self._writer(schema.get("items_schema")))
             case "dict":
                 return _mapping(self._writer(schema.get("keys_schema")), self._writer(schema.get("values_schema")))
             case "union":
@@ -101,6 +117,25 @@ class ModelPlan:
                 return _one_of(schema["expected"])
         raise Unusual
 
+    def _proven(self, schema: Schema) -> Writer:
+        """Return a writer that reads each value back, for a schema that `_stands_alone`."""
+        from pydantic_core import SchemaError, SchemaSerializer, SchemaValidator
+
+        inner, sees_json = schema, False
+        while inner["type"] in _VALIDATORS:
+            inner, sees_json = inner["schema"], sees_json or inner["type"] != "function-after"
+        try:
+            validator, kind = SchemaValidator(schema), inner["type"]
+        except SchemaError as error:  # it needs a setting of its model, such as ``regex_engine``
+            raise Unusual from error
+        if kind in ("bool", "int", "str") or (kind in ("date", "decimal", "float", "uuid") and not sees_json):
+            return _validated(_SIMPLE[kind], validator.validate_python)
+        if kind in _PYDANTICS_OWN:
+            write: Writer = functools.partial(SchemaSerializer(schema).to_python, mode="json", warnings="error")
+        else:
+            write = _SIMPLE.get(kind) or self._writer(inner)
+        return _read_back(write, validator.validate_json)
+
     def _reference(self, ref: str) -> Writer:
         if ref in self._unfinished:  # the model holds itself, so a value may be deeper than pydantic reads
             self.is_exact = False
@@ -110,6 +145,55 @@ class ModelPlan:
             self._named[ref] = self._writer(self._definitions[ref])
             self._unfinished.remove(ref)
         return self._named[ref]
+
+
+def _stands_alone(schema: Schema) -> bool:
+    """Whether a schema is for single values, or lists of them, and neither reading nor writing depends on anything around it."""
+    kind, own_form = schema["type"], schema.get("serialization")
+    if kind in _VALIDATORS:
+        is_of_a_url = own_form is not None and getattr(own_form.get("function"), "__module__", "") == "pydantic.networks"
+        return schema["function"]["type"] == "no-info" and (own_form is None or is_of_a_url) and _stands_alone(schema["schema"])
+    if kind in ("nullable", "list"):
+        return own_form is None and _stands_alone(schema.get("schema") or schema.get("items_schema") or {"type": "any"})
+    return own_form is None and kind != "any" and (kind in _SIMPLE or kind in _PYDANTICS_OWN)
+
+
+def _validated(write: Writer, validate: Callable[[Any], Any]) -> Writer:
+    """For an immutable value that its validators get in the same form from JSON. The detour through JSON is saved."""
+    exactly = write.kind if isinstance(write, _Exactly) else None
+
+    def write_valid(value: Any) -> Any:
+        if type(value) is not exactly:
+            write(value)
+        back = validate(value)
+        if back is not value and (type(back) is not type(value) or back != value):
+            raise Unusual
+        return value
+
+    return write_valid
+
+
+def _read_back(write: Writer, read: Callable[[bytes], Any]) -> Writer:
+    def write_and_read(value: Any) -> Any:
+        written = write(value)
+        back = read(msgspec.json.encode(written))
+        if type(back) is not type(value) or back != value:
+            raise Unusual
+        if type(value) is datetime and back.utcoffset() != value.utcoffset():
+            raise Unusual
+        return written
+
+    return write_and_read
+
+
+def _of_length(write: Writer, least: int, most: int | None) -> Writer:
+    def write_fitting(value: Any) -> Any:
+        written = write(value)
+        if len(written) < least or (most is not None and len(written) > most):
+            raise Unusual
+        return written
+
+    return write_fitting
 
 
 class _Exactly:
@@ -124,13 +208,16 @@ class _Exactly:
         return value
 
 
-def _model(kind: Any, fields: dict[str, Writer]) -> Writer:
+def _model(kind: Any, fields: dict[str, Writer], has_defaults: bool) -> Writer:
     names = list(fields)
+    set_min = 0 if has_defaults else len(names)  # ``model_construct`` can leave any field unset
     checked = [(name, each.kind) for name, each in fields.items() if isinstance(each, _Exactly)]  # these need no call
     others = [(name, each) for name, each in fields.items() if not isinstance(each, _Exactly)]
 
     def write(value: Any) -> Any:
         if type(value) is not kind or value.__pydantic_extra__ or [*(written := value.__dict__.copy())] != names:
+            raise Unusual
+        if len(value.__pydantic_fields_set__) < set_min:
             raise Unusual
         for name, of_field in checked:
             if type(written[name]) is not of_field:
@@ -155,14 +242,14 @@ def _items(kind: Any, write_item: Writer) -> Writer:
     return write
 
 
-def _set(kind: Any, write_member: Writer, sort: Sort) -> Writer:
+def _set(kind: Any, write_member: Writer) -> Writer:
     write_members = _items(kind, write_member)
 
     def write(value: Any) -> Any:
         members = msgspec.to_builtins(write_members(value))
         if any(isinstance(member, list | dict) for member in members):  # a set of sets or of models has other JSON in a journal
             raise Unusual
-        return sort(members)
+        return sets.in_order(members)
 
     return write
 
@@ -181,7 +268,7 @@ def _first_of(writers: list[Writer]) -> Writer:
         for each in writers:
             try:
                 return each(value)
-            except Unusual:
+            except (Unusual, ValueError):
                 continue
         raise Unusual
 
@@ -236,12 +323,12 @@ def _is_offset(zone: Any) -> bool:
     return (type(zone) is timezone or type(zone).__name__ == "TzInfo") and not zone.utcoffset(None) % timedelta(minutes=1)
 
 
-def _plain(value: Any) -> Any:
+def _plain(value: Any, depth: int = 0) -> Any:
     """Write a value without a declared type, if it is plain JSON."""
-    if type(value) is list:
-        return [_plain(item) for item in value]
-    if type(value) is dict:
-        return {_text(key): _plain(item) for key, item in value.items()}
+    if type(value) is list and depth < _ANY_DEPTH_MAX:
+        return [_plain(item, depth + 1) for item in value]
+    if type(value) is dict and depth < _ANY_DEPTH_MAX:
+        return {_text(key): _plain(item, depth + 1) for key, item in value.items()}
     return value if value is None or type(value) in (str, int, bool) else _float(value)
 
 

@@ -5,6 +5,7 @@ Nothing here looks at a value. Each answer is worked out once for a type, and ca
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import datetime
 import decimal
@@ -18,7 +19,22 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Any, ForwardRef, NamedTuple, TypeVar, cast
 
+import msgspec
+
 PLAIN = frozenset({int, str, float, bool, type(None), bytes})
+WHOLE = PLAIN | {datetime.date, datetime.timedelta, decimal.Decimal, uuid.UUID, bytearray, memoryview, msgspec.Raw}
+"""Types that msgspec writes and reads as they are."""
+KEYS = frozenset({str, int, float, bytes, datetime.date, decimal.Decimal, uuid.UUID})
+"""Types that msgspec writes and reads as the keys of a mapping."""
+MOMENTS = frozenset({datetime.datetime, datetime.time})
+MAPPINGS = (collections.Counter, collections.OrderedDict, collections.defaultdict)
+_AS_TEXT = frozenset({
+    "builtins.complex", "fractions.Fraction", "pathlib.PurePath", "zoneinfo.ZoneInfo",
+    "ipaddress.IPv4Address", "ipaddress.IPv4Network", "ipaddress.IPv4Interface",
+    "ipaddress.IPv6Address", "ipaddress.IPv6Network", "ipaddress.IPv6Interface",
+})  # fmt: skip
+"""Classes that msgspec does not know, and whose values can be made from their text. They are listed by name, so that their modules
+are imported only when they are needed."""
 _JSON = PLAIN - {bytes} | {Any}
 _TEXT = frozenset(
     {datetime.datetime, datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, uuid.UUID, bytes, bytearray, memoryview}
@@ -101,8 +117,12 @@ def fields(hint: Any) -> tuple[Field, ...] | None:
 @kept
 def _fields(hint: Any) -> tuple[Field, ...] | None:
     kind = class_of(hint)
-    if not isinstance(kind, type):
-        return None
+    return None if not isinstance(kind, type) or is_model(kind) else own_fields(hint)
+
+
+def own_fields(hint: Any) -> tuple[Field, ...] | None:
+    """Like `fields`, but a pydantic model that is also a dataclass has those of the dataclass."""
+    kind = class_of(hint)
     if dataclasses.is_dataclass(kind):
         names = {field.name: field.name for field in dataclasses.fields(kind)}
     elif hasattr(kind, "__attrs_attrs__"):
@@ -225,7 +245,57 @@ def _shape(hint: Any) -> tuple[str, Any] | None:
         return None if value_kind is None else (value_kind.__name__, kind)
     if kind in (list, set, frozenset, tuple) or (isinstance(kind, type) and issubclass(kind, tuple)):
         return "array", hint
-    return ("object", hint) if kind is dict or fields(hint) is not None else None
+    return ("object", hint) if kind is dict or (isinstance(kind, type) and own_fields(hint) is not None) else None
+
+
+def has_hooks(kind: Any) -> bool:
+    """Whether a class has code that runs when a value is read, and may change the value."""
+    return hasattr(kind, "__post_init__") or hasattr(kind, "__attrs_post_init__")
+
+
+def is_text(kind: type) -> bool:
+    """Whether the values of a class are written as their text, and made from it."""
+    return any(short_name(base) in _AS_TEXT for base in kind.__mro__)
+
+
+def is_of_numpy(kind: type) -> bool:
+    return any(short_name(base) == "numpy.generic" for base in kind.__mro__)
+
+
+def short_name(kind: type) -> str:
+    """Return the package and the name of a class. In Python 3.13, ``pathlib._local.PurePath`` is ``pathlib.PurePath``."""
+    return f"{kind.__module__.partition('.')[0]}.{kind.__qualname__}"
+
+
+def plain_of(kind: type) -> Any:
+    """Return the plain type that JSON has for a subclass of text or of a number (Any for a number of numpy); None for other
+    classes."""
+    return next((each for each in (str, int, float, bytes) if issubclass(kind, each)), Any if is_of_numpy(kind) else None)
+
+
+def is_of_pydantic(kind: Any) -> bool:
+    """Whether pydantic has a schema of this type: a model, or a type such as ``HttpUrl``."""
+    return hasattr(kind, "__get_pydantic_core_schema__")
+
+
+def is_model(kind: Any) -> bool:
+    return isinstance(kind, type) and hasattr(kind, "__pydantic_root_model__")
+
+
+def origin_of(kind: Any) -> Any:
+    """Return ``Page`` for ``Page[Item]``, which pydantic makes a subclass. Any other class is returned as it is."""
+    return getattr(kind, "__pydantic_generic_metadata__", {}).get("origin") or kind
+
+
+def is_record(kind: Any) -> bool:
+    """Whether the values of a class have named fields, and know their class: a model, a dataclass and the like."""
+    return is_model(kind) or (fields(kind) is not None and not is_typed_dict(kind))
+
+
+def holds(hint: Any, is_wanted: Callable[[Any], bool], above: tuple[Any, ...] = ()) -> bool:
+    """Whether a declared type, or any part of it, is a class for which ``is_wanted`` is true."""
+    hint = bare(hint)
+    return is_wanted(class_of(hint)) or (hint not in above and any(holds(part, is_wanted, (*above, hint)) for part in inside(hint)))
 
 
 def has_init_vars(kind: type) -> bool:

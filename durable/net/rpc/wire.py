@@ -23,6 +23,8 @@ from durable.errors import ClusterError, DurableError, FunctionFailed
 
 Ownership: TypeAlias = tuple[int, str, int]
 """A partition, its owner, and the epoch's counter."""
+UNDECIDED = 0
+"""The encoding of a node that belongs to no cluster yet."""
 
 
 class Owners(Request[list[Ownership]], frozen=True, tag="owners"):
@@ -49,6 +51,8 @@ class Ask(msgspec.Struct, frozen=True, array_like=True):
     request: AnyRequest
     to: NodeAddress | None = None
     """The member to pass the request on to, because that member has no room for this client."""
+    encoding: int = 1
+    """The newest encoding of values that the caller can read."""
 
 
 class Numbered(msgspec.Struct, frozen=True, array_like=True):
@@ -75,6 +79,8 @@ class Response(msgspec.Struct, frozen=True, array_like=True):
     number: int
     value: msgspec.Raw
     fault: WireError | None = None
+    encoding: int = 1
+    """The newest encoding of values that the server's store takes, or `UNDECIDED`."""
 
 
 KINDS: dict[str, type[DurableError]] = {

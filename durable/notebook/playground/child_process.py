@@ -27,6 +27,7 @@ from durable.ipython_errors import QuietLog
 from durable.journal import failures
 from durable.journal.entries import Failure
 from durable.os_compat import Process, start_python, take_stdin
+from durable.runtime.executors.processes import pickled_types, register_pickled_types
 
 PATIENCE_S = 50.0
 """How long a request may take by default."""
@@ -140,7 +141,8 @@ atexit.register(kill_all)
 
 
 def pickled(*values: Any) -> bytes:
-    """Pickle the values, and then the notebook's own classes among them, so that the child can find those by name."""
+    """Pickle the values, and then the notebook's own classes among them, so that the child can find those by name; and the
+    registered types."""
     try:
         import cloudpickle
     except ImportError as error:
@@ -161,6 +163,7 @@ def pickled(*values: Any) -> bytes:
     pickler = Pickler(stream := io.BytesIO())
     pickler.dump(values)
     pickler.dump(list(classes))
+    pickler.dump(pickled_types())
     return pickle.dumps(stream.getvalue())  # wrapped, so that the child's main thread loads it, and not the one that reads
 
 
@@ -214,6 +217,7 @@ def _unpickled(stream: IO[bytes]) -> Any:
         setattr(sys.modules["__main__"], kind.__name__, kind)
         if "__msgspec_cache__" in vars(kind):
             del kind.__msgspec_cache__
+    register_pickled_types(unpickler.load())
     return values
 
 

@@ -32,6 +32,7 @@ import msgspec
 from durable.errors import EncodingError, FunctionFailed, NotAllowedHere, OutcomeUnknown, ValueTooLarge
 from durable.journal.codec import ANY, encode_value
 from durable.journal.retry import NO_RETRY, RetryPolicy
+from durable.journal.values import registered_types
 from durable.os_compat import STOP_SIGNALS, Process, die_with_parent, inherited_pipe, read_pipe, start_python
 from durable.workflows.call_context import CURRENT_CALL, Call
 from durable.workflows.call_messages import CallOrder, CallReply, Progress
@@ -51,7 +52,7 @@ class _Order(msgspec.Struct):
 
     call: CallOrder
     body: bytes | None
-    """The pickled function and its `RetryPolicy.retry_if`, or None if the child can import them."""
+    """The pickled function, its `RetryPolicy.retry_if` and the registered types; or None if the child can import them."""
     file: str
     """The function's source file, for tracebacks."""
     path: list[str]
@@ -184,8 +185,28 @@ def _pickled(function: Function[..., Any]) -> bytes | None:
             return super().reducer_override(value)
 
     pickled = io.BytesIO()
-    Pickler(pickled).dump((function.body, function.retry.retry_if))
+    Pickler(pickled).dump((function.body, function.retry.retry_if, pickled_types()))
     return pickled.getvalue()
+
+
+def pickled_types() -> list[bytes]:
+    """Return what a child needs to register the types of a notebook or script, which it cannot import. A type that cannot be
+    carried is left out: the child may not need it, and otherwise refuses its values."""
+    import cloudpickle
+
+    found = []
+    for hook in registered_types.of_users():
+        with contextlib.suppress(Exception):
+            found.append(cloudpickle.dumps(hook))
+    return found
+
+
+def register_pickled_types(types: list[bytes]) -> None:
+    import cloudpickle
+
+    for each in types:
+        with contextlib.suppress(Exception):
+            registered_types.add(cloudpickle.loads(each))
 
 
 def main(parent_id: int) -> None:
@@ -226,7 +247,8 @@ def _find(order: _Order) -> Function[..., Any]:
         return REGISTRY.function(order.call.name, order.call.module)
     import cloudpickle
 
-    body, retry_if = cloudpickle.loads(order.body)
+    body, retry_if, types = cloudpickle.loads(order.body)
+    register_pickled_types(types)
     if isinstance(body, FunctionType):  # cloudpickle drops the file's name, which errors show
         body.__code__ = body.__code__.replace(co_filename=order.file)
     # an exception is recorded by name, and its class is looked up here
@@ -248,7 +270,7 @@ def _call(function: Function[..., Any], order: CallOrder, value_bytes_max: int, 
     def encoded(verb: str, value: Any) -> bytes:
         if os.getpid() != own_id:
             raise NotAllowedHere(f"{verb}() is for the process of the function itself, not for those that it forks")
-        return encode_value(value, verb, value_bytes_max)
+        return encode_value(value, verb, value_bytes_max, order.encoding)
 
     def beat(_: Call, details: Any) -> None:
         say(Progress(heartbeat_json=encoded("heartbeat", details)))
@@ -266,7 +288,7 @@ def _call(function: Function[..., Any], order: CallOrder, value_bytes_max: int, 
     if inspect.isawaitable(result):
         result = asyncio.run(_wait(result))
     try:
-        return function.result_type.encode(result, f"{function.name}: result", value_bytes_max)
+        return function.result_type.encode(result, f"{function.name}: result", value_bytes_max, order.encoding)
     except BaseException as problem:
         raise unencodable(function.name, problem) from problem
 

@@ -36,6 +36,7 @@ from msgspec.structs import replace
 from durable.errors import WorkflowError
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, RowType, encode_value, pack
+from durable.journal.values.marks import without_notes
 from durable.runtime.limiting.limiter import Blockage, Limiter
 from durable.runtime.limiting.requester import numbers_of
 from durable.runtime.limiting.tickets import EVERY_KEY, SHORT_WINDOW_S, Phase, Ticket, digest
@@ -341,7 +342,7 @@ def key_and_priority(
     """Run the author's ``key`` and ``priority``. Raises `WorkflowError`, which says what they are ``expected`` to take."""
     try:
         args, kwargs = arguments()
-        key = encode_value(limit.key(*args, **kwargs), "the key") if limit.key else b""
+        key = without_notes(encode_value(limit.key(*args, **kwargs), "the key")) if limit.key else b""
         priority = float(limit.priority(*args, **kwargs)) if limit.priority else 0
     except Exception as error:
         raise WorkflowError(

@@ -151,7 +151,7 @@ class CallServer:
         operation.payload = CallWork(function, NO_RETRY, None)
         self._jobs[job] = None
         try:
-            self._runner.start(job, operation, order.last_heartbeat_json, job)
+            self._runner.start(job, operation, order.last_heartbeat_json, job, encoding=order.encoding)
             await self._report(job, token)
         finally:
             self._stop(job)

@@ -20,8 +20,10 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from msgspec.structs import replace
 
+from durable.client import downgrades
 from durable.client.requests import SLICE_S, A, Request, Submit, Wait
 from durable.errors import DurableError, NotRegistered, OutcomeUnknown, Overloaded, StoreClosed, Unanswered, Unreachable
+from durable.journal.entries import ENCODING
 from durable.net.rpc.client_endpoint import LinksOnly
 from durable.net.rpc.endpoints import Questions
 from durable.net.rpc.frames import ANSWER, CARD
@@ -160,4 +162,6 @@ class Guest(LinksOnly):
         if isinstance(request, Submit) and request.version is not None and self._submits.get(request.workflow) != request.version:
             self._submits[request.workflow] = request.version
             self._introduce(self._link)  # first, so that an invitation arrives before the refusal that it explains
+        if self.welcome is not None and self.welcome.host.encoding < ENCODING and downgrades.is_affected(request):
+            request = downgrades.downgraded(request)
         return await self._questions.ask(self._link, request, within_s)

@@ -64,11 +64,13 @@ class FolderHost(LinksOnly, RpcServer):
             super().frame(link, data[1:])
         elif data[:1] == CARD:
             try:
-                guest = self.guests[link] = msgspec.msgpack.decode(data[1:], type=HostCard)
+                guest = msgspec.msgpack.decode(data[1:], type=HostCard)
             except (msgspec.MsgspecError, UnicodeDecodeError):
                 link.abort()
                 return
-            self._card = self._describe()
+            if guest.encoding < self._card.encoding:  # an earlier release cannot open this store any more
+                guest = replace(guest, may_host=False)
+            self.guests[link], self._card = guest, self._describe()
             link.send(CARD + msgspec.msgpack.encode(Welcome(self._me, better_host(self._me, guest))))
             self._notify()
 

@@ -54,6 +54,8 @@ class HostCard(msgspec.Struct, frozen=True, kw_only=True):
     changed: dict[str, int] = {}
     """The source files of its workflows and functions that were changed after ``began_ms``, and when."""
     has_keyring: bool = False
+    encoding: int = 1
+    """The newest encoding of values that it can read. A host uses its own."""
 
     def __str__(self) -> str:
         return f"pid {self.pid} on {self.machine} ({self.program})"

@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from durable.errors import StoreClosed, StoreError, StoreLocked, Unreachable
+from durable.journal.entries import ENCODING
 from durable.runtime.sharing.host_choice import HostCard, wait_s
 from durable.world import begin_later, check_loop, no_fork
 
@@ -288,7 +289,8 @@ class FolderRole:
 
     def card(self) -> HostCard:
         """Describe this process. If it failed to open the store, it does not ask for a hand-over."""
-        return self._describe() if self.rendezvous.failure is None else replace(self._describe(), may_host=False)
+        card = replace(self._describe(), encoding=ENCODING)
+        return card if self.rendezvous.failure is None else replace(card, may_host=False)
 
     @property
     def host(self) -> HostCard | None:

@@ -1,0 +1,36 @@
+"""Arrays of numpy: their dtype, their shape, and their items row by row, however they lie in memory."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+
+from durable.journal.values import registered_types
+from durable.journal.values.registered_types import Hook
+
+
+def _checked(dtype: np.dtype[Any]) -> np.dtype[Any]:
+    """Raises `TypeError` for a dtype whose bytes hold addresses or padding."""
+    if dtype.kind not in "biufcmMSU" or dtype.char in "gG" or dtype.metadata:
+        raise TypeError(f"an array of dtype {dtype} would not come back; convert it to numbers, times or text")
+    return dtype
+
+
+def _write(array: Any) -> Any:
+    dtype, items = _checked(array.dtype), array
+    if dtype.kind in "fc" and np.isnan(array).any():  # the bits of a NaN depend on the processor, and on what computed it
+        items = array.flatten().view(array.real.dtype)
+        items[np.isnan(items)] = np.nan
+    return {"dtype": dtype.str, "shape": array.shape, "data": items.tobytes()}
+
+
+def _read(written: Any) -> Any:
+    return np.ndarray(written["shape"], _checked(np.dtype(written["dtype"])), written["data"]).copy()
+
+
+def _summary(array: Any) -> str:
+    return f"{'x'.join(map(str, array.shape)) or 'one'} {array.dtype}"
+
+
+registered_types.add(Hook(np.ndarray, "numpy.ndarray", _write, _read, lambda array: array.nbytes * 4 // 3, _summary))

@@ -1,0 +1,72 @@
+"""Frames and series of polars, in a form that depends neither on its version, nor on chunks, nor on what lies under a null."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy  # noqa: F401 (polars does not install it, and its numbers are recorded as arrays)
+import polars as pl
+
+from durable.journal.values import registered_types, summaries
+from durable.journal.values.registered_types import Hook
+
+_NUMBERS = {"Int8", "Int16", "Int32", "Int64", "UInt8", "UInt16", "UInt32", "UInt64", "Float32", "Float64", "Boolean"}
+_SETTINGS = {"Datetime": ("time_unit", "time_zone"), "Duration": ("time_unit",), "Decimal": ("precision", "scale")}
+_AS_ARRAYS = _NUMBERS | {"Date", "Time", "Datetime", "Duration"}
+_AS_TEXT = {"String", "Categorical", "Enum", "Decimal"}
+_KINDS = {name: getattr(pl, name) for name in _AS_ARRAYS | _AS_TEXT | {"Binary", "Null"}}
+
+
+def _kind(series: Any) -> str:
+    return str(series.dtype.base_type().__name__)
+
+
+def _write_series(series: Any) -> Any:
+    dtype, kind = series.dtype, _kind(series)
+    if kind not in _KINDS or (kind == "Categorical" and dtype != pl.Categorical()):
+        raise TypeError(f"the dtype {dtype} of {series.name!r} would not come back; cast, explode or unnest it")
+    settings = [dtype.categories.to_list()] if kind == "Enum" else [getattr(dtype, name) for name in _SETTINGS.get(kind, ())]
+    written = {"name": series.name, "dtype": [kind, *settings]}
+    if kind not in _AS_ARRAYS:
+        return written | {"items": (series.cast(pl.String) if kind in _AS_TEXT else series).to_list()}
+    numbers = series.to_physical().fill_null(strategy="zero").to_numpy()
+    return written | {"numbers": numbers, "nulls": series.is_null().to_numpy() if series.null_count() else None}
+
+
+def _read_series(written: Any) -> Any:
+    name, (kind, *settings) = written["name"], written["dtype"]
+    dtype = _KINDS[kind](*settings)
+    if "items" in written:
+        return pl.Series(name, written["items"], pl.String if kind in _AS_TEXT else dtype).cast(dtype)
+    series = pl.Series(name, written["numbers"])
+    return (series if written["nulls"] is None else series.set(pl.Series(written["nulls"]), None)).cast(dtype)
+
+
+def _write_frame(frame: Any) -> Any:
+    if frame.height and not frame.width:
+        raise TypeError("the rows of a frame without columns would not come back")
+    return [_write_series(each) for each in frame.get_columns()]
+
+
+def _read_frame(written: Any) -> Any:
+    return pl.DataFrame({each["name"]: _read_series(each) for each in written})
+
+
+def _columns(value: Any) -> list[Any]:
+    return [value] if isinstance(value, pl.Series) else list(value.get_columns())
+
+
+def _least_bytes(value: Any) -> int:
+    """An item of a numeric dtype takes four thirds of its size, and any other at least two bytes."""
+    return sum(
+        len(each) * int(each.head(0).to_physical().to_numpy().itemsize) * 4 // 3 if _kind(each) in _AS_ARRAYS else 2 * len(each)
+        for each in _columns(value)
+    )
+
+
+def _summary(value: Any) -> str:
+    return summaries.of_table(len(value), [each.name or each.dtype for each in _columns(value)])
+
+
+registered_types.add(Hook(pl.Series, "polars.Series", _write_series, _read_series, _least_bytes, _summary))
+registered_types.add(Hook(pl.DataFrame, "polars.DataFrame", _write_frame, _read_frame, _least_bytes, _summary))

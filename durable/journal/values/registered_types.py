@@ -1,0 +1,126 @@
+r"""Values of classes that say themselves how they are written: `register_type`.
+
+Such a value is written with the name of its type, as ``{"\u0024durable.type":"shop.money","value":…}``, so it comes back even
+where no type is declared. A name in a journal never causes an import, except for those in `_BUILT_IN`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from importlib import import_module
+from typing import Any, NamedTuple, TypeVar
+
+import msgspec
+
+from durable.journal.values import marks
+from durable.journal.values.type_introspection import kept, short_name
+
+T = TypeVar("T")
+_BUILT_IN = {
+    "numpy.ndarray": "numpy_values",
+    "pandas.DataFrame": "pandas_values",
+    "pandas.Series": "pandas_values",
+    "polars.DataFrame": "polars_values",
+    "polars.Series": "polars_values",
+}
+"""The module beside this one that registers each of these types. It is imported when the first such value is met."""
+_BYTES = "bytes"
+_AS_THEY_ARE = frozenset({str, int, bool, type(None)})
+
+
+class Hook(NamedTuple):
+    """How the values of one class are recorded."""
+
+    kind: type
+    name: str
+    write: Callable[[Any], Any]
+    read: Callable[[Any], Any]
+    least_bytes: Callable[[Any], int] | None = None
+    """Returns a lower bound for the length of a value's JSON, without writing it."""
+    summary: Callable[[Any], str] | None = None
+    """Returns what people are shown instead of a value."""
+
+
+_by_class: dict[type, Hook] = {}
+_by_name: dict[str, Hook] = {}
+
+
+def add(hook: Hook) -> None:
+    """Raises `ValueError` if the name belongs to another class. A class that is defined again, as in a notebook, keeps its name."""
+    kind, name = hook.kind, hook.name
+    taken = _by_name.get(name, hook).kind
+    is_own = (taken.__module__, taken.__qualname__) == (kind.__module__, kind.__qualname__)
+    if not is_own or name == _BYTES or (name in _BUILT_IN and name != short_name(kind)):
+        raise ValueError(f"the name {name!r} belongs to another type")
+    _by_class[kind] = _by_name[name] = hook
+
+
+def of_users() -> list[Hook]:
+    """The hooks that `register_type` has added, oldest first."""
+    return [hook for hook in _by_name.values() if hook.name not in _BUILT_IN]
+
+
+@kept
+def is_built_in(kind: Any) -> bool:
+    return isinstance(kind, type) and short_name(kind) in _BUILT_IN
+
+
+def hook_of(kind: Any) -> Hook | None:
+    """Raises `TypeError` if a package is missing that the hook of a built-in type needs."""
+    if kind not in _by_class and is_built_in(kind):
+        _import(short_name(kind))
+    return _by_class.get(kind)
+
+
+def _import(name: str) -> None:
+    try:
+        import_module(f"{__package__}.{_BUILT_IN[name]}")
+    except ImportError as error:
+        raise TypeError(f"a {name} needs a package that this process lacks ({error})") from error
+
+
+def form(value: Any) -> Any:
+    """Return what msgspec writes for a value of a registered type, or for a part of what its hook has returned."""
+    kind = type(value)
+    if kind in _AS_THEY_ARE or (kind is float and math.isfinite(value)):
+        return value
+    if kind is bytes:
+        return {marks.TYPE: _BYTES, "value": value}
+    if kind is list or kind is tuple:
+        return value if set(map(type, value)) <= _AS_THEY_ARE else [form(item) for item in value]
+    if kind is dict and all(type(key) is str for key in value):
+        return {key: form(item) for key, item in value.items()}
+    if (hook := hook_of(kind)) is None:
+        what = value if kind is float else "a dict whose keys are not text" if kind is dict else f"a {kind.__qualname__}"
+        raise TypeError(f"its write function returns {what}, which would not come back")
+    try:
+        written = hook.write(value)
+    except (TypeError, RecursionError):
+        raise
+    except Exception as error:  # it runs the author's code
+        raise TypeError(f"its write function raises {error!r}") from error
+    summary = {marks.SUMMARY: [marks.word(hook.summary(value))]} if hook.summary else {}
+    return {marks.TYPE: hook.name, **summary, "value": form(written)}
+
+
+def read(value: Any) -> Any:
+    """Return decoded JSON with the values that `form` wrote in their places. Raises `ValueError` if one cannot be made."""
+    kind = type(value)
+    if kind is list:
+        return value if set(map(type, value)) <= _AS_THEY_ARE else [read(item) for item in value]
+    if kind is not dict:
+        return value
+    if (name := value.get(marks.TYPE)) is None:
+        return {key: read(item) for key, item in value.items()}
+    if name == _BYTES:
+        return msgspec.convert(value.get("value"), bytes)
+    if name not in _by_name and name in _BUILT_IN:
+        _import(name)
+    if (hook := _by_name.get(name)) is None:
+        raise ValueError(f"it holds a {name!r}, and this process has not called durable.register_type for that name")
+    parts = read(value.get("value"))
+    try:
+        return hook.read(parts)
+    except Exception as error:  # it runs the author's code
+        raise ValueError(f"a {name} cannot be read: {error!r}") from error

@@ -1,0 +1,69 @@
+r"""What people are shown of a recorded value: no notes, and a few words in place of an array, a frame or a digest.
+
+It imports neither numpy nor the user's code, so the command line and the web UI can show any journal.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import msgspec
+
+from durable.journal.values import marks
+
+_NAMES_MAX = 8
+_decode = msgspec.json.Decoder(float_hook=msgspec.Raw).decode
+"""Leaves each number as it was written."""
+_first_summary = re.compile(rb'\{"\\u0024durable\.type":"([\w.]+)","\\u0024durable\.summary":(\[[^\]]*\])').match
+
+
+def summarized(json: str) -> str:
+    r"""Return recorded JSON as JSON for people to read.
+
+    >>> summarized(r'[{"\u0024durable.type":"numpy.ndarray","\u0024durable.summary":["2x3 float64"],"value":null},1.50]')
+    '["<numpy.ndarray 2x3 float64>",1.50]'
+    """
+    if "\\u0024durable." not in json:
+        return json
+    try:
+        data = marks.without(marks.NOTES, marks.loaded(json.encode()))
+        return msgspec.json.encode(_summary(_decode(data))).decode()
+    except (ValueError, LookupError, TypeError, RecursionError):  # a message that was set aside may hold anything
+        return json
+
+
+def _summary(value: Any) -> Any:
+    if type(value) is list:
+        return [_summary(item) for item in value]
+    if type(value) is not dict:
+        return value
+    if marks.DIGEST in value:
+        return f"<{value['bytes']:,} bytes: {value[marks.SUMMARY][0]}>"
+    if (name := value.get(marks.TYPE)) is None:
+        return {_key(key): _summary(item) for key, item in value.items()}
+    if name == "bytes":
+        return f"<{len(value['value'].rstrip('=')) * 3 // 4:,} bytes>"
+    return f"<{name} {value[marks.SUMMARY][0]}>" if marks.SUMMARY in value else {name: _summary(value["value"])}
+
+
+def _key(key: str) -> str:
+    return summarized(marks.stored(key.encode()).decode()) if marks.TYPE in key else key
+
+
+def beginning(data: bytes, characters: int) -> str:
+    """Return the first characters of the summary of some stored JSON."""
+    if found := _first_summary(data):  # saves decoding megabytes
+        return f"{found[1].decode()} {msgspec.json.decode(found[2])[0]}"[:characters]
+    text = summarized(data.decode()) if marks.are_in(data) else data[: 4 * characters].decode(errors="ignore")
+    return text if len(text) <= characters else text[: characters - 1] + "…"
+
+
+def of_table(rows: int, columns: list[Any]) -> str:
+    """The summary of a frame.
+
+    >>> of_table(1200, ["day", "sales"])
+    '1,200 rows of day, sales'
+    """
+    names = ", ".join(str(name)[:40] for name in columns[:_NAMES_MAX]) or "no columns"
+    return f"{rows:,} rows of {names}" + (f" and {len(columns) - _NAMES_MAX:,} more" if len(columns) > _NAMES_MAX else "")

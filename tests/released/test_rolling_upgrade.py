@@ -1,0 +1,141 @@
+"""Real processes of the release before encoding 2 beside new ones: the earlier ones go on or refuse, and never misread."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from support import earlier_release
+from support.postgres_servers import Schema, require, wait_for
+
+pytestmark = pytest.mark.slow
+TESTS = Path(__file__).parents[1]
+OLD, NEW = True, False
+FORGOTTEN, REMEMBERED = [["email", "name"]] * 2, [["name"], ["email"]]
+ARRAY = "array([0, 1, 2])"
+
+
+class Process:
+    def __init__(self, is_old: bool, *arguments: object, keys: str = "", log=None) -> None:
+        source = earlier_release.source() if is_old else TESTS.parent
+        environment = os.environ | {"PYTHONPATH": str(source)} | ({"DURABLE_KEYS": keys} if keys else {})
+        environment.pop("PYTHONDONTWRITEBYTECODE", None)
+        command = [sys.executable, "-P", TESTS / "support/upgrade_app.py", *map(str, arguments)]
+        self.process = subprocess.Popen(
+            command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
+        )
+
+    def hear(self):
+        return json.loads(self.process.stdout.readline())
+
+    def ready(self) -> Process:
+        assert self.hear() == "ready"
+        return self
+
+    def __call__(self, function: str, workflow_id: str):
+        print(f"{function}({workflow_id!r})", file=self.process.stdin, flush=True)
+        return self.hear()
+
+    def kill(self) -> None:
+        if self.process.returncode is None:
+            self.process.kill()
+            self.process.communicate()
+
+
+@pytest.fixture
+def start():
+    with ExitStack() as started:
+
+        def one(*arguments, **keywords) -> Process:
+            started.callback((process := Process(*arguments, **keywords)).kill)
+            return process
+
+        yield one
+
+
+def test_a_folder_switches_when_a_new_process_hosts_it(start, tmp_path: Path) -> None:
+    old = start(OLD, "open", tmp_path).ready()
+    new = start(NEW, "open", tmp_path).ready()
+    assert (new("begin", "a"), new("begin", "b"), new("finish", "a")) == (1, 1, FORGOTTEN)
+    assert "needs encoding 2" in new("array", "refused")
+    old.kill()
+    assert (new("begin", "c"), new("finish", "c"), new("array", "d")) == (2, REMEMBERED, ARRAY)
+    assert new("finish", "b") == FORGOTTEN  # a run keeps its encoding
+    guest = start(OLD, "open", tmp_path).ready()
+    assert (new("begin", "e"), guest("finish", "e")) == (2, FORGOTTEN)
+    assert "earlier release" in guest("result", "d")
+    guest.kill()
+    new.kill()
+    assert "has format 2" in start(OLD, "open", tmp_path).hear()
+
+
+def test_an_encrypted_folder_stays_switched_when_it_gets_another_key(start, tmp_path: Path) -> None:
+    first, second = f"1:{'a' * 43}=", f"2:{'b' * 43}="
+    for keys in first, f"{second},{first}":
+        new = start(NEW, "open", tmp_path, keys=keys).ready()
+        assert new("begin", keys[0]) == 2
+        new.kill()
+        assert "has format 2" in start(OLD, "open", tmp_path, keys=keys).hear()
+
+
+def test_postgresql_switches_when_it_is_migrated(start) -> None:
+    require()
+    import psycopg
+
+    from durable import postgres
+
+    db = Schema(migrated=False)
+    old = start(OLD, "open", db.url).ready()
+    new, client = start(NEW, "open", db.url), start(NEW, "connect", db.url)
+    ids = [f"order-{number}" for number in range(8)]
+    new.ready(), client.ready()
+    wait_for(lambda: db.one("select count(distinct session) from durable.partitions") == 2, "both workers own partitions")
+    assert [asker("begin", each) for asker, each in zip([new, client] * 4, ids, strict=True)] == [1] * 8
+    assert [asker("finish", each) for asker, each in zip([new, client, old] * 2, ids, strict=False)] == [FORGOTTEN] * 6
+    assert "durable migrate" in client("array", "refused")
+    with psycopg.connect(db.server.url) as connection:
+        from support.upgrade_app import Change
+
+        postgres.send(connection, ids[6], "more", Change(email="b"), schema=db.name)
+    assert "email" in old("result", ids[6])
+    assert db.one("select count(*) from durable.journal where value::text like '%%u0024durable%%'") == 0
+    old.kill()
+    wait_for(lambda: db.one("select count(*) from durable.workers") == 1, "the earlier worker is dismissed")
+    postgres.migrate(db.url)
+    assert (client("begin", "c"), client("finish", "c"), client("array", "d")) == (2, REMEMBERED, ARRAY)
+    assert new("finish", ids[7])[0] == FORGOTTEN[0]
+    assert "upgrade durable" in start(OLD, "open", db.url).hear()
+
+
+def test_a_cluster_switches_when_its_last_voter_is_upgraded(start, tmp_path: Path) -> None:
+    with ExitStack() as held:
+        listeners = [held.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(4)]
+        addresses = [f"127.0.0.1:{each.getsockname()[1]}" for each in listeners]
+
+    def node(is_old: bool, number: int, **keywords) -> Process:
+        return start(is_old, "node", tmp_path / str(number), f"node-{number}", addresses[number], *addresses[:3], **keywords)
+
+    with (tmp_path / "log").open("w") as log:
+        old, new, other = node(OLD, 0), node(NEW, 1, log=log), node(NEW, 2)
+    old.ready(), new.ready(), other.ready()
+    ids = [f"order-{number}" for number in range(7)]
+    assert [new("begin", each) for each in ids] == [1] * 7
+    assert [asker("finish", each) for asker, each in zip([new, other, old] * 2, ids, strict=False)] == [FORGOTTEN] * 6
+    assert "needs encoding 2" in new("array", "refused")
+    old.kill()
+    assert new("begin", "while it is down") == 1  # it may come back as it was
+    last, numbers = node(NEW, 0).ready(), iter(range(1_000))
+    wait_for(lambda: new("begin", f"try-{next(numbers)}") == 2, "the cluster has switched")
+    assert (other("begin", "c"), last("finish", "c"), new("array", "d")) == (2, REMEMBERED, ARRAY)
+    assert new("finish", ids[6])[0] == FORGOTTEN[0]
+    newcomer = node(OLD, 3).ready()
+    wait_for(lambda: "ignores node-3" in (tmp_path / "log").read_text(), "the earlier node is noticed")
+    newcomer.kill()
+    last.kill()
+    assert "has format 2" in node(OLD, 0).hear()

@@ -1,0 +1,147 @@
+"""Arrays and the set fields of models survive every way that a value can take; a large argument is stored once."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+from pydantic import BaseModel
+from support.memory_nodes import asynchronous, open_node, reached
+
+import durable
+from durable import Context, Status, function, workflow
+from durable.formatting import label, outcome
+from durable.journal.entries import ENCODING
+from durable.storage import InMemoryStore
+from durable.testing import check_replay
+from durable.testing.replays import read_export
+from durable.workflows.replayer import replay
+
+np = pytest.importorskip("numpy")
+
+
+class Change(BaseModel, extra="forbid", arbitrary_types_allowed=True):
+    grid: np.ndarray
+    email: str | None = None
+
+
+class RejectedError(Exception):
+    pass
+
+
+class Name(BaseModel):
+    first: str = ""
+    last: str = ""
+
+
+def look(change: Change) -> Any:
+    return [change.grid.tolist(), sorted(change.model_fields_set)]
+
+
+CHANGE = Change(grid=np.arange(2))
+
+
+@function("travel-echo", retry=durable.RetryPolicy(max_attempts=2, initial_delay=0.001))
+async def echo(change: Change) -> Change:
+    call = durable.current_call()
+    if call.attempt == 1:
+        call.heartbeat(change.grid)
+        await call.emit(change)
+        raise ConnectionError
+    assert call.last_heartbeat.tolist() == [0, 1]
+    return change
+
+
+@function("travel-reject")
+async def reject() -> None:
+    error = RejectedError()
+    error.name = Name(first="a")
+    raise error
+
+
+@workflow("travel-child")
+async def child(ctx: Context, change: Change) -> Change:
+    await ctx.send("trip", "back", change)
+    return change
+
+
+@workflow("travel-trip")
+async def trip(ctx: Context, change: Change) -> list[Change]:
+    if "carried" not in ctx.state:
+        ctx.state["carried"] = change
+        ctx.checkpoint(change)
+        ctx.continue_as_new(change)
+    seen = [change, ctx.state.get("carried", type=Change), ctx.last_checkpoint(Change), await ctx.call(echo, change=change)]
+    seen += [await ctx.start(child, change), await ctx.receive("back", Change)]
+    seen.append(await ctx.side_effect("same", lambda: change, Change))
+    try:
+        await ctx.call(reject, retry=durable.RetryPolicy(max_attempts=1))
+    except RejectedError as error:
+        assert error.name.model_fields_set == {"first"}
+    question = await ctx.receive_question("asked", Change)
+    question.reply(question.value)
+    return [*seen, await ctx.receive("go", Change)]
+
+
+@asynchronous
+async def test_a_value_is_unchanged_on_every_way_and_after_a_restart() -> None:
+    store = InMemoryStore()
+    async with await open_node(store) as runtime:
+        handle = await runtime.submit(trip, CHANGE, workflow_id="trip")
+        assert look(await handle.ask("asked", CHANGE, type=Change)) == look(CHANGE)
+        await reached(handle, Status.WAITING)
+    async with await open_node(store) as runtime:
+        handle = await runtime.submit(trip, CHANGE, workflow_id="trip")
+        fork = await handle.fork(len(await handle.journal()) - 1)
+        for each in handle, fork:
+            await each.send("go", CHANGE)
+            assert [look(one) for one in await each.result(timeout=30)] == [look(CHANGE)] * 8
+        assert [look(item.value) async for item in handle.stream(type=Change)] == [look(CHANGE)]
+        check_replay(trip, await runtime.export("trip"))
+
+
+@function("travel-make")
+async def make(size):
+    return np.arange(float(size))
+
+
+@function("travel-total")
+async def total(grid, weight):
+    return float(grid.sum()) * weight
+
+
+SCALE = [1]
+
+
+@workflow("travel-many")
+async def many(ctx, size):
+    grid = await ctx.call(make, size) * SCALE[0]
+    first = [await ctx.call(total, grid, weight) for weight in range(9)]
+    await ctx.receive("go")
+    return [*first, await ctx.call(total, grid, weight=9)]
+
+
+@asynchronous
+async def test_a_large_argument_is_stored_once_and_still_compared(monkeypatch: pytest.MonkeyPatch) -> None:
+    store = InMemoryStore()
+    async with await open_node(store) as runtime:
+        await reached(await runtime.submit(many, 10_000, workflow_id="many"), Status.WAITING)
+    async with await open_node(store) as runtime:
+        handle = await runtime.submit(many, 10_000, workflow_id="many")
+        fork = await handle.fork(3)
+        for each in handle, fork:
+            await each.send("go")
+            assert await each.result(timeout=30) == [49_995_000.0 * weight for weight in range(10)]
+        journal, export = await handle.journal(), await runtime.export("many")
+    assert sum(len(entry.input_json) for entry in journal) < 3_000
+    assert outcome(journal[0]) == ("✓", '"<numpy.ndarray 10000 float64>"')
+    assert label(journal[1]).endswith(' bytes: numpy.ndarray 10000 float64>", 0)')
+    assert len(repr(journal)) < 10_000
+    check_replay(many, export)
+    monkeypatch.setitem(globals(), "SCALE", [2])
+    with pytest.raises(durable.NonDeterminismError, match="an argument changed"):
+        check_replay(many, export)
+    recorded = read_export(export)
+    with pytest.raises(durable.ReplayError, match="a later release"):
+        replay(many, replace(recorded.start, encoding=ENCODING + 1), recorded.rows, "many")

@@ -1,0 +1,98 @@
+"""A process of any release: ``upgrade_app.py open|connect|node WHERE [...]``. It evaluates each line, and prints JSON."""
+
+import asyncio
+import json
+import os
+import sys
+
+import msgspec
+import pydantic
+
+import durable
+from durable.journal.entries import Start
+
+
+class Change(pydantic.BaseModel, extra="forbid"):
+    name: str | None = None
+    email: str | None = None
+
+
+@durable.function("upgrade-apply")
+async def apply(change: Change, padding: str) -> Change:
+    return change
+
+
+@durable.function("upgrade-look")
+async def look(change):
+    return sorted(change)
+
+
+@durable.workflow("upgrade-edit")
+async def edit(ctx: durable.Context, change: Change) -> tuple[Change, Change, list[str]]:
+    first = await ctx.call(apply, change, "x" * 70_000)
+    second = await ctx.receive("more", Change)
+    return first, second, await ctx.call(look, second)
+
+
+@durable.workflow("upgrade-echo")
+async def echo(ctx, value):
+    return value
+
+
+async def begin(workflow_id):
+    """Start an execution, and return its encoding once its first call is recorded."""
+    handle = await client.submit(edit, Change(name="a"), workflow_id=workflow_id)
+    while len(await handle.journal()) < 2:
+        await asyncio.sleep(0.02)
+    return msgspec.json.decode((await client.export(workflow_id)).split("\n")[1], type=Start).encoding
+
+
+async def finish(workflow_id):
+    """Return the fields that are set in the input and in a message, after their journey."""
+    handle = await client.submit(edit, Change(name="a"), workflow_id=workflow_id)
+    await handle.send("more", Change(email="b"))
+    first, second, keys = await handle.result(timeout=120)
+    assert keys == ["email", "name"]
+    return [sorted(first.model_fields_set), sorted(second.model_fields_set)]
+
+
+async def array(workflow_id):
+    import numpy as np
+
+    await client.submit(echo, np.arange(3), workflow_id=workflow_id)
+    return await result(workflow_id)
+
+
+async def result(workflow_id):
+    return repr(await client.handle(workflow_id).result(timeout=120))
+
+
+def opened(kind, where, *more):
+    if kind == "node":
+        from durable.cluster import ClusterConfig, ClusterNode
+
+        config = ClusterConfig(more[0], more[1], seed_nodes=more[2:], gossip_interval=0.5, rpc_timeout=90)
+        return ClusterNode(config, durable.NodeStorage.make(durable.storage.open_store(where)))
+    if "DURABLE_KEYS" in os.environ:
+        from durable.storage.keyring import Keyring
+
+        return durable.open(where, durable.NodeConfig(keyring=Keyring.from_env()))
+    return getattr(durable, kind)(where)
+
+
+async def main():
+    global client
+    async with opened(*sys.argv[1:]) as client:
+        print(json.dumps("ready"), flush=True)
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            try:
+                print(json.dumps(await eval(line)), flush=True)
+            except Exception as error:
+                print(json.dumps(f"{type(error).__name__}: {error}"), flush=True)
+
+
+if __name__ == "__main__":
+    try:
+        asyncio.run(main())
+    except durable.DurableError as error:
+        print(json.dumps(f"{type(error).__name__}: {error}"), flush=True)

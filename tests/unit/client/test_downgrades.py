@@ -1,0 +1,61 @@
+"""What a store gets from a client before it is upgraded, and how a folder records that it is."""
+
+import msgspec
+import pytest
+from pydantic import BaseModel
+
+from durable import EncodingError
+from durable.client.downgrades import downgraded, is_affected
+from durable.client.requests import Declare, Options, Post, SendMessage, Submit
+from durable.journal.codec import encode_value
+from durable.journal.entries import Address, Envelope, EnvelopeKind
+from durable.storage import open_store
+from durable.storage.queries import NodeStorage
+
+
+class Change(BaseModel):
+    name: str = ""
+
+
+NEW, OLD = encode_value(Change()), encode_value(Change(), encoding=1)
+
+
+@pytest.mark.parametrize(
+    "request_with",
+    [
+        lambda data: Submit("edit", 1, data, "a", options=Options(message=("more", data))),
+        lambda data: SendMessage("a", "more", data, None),
+        lambda data: Declare("schedule:a", msgspec.json.encode({"name": "a", "input_json": data.decode()}), False),
+    ],
+)
+def test_a_request_loses_its_notes_wherever_they_are(request_with):
+    assert (is_affected(request_with(NEW)), is_affected(request_with(OLD))) == (True, False)
+    assert downgraded(request_with(NEW)) == request_with(OLD)
+
+
+def test_text_that_looks_like_a_note_stays():
+    request = Submit("edit", 1, encode_value(NEW.decode()), "a", options=Options(labels={"a": NEW.decode()}))
+    assert downgraded(request) == request
+
+
+def test_an_array_is_refused_and_a_run_is_left_alone():
+    with pytest.raises(EncodingError, match="durable migrate"):
+        downgraded(SendMessage("a", "more", encode_value(pytest.importorskip("numpy").ones(1)), None))
+    assert not is_affected(Post(Envelope(EnvelopeKind.SEND, Address("a", b"", 0, 0), "b", 1, body_json=NEW)))
+
+
+def test_a_folder_stays_upgraded_when_it_is_sealed_and_its_key_is_retired(tmp_path):
+    pytest.importorskip("cryptography")
+    from durable.storage.encrypted import seal_all
+    from durable.storage.keyring import Keyring
+
+    store = open_store(tmp_path)
+    try:
+        storage = NodeStorage.make(store)
+        assert storage.encoding == 1
+        storage.upgrade()
+        seal_all(store, Keyring({1: b"a" * 32}))
+        seal_all(store, Keyring({1: b"a" * 32, 2: b"b" * 32}))
+        assert NodeStorage.make(store, Keyring({2: b"b" * 32})).encoding == 2
+    finally:
+        store.close()
