@@ -1,9 +1,11 @@
-"""Lists the author's files; also writes a file in one step."""
+"""Lists the author's files; also writes a file in one step, and makes a zip."""
 
 from __future__ import annotations
 
+import io
 import os
 import threading
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -54,3 +56,11 @@ def replace(path: Path, text: str) -> None:
     partial = path.with_name(f".{path.name}.{os.getpid()}-{threading.get_ident()}")  # two builds may write it at once
     partial.write_text(text, "utf8", newline="\n")
     partial.replace(path)
+
+
+def zipped(content: dict[str, bytes]) -> bytes:
+    """Return a reproducible, compressed zip."""
+    with zipfile.ZipFile(packed := io.BytesIO(), "w") as made:
+        for name, data in sorted(content.items()):
+            made.writestr(zipfile.ZipInfo(name), data, zipfile.ZIP_DEFLATED)
+    return packed.getvalue()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from bookmaker import REPOSITORY, Book
-from bookstitch.browser import bundle, downloads
+from bookstitch.browser import bundle, downloads, runtime
 from bookstitch.browser.bytecode import reach
 from bookstitch.config.settings import Settings
 from bookstitch.problems import BookError
@@ -72,13 +72,11 @@ def compiled(tmp_path_factory: pytest.TempPathFactory) -> Path:
     (root / "lamps").mkdir()
     (root / "lamps" / "__init__.py").write_text('"""Lamps."""\nLABELS = ["<off>", "<on>"]\n', "utf8")
     (root / "live").mkdir()
-    for name in ("package.json", "package-lock.json"):
-        shutil.copy(REPOSITORY / "book" / "live" / name, root / "live")
     (root / "live" / "lamp.py").write_text(LAMP, "utf8")
     (root / "live" / "label").mkdir()
     for name, text in EXERCISE.items():
         (root / "live" / "label" / f"{name}.py").write_text(text, "utf8")
-    bundle.prepare(Settings.make(root, root / "_build", {"sources": ["lamps"]}), root / "live")
+    bundle.prepare(Settings.make(root, root / "_build", {"sources": ["lamps"], "live": "live"}))
     return root
 
 
@@ -159,7 +157,7 @@ def test_a_figure_that_only_a_browser_cannot_import_stops_the_build(lamps: Book)
     lamps.page("index", figure("lamp"))
     built = lamps.build()
     assert built.status != 0
-    assert "the live figures could not be compiled for the browser" in built.text
+    assert "the live figures and exercises cannot be imported in a browser" in built.text
     assert "No module named 'yaml'" in built.text
 
 
@@ -173,18 +171,15 @@ def test_without_node_a_sentence_says_what_to_install(monkeypatch: pytest.Monkey
 def test_without_pip_a_sentence_says_what_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(downloads.importlib.util, "find_spec", lambda _name: None)
     with pytest.raises(BookError, match="needs pip"):
-        downloads.wheels(tmp_path / "requirements.txt", tmp_path)
+        downloads.wheels("it", tmp_path / "requirements.txt", {}, tmp_path)
 
 
 @pytest.mark.slow
 def test_a_package_without_its_hash_is_refused(tmp_path: Path) -> None:
-    pyodide = tmp_path / "site" / "vendor" / "pyodide"
-    pyodide.mkdir(parents=True)
     info = {"python": "3.14.2", "abi_version": "2026_0", "arch": "wasm32"}
-    (pyodide / "pyodide-lock.json").write_text(json.dumps({"info": info}), "utf8")
     (tmp_path / "requirements.txt").write_text("msgspec==0.23.0\n", "utf8")
     with pytest.raises(BookError, match="hash"):
-        downloads.wheels(tmp_path / "requirements.txt", tmp_path / "site")
+        downloads.wheels("it", tmp_path / "requirements.txt", info, tmp_path / "site")
 
 
 def test_what_pyodide_says_when_it_fails_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -210,8 +205,10 @@ def test_code_brings_what_it_imports_and_no_more() -> None:
     assert "pdb.py" not in reach(library, own, ["shop.unused"])
 
 
-def test_the_locked_pyodide_is_the_one_that_is_asked_for() -> None:
-    lock = json.loads((REPOSITORY / "book" / "live" / "package-lock.json").read_text("utf8"))
-    wanted = json.loads((REPOSITORY / "book" / "live" / "package.json").read_text("utf8"))
+@pytest.mark.parametrize("folder", [runtime.LOCKED, REPOSITORY / "book/live"], ids=["default", "this book"])
+def test_the_locked_pyodide_is_the_one_that_is_asked_for(folder: Path) -> None:
+    lock = json.loads((folder / "package-lock.json").read_text("utf8"))
+    wanted = json.loads((runtime.LOCKED / "package.json").read_text("utf8"))
+    assert json.loads((folder / "package.json").read_text("utf8"))["bookstitch"] == wanted["bookstitch"]
     assert lock["packages"][""]["dependencies"] == wanted["dependencies"]
     assert lock["packages"]["node_modules/pyodide"]["version"] == wanted["dependencies"]["pyodide"]

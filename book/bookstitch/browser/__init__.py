@@ -1,4 +1,8 @@
 """Python and other files for the reader's browser.
 
-`downloads` fetches them from npm and PyPI. `bundle` packs Pyodide together with the book's code, which `bytecode` compiles.
+During the build, `downloads` fetches files from npm and PyPI, and `runtime` says which of them a book's Python consists of.
+`bundle` packs that Python together with the book's code, which `bytecode` compiles. `editable` works out what an editable cell
+needs, and `trial` runs the author's code under Node, as a page will.
+
+In the browser, `cell_runner` runs an editable cell, and `on_demand` fetches whatever the bundle has left out.
 """

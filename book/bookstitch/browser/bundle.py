@@ -1,15 +1,9 @@
-"""The bundle that a page loads once the button of a live figure is pressed: Python, the library and the figures.
+"""The bundle that a page loads once a reader runs something: Python, the library, the live figures and the exercises.
 
-The option `bookstitch_live` names a folder with the figures, and with two kinds of locked downloads beside them:
-
-    package.json, package-lock.json    Pyodide, which is Python compiled for the web (see `downloads`)
-    requirements.txt                   packages with compiled parts, built for that Python, with their hashes
-
-The library itself comes from `bookstitch_sources`. All Python is compiled by Pyodide under Node (see `bytecode`), which takes half
-a minute, so a bundle is cached under a hash of all its inputs. The hash is also the *edition* in the links that readers share.
-After an edit, only the changed files are compiled again.
-
-Limit: a package can run in a page if it is pure Python, or if PyPI has a wheel for Pyodide.
+`runtime` supplies Python and its packages, and `bookstitch_sources` the library. The modules that the figures reach are compiled by
+Pyodide under Node (see `bytecode`), which takes half a minute, so a bundle is cached under a hash of all its inputs. The hash is
+also the *edition* in the links that readers share. After an edit, only the changed files are compiled again. All other modules go
+into `on-demand/`, as source.
 """
 
 from __future__ import annotations
@@ -20,60 +14,81 @@ import json
 import shutil
 import subprocess
 import zipfile
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from bookstitch.browser import runtime
 from bookstitch.browser.bytecode import MEMO, module_name
-from bookstitch.browser.downloads import KEY_CHARS, fetch, filling, node
+from bookstitch.browser.downloads import KEY_CHARS, filling, node
 from bookstitch.config.settings import Settings, importable_from
-from bookstitch.files import files
+from bookstitch.files import files, zipped
 from bookstitch.problems import BookError
 
 HERE = Path(__file__).parent
 PACKAGE = HERE.parent
 STATIC = PACKAGE / "static" / "live"
 PORTABLE = ["cell.py", "markup.py", "stage.py"]  # the files of this package that code in a browser may use
-PORTABLE += ["steps.py", "display.py", "stitching/__init__.py", "stitching/raw_html.py", "static/steps.css", "static/steps.js"]
+PORTABLE += ["steps.py", "quiz.py", "display.py", "stitching/__init__.py", "stitching/raw_html.py"]
+PORTABLE += [f"static/{name}.{kind}" for name in ("steps", "quiz") for kind in ("css", "js")]
+PORTABLE += [f"browser/{name}.py" for name in ("__init__", "cell_runner", "ipython_display", "on_demand")]
+ENTRIES = ["bookstitch.stage", "bookstitch.browser.cell_runner", "bookstitch.browser.ipython_display"]
+SCRIPTS = ("editor.js", "exercise.js")  # appended to live.js, so that a page loads one script
 PACK_TIMEOUT_S = 600
 EDITION_CHARS = 8
 PACKED = ("pyodide.asm.wasm", "python_stdlib.zip", "code.zip")
 """The files that the worker unpacks itself, so that no host has to compress them. It counts their bytes as they load."""
 
 
-def prepare(settings: Settings, live: Path) -> Path:
+def prepare(settings: Settings) -> Path:
     """Return a folder whose `live/` belongs in `_static`. It is rebuilt if anything in it has changed."""
-    fetched = fetch(live)
-    pyodide = fetched / "vendor" / "pyodide"
-    code = packages(settings, live)
+    fetched, wheels, code = runtime.pyodide(settings), runtime.packages(settings), own_code(settings)
     for wheel in sorted(fetched.glob("wheels/*.whl")):
-        with zipfile.ZipFile(wheel) as given:
-            code |= {name: given.read(name) for name in given.namelist() if not name.endswith("/")}
+        code |= content(wheel)
     tools = [HERE / "bundle.py", HERE / "bytecode.py", HERE / "bytecode.mjs", *files(STATIC)]
-    state = hashlib.sha256(fetched.name.encode())
+    state = hashlib.sha256(json.dumps([fetched.name, settings.distribution, [wheel.name for wheel in wheels]]).encode())
     for name, data in [*sorted(code.items()), *((path.name, path.read_bytes()) for path in tools)]:
         state.update(name.encode() + b"\0" + hashlib.sha256(data).digest())
     key = state.hexdigest()[:KEY_CHARS]
     ready = settings.cache / "live" / key
     if not ready.exists():
+        distributed = runtime.distributed(settings, fetched)
         with filling(ready) as work:
-            roots = [module_name(path.relative_to(live).as_posix()) for path in files(live) if path.suffix == ".py"]
-            memo = (
-                settings.cache / f"{MEMO}-{hashlib.sha256(fetched.name.encode() + tools[1].read_bytes()).hexdigest()[:KEY_CHARS]}"
-            )
-            (work / "site" / "live").mkdir(parents=True)
+            target, pyodide = work / "site" / "live", fetched / "vendor" / "pyodide"
+            compiler = hashlib.sha256(fetched.name.encode() + tools[1].read_bytes()).hexdigest()[:KEY_CHARS]
+            target.mkdir(parents=True)
             with suppress(FileNotFoundError):
-                shutil.copy(memo, work / "site" / "live" / MEMO)
-            fill(work, pyodide, code, roots, key[:EDITION_CHARS])
+                shutil.copy(settings.cache / f"{MEMO}-{compiler}", target / MEMO)
+            fill(work, pyodide, code, figures(settings))
             for old in settings.cache.glob(f"{MEMO}-*"):
                 old.unlink(missing_ok=True)
-            (work / "site" / "live" / MEMO).replace(memo)
+            (target / MEMO).replace(settings.cache / f"{MEMO}-{compiler}")
+            modules = set_aside(target, {"python_stdlib.zip": content(pyodide / "python_stdlib.zip"), "code.zip": code}, wheels)
+            own = {*module_names(code), *(name for names in modules.values() for name in names)}
+            for entry in distributed.values():  # the book's own version of a package comes first
+                entry["imports"] = [name for name in entry.get("imports", []) if name not in own]
+            lock = json.dumps({"info": runtime.info(fetched), "packages": distributed})
+            about = {"edition": key[:EDITION_CHARS], "bytes": compress(target), "lock": lock, "modules": json.dumps(modules)}
+            (target / "live.json").write_text(json.dumps(about | {"distribution": settings.distribution}), "utf8")
     return ready
 
 
-def packages(settings: Settings, live: Path) -> dict[str, bytes]:
-    """The figures, the library, and the part of this package that they use, by their paths as modules."""
-    found = {path: live for path in files(live) if path.suffix == ".py"}
-    found |= {PACKAGE / name: PACKAGE.parent for name in PORTABLE}
+def figures(settings: Settings) -> list[str]:
+    """Return the names of the modules in `bookstitch_live`."""
+    live = settings.live
+    return [module_name(path.relative_to(live).as_posix()) for path in files(live) if path.suffix == ".py"] if live else []
+
+
+def own_code(settings: Settings) -> dict[str, bytes]:
+    """The figures and the `library`, by their paths as modules."""
+    live = settings.live
+    found = {path.relative_to(live).as_posix(): path.read_bytes() for path in files(live) if path.suffix == ".py"} if live else {}
+    return found | library(settings)
+
+
+def library(settings: Settings) -> dict[str, bytes]:
+    """`bookstitch_sources`, and the part of this package that works in a browser, by their paths as modules."""
+    found = {PACKAGE / name: PACKAGE.parent for name in PORTABLE}
     for source in settings.sources:
         if root := importable_from(source):
             found |= {path: root for path in files(source)}
@@ -81,30 +96,61 @@ def packages(settings: Settings, live: Path) -> dict[str, bytes]:
     return {**code, f"{PACKAGE.name}/__init__.py": b""}  # the modules that are kept need none of the others
 
 
-def fill(work: Path, pyodide: Path, code: dict[str, bytes], figures: list[str], edition: str) -> None:
-    """Write `site/live/`."""
+def content(archive: Path) -> dict[str, bytes]:
+    with zipfile.ZipFile(archive) as given:
+        return {name: given.read(name) for name in given.namelist() if not name.endswith("/")}
+
+
+def fill(work: Path, pyodide: Path, code: dict[str, bytes], roots: list[str]) -> None:
+    """Write the files that a page starts with into `site/live/`."""
     for name, data in code.items():
         path = work / "code" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(data)
     target = work / "site" / "live"
-    shutil.copytree(STATIC, target, dirs_exist_ok=True)
-    with (target / "live.js").open("a", encoding="utf8") as script:  # a page loads one script, whatever it shows
-        script.write((target / "exercise.js").read_text("utf8"))
-    (target / "exercise.js").unlink()
-    pack(pyodide, work / "code", target, ["bookstitch.stage", *figures])
+    shutil.copytree(STATIC, target, ignore=shutil.ignore_patterns(*SCRIPTS), dirs_exist_ok=True)
+    (target / "live.js").write_bytes(b"".join((STATIC / name).read_bytes() for name in ("live.js", *SCRIPTS)))
+    pack(pyodide, work / "code", target, [*ENTRIES, *roots])
     for name in ("pyodide.mjs", "pyodide.asm.mjs", "pyodide.asm.wasm"):
         shutil.copy(pyodide / name, target)
+
+
+def set_aside(target: Path, sources: dict[str, dict[str, bytes]], wheels: list[Path]) -> dict[str, list[str]]:
+    """Write `on-demand/`: the wheels, and what each packed zip lacks of its sources. Returns the modules of each archive."""
+    (target / "on-demand").mkdir()
+    modules = {}
+    for name, given in sources.items():
+        packed = content(target / name)
+        rest = {path: data for path, data in given.items() if path not in packed and f"{path}c" not in packed}
+        (target / "on-demand" / name).write_bytes(zipped(rest))
+        modules[f"on-demand/{name}"] = module_names(rest)
+    for wheel in wheels:
+        shutil.copy(wheel, target / "on-demand")
+        modules[f"on-demand/{wheel.name}"] = [name for name in module_names(content(wheel)) if "." not in name]
+    return modules
+
+
+def module_names(paths: Iterable[str]) -> list[str]:
+    """Return the modules among some files, and the packages above them.
+
+    >>> module_names(["xml/dom/__init__.py", "fast.cpython-314.so", "fast-1.dist-info/RECORD"])
+    ['fast', 'xml', 'xml.dom']
+    """
+    found = {module_name(f"{path.partition('.')[0]}.py") for path in paths if path.endswith((".py", ".so"))}
+    return sorted({name.rsplit(".", dots)[0] for name in found for dots in range(name.count(".") + 1)})
+
+
+def compress(target: Path) -> int:
+    """Replace the `PACKED` files by compressed ones, and return their size."""
     for name in PACKED:
         (target / f"{name}.gz").write_bytes(gzip.compress((target / name).read_bytes(), 9, mtime=0))
         (target / name).unlink()
-    info = json.loads((pyodide / "pyodide-lock.json").read_text("utf8"))["info"]
-    told = {
-        "edition": edition,
-        "bytes": sum((target / f"{name}.gz").stat().st_size for name in PACKED),
-        "lock": json.dumps({"info": info, "packages": {}}),
-    }
-    (target / "live.json").write_text(json.dumps(told), "utf8")
+    return sum((target / f"{name}.gz").stat().st_size for name in PACKED)
+
+
+def size(live: Path) -> str:
+    """Say how much the first press of a button loads."""
+    return f"{sum(path.stat().st_size for path in live.iterdir() if path.is_file()) / 1e6:.1f} MB"
 
 
 def pack(pyodide: Path, code: Path, target: Path, roots: list[str]) -> None:
@@ -113,6 +159,6 @@ def pack(pyodide: Path, code: Path, target: Path, roots: list[str]) -> None:
     try:
         subprocess.run(command, capture_output=True, text=True, timeout=PACK_TIMEOUT_S, check=True)
     except subprocess.CalledProcessError as error:
-        raise BookError([f"the live figures could not be compiled for the browser:\n{error.stderr.strip()[-2000:]}"]) from error
+        raise BookError([f"the book's code could not be compiled for the browser:\n{error.stderr.strip()[-2000:]}"]) from error
     except subprocess.TimeoutExpired as error:
-        raise BookError([f"compiling the live figures took more than {PACK_TIMEOUT_S} s"]) from error
+        raise BookError([f"compiling for the browser took more than {PACK_TIMEOUT_S} s"]) from error

@@ -1,5 +1,4 @@
-// node bytecode.mjs PYODIDE BYTECODE.py CODE TARGET MODULE...: have the browser's Python call `pack` in bytecode.py, and then
-// import the modules from what was packed, as a page will. So code that cannot run in a browser fails here.
+// node bytecode.mjs PYODIDE BYTECODE.py CODE TARGET MODULE...: have the browser's Python call `pack` in bytecode.py.
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -14,9 +13,6 @@ try {
   packer.runPython(readFileSync(script, "utf8"));
   packer.globals.set("modules", packer.toPy(modules));
   packer.runPython('pack(Path("/pyodide/python_stdlib.zip"), Path("/code"), modules, Path("/target"))');
-  const page = await loadPyodide({ indexURL, stdLibURL: join(target, "python_stdlib.zip") });
-  page.unpackArchive(new Uint8Array(readFileSync(join(target, "code.zip"))), "zip");
-  for (const name of modules) page.pyimport(name);
   process.exit(0);
 } catch (error) {
   console.error(error.message);

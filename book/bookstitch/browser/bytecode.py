@@ -3,8 +3,8 @@
 A page starts a figure three times faster if it need not compile, and loads less if it gets only what its figures can use.
 So `pack` follows the import statements from the figures into the library and the standard library, and strips docstrings.
 
-Limits: a module that is imported by name is found only if its full name appears somewhere as a string. `LEFT_OUT` names what a
-worker in a browser cannot use: processes, terminals, servers.
+A module that is imported by name is found only if its full name appears somewhere as a string. `LEFT_OUT` names large packages that
+many modules mention and few use. A page fetches what is missing `on_demand`.
 """
 
 from __future__ import annotations
@@ -94,12 +94,12 @@ def module_name(path: str) -> str:
     return path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
 
-def imports(tree: ast.AST, package: str, *, by_name: bool) -> Iterator[str]:
-    """Yield the possible module names that code in ``package`` imports. Skips `TYPE_CHECKING` and `__main__` blocks."""
-    waiting = [tree]
+def imports(tree: ast.AST, package: str, *, by_name: bool, is_main: bool = False) -> Iterator[str]:
+    """Yield the possible module names that code in ``package`` imports. Skips the blocks that do not run."""
+    waiting, guards = [tree], {"TYPE_CHECKING"} if is_main else {"TYPE_CHECKING", "__name__"}
     while waiting:
         node = waiting.pop()
-        if isinstance(node, ast.If) and {"TYPE_CHECKING", "__name__"} & {getattr(one, "id", "") for one in ast.walk(node.test)}:
+        if isinstance(node, ast.If) and guards & {getattr(one, "id", "") for one in ast.walk(node.test)}:
             waiting += node.orelse
             continue
         waiting += ast.iter_child_nodes(node)

@@ -23,6 +23,8 @@ DEFAULTS: dict[str, Any] = {
     "gallery": "",
     "web": "",
     "live": "",
+    "packages": [],
+    "distribution": "",
     "results": "",
     "saved": [],
     "leaks": [],
@@ -79,6 +81,10 @@ def is_leak(value: Any) -> bool:
         return False
 
 
+def matches(pattern: str) -> Callable[[Any], bool]:
+    return lambda value: isinstance(value, str) and bool(re.fullmatch(pattern, value))
+
+
 def list_of(fits: Callable[[Any], bool]) -> Callable[[Any], bool]:
     return lambda value: isinstance(value, list | tuple) and all(map(fits, value))
 
@@ -93,6 +99,8 @@ KINDS: dict[str, tuple[str, Callable[[Any], bool]]] = {
     "gallery": ("the name of a folder", lambda value: isinstance(value, str)),
     "web": ("the name of a folder", lambda value: isinstance(value, str)),
     "live": ("the name of a folder", lambda value: isinstance(value, str)),
+    "packages": ("a list of requirements, such as numpy==2.6.0rc1", list_of(matches(r"\w.*"))),
+    "distribution": ("an address that begins with https://", matches(r"(https?://\w[^\s?#]*)?")),
     "results": ("the name of a folder", lambda value: isinstance(value, str)),
     "saved": ("a list of demo numbers", list_of(lambda value: type(value) is int)),
     "leaks": (f"a list of {', '.join(LEAKS)} and /regular expressions/", list_of(is_leak)),

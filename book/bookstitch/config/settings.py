@@ -40,6 +40,8 @@ class Settings:
     style: bool = True
     pages: frozenset[Path] = frozenset()  # the files in the folder of notebooks that are pages of the book
     gallery: Path | None = None
+    packages: tuple[str, ...] = ()  # requirements for the browser's Python
+    distribution: str = ""  # the address of a folder, with its slash
 
     @classmethod
     def make(cls, root: Path, build: Path, options: Mapping[str, Any], file: str = "_config.yml") -> Settings:
@@ -65,6 +67,8 @@ class Settings:
             web=(root / given["web"]).resolve() if given["web"] else None,
             live=(root / given["live"]).resolve() if given["live"] else None,
             committed=results_folder(root, given["results"], file),
+            packages=tuple(given["packages"]),
+            distribution=given["distribution"] and given["distribution"].rstrip("/") + "/",
             saved=tuple(given["saved"]),
             leaks=tuple(given["leaks"]),
             lookalikes=given["lookalikes"],

@@ -7,6 +7,7 @@
     ```
 
 With a caption it is an ordinary figure, which Sphinx numbers. Without `:cell:` it is the whole notebook, like a marker.
+With `:editable:`, the reader can change the cell and run it (see `editable_cells`).
 The directive leaves a `Request` in the page, and `stitch` replaces it.
 """
 

@@ -33,6 +33,7 @@ from docutils.parsers.rst import directives
 from sphinx.application import Sphinx
 from sphinx.util.docutils import ReferenceRole
 
+from bookstitch.browser import bundle
 from bookstitch.caching.directive_cache import cached_call, depend_on
 from bookstitch.config.settings import Settings
 from bookstitch.directives import programs
@@ -53,10 +54,10 @@ class Running(FromCode):
         """Check the options, then note the folder and return it."""
         settings = build_of(self.env).settings
         if settings.live is None:
-            raise ValueError("_config.yml has no bookstitch_live, the folder of live figures")
+            raise ValueError("set bookstitch_live to the folder of live figures and exercises")
         depend_on(self.env, Watched(settings.live))
         if missing := [name for name in self.required if not self.options.get(name, "").strip()]:
-            raise ValueError(f"needs :{missing[0]}:")
+            raise ValueError("needs " + ", ".join(f":{name}:" for name in missing))
         return settings, settings.live
 
     def checked(self) -> list[nodes.Node]:
@@ -79,10 +80,9 @@ class Running(FromCode):
 
     def size(self) -> str:
         """Say how much the first press of a button loads."""
-        bundle = build_of(self.env).bundle
-        assert bundle is not None
-        size = sum(path.stat().st_size for path in bundle.iterdir())
-        return f"{size / 1e6:.1f} MB"
+        live = build_of(self.env).bundle
+        assert live is not None
+        return bundle.size(live)
 
     def words(self) -> nodes.Node:
         """Return the directive's content, parsed."""
@@ -146,8 +146,11 @@ class Play(ReferenceRole):
 
 
 def on_page(app: Sphinx, name: str, _template: str, _context: dict[str, Any], _doctree: Any) -> None:
-    """Add two small files to each page that has a live figure or an exercise."""
+    """Add a style sheet and scripts to each page that has a live figure, an exercise or an editable cell."""
     page = app.env.bookstitch.get(name)  # type: ignore[attr-defined]
-    if page and (page.figures or page.exercises):
+    if page and (page.figures or page.exercises or page.programs) and (live := build_of(app.env).bundle):
         app.add_css_file("live/live.css")
         app.add_js_file("live/live.js", loading_method="defer")
+        if page.programs:
+            size: dict[str, Any] = {"data-size": bundle.size(live)}
+            app.add_js_file("live/editable.js", loading_method="defer", **size)

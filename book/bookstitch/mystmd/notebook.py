@@ -11,7 +11,7 @@ from markdown_it import MarkdownIt
 from bookstitch.config.settings import Settings
 from bookstitch.mystmd import cells
 from bookstitch.mystmd.tree import Node, is_code_cell, raw_html, text, walk, wrapped
-from bookstitch.mystmd.unsupported import refusal
+from bookstitch.mystmd.unsupported import NOT_EDITABLE, refusal
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.runner import NUMBER, cell_name
 from bookstitch.problems import BookError
@@ -45,6 +45,8 @@ def fill(settings: Settings, demo: Demo, notebook: Any, tree: Node) -> None:
         if any("request" in node or MARKER.fullmatch(raw_html(node)) for node in walk(block)):
             problems.append(f"{settings.name(demo.path)}: {cell_name(cell)}: {NESTED}")
         problems += [f"{settings.name(demo.path)}: {cell_name(cell)}: {said}" for said in map(refusal, walk(block)) if said]
+        if outputs.has_tag(cell, "editable"):
+            problems.append(f"{settings.name(demo.path)}: {cell_name(cell)}: {NOT_EDITABLE}")
         if "label" not in block:  # MyST makes a label of the cell's id, which other notebooks may share
             block = {key: value for key, value in block.items() if key not in LABELS}
         if outputs.has_tag(cell, "remove-cell"):

@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from bookstitch.mystmd import cells, notebook
 from bookstitch.mystmd.tree import Node, embed, raw_html, text, walk, wrapped
-from bookstitch.mystmd.unsupported import refusal
+from bookstitch.mystmd.unsupported import NOT_EDITABLE, refusal
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.runner import NUMBER, Result, prepared, with_outputs
 from bookstitch.problems import BookError
@@ -102,6 +102,8 @@ class Stitcher:
         """Return the nodes for a `demo` directive."""
         options, caption = node["request"]["options"], node["request"].get("caption")
         check_options(options)
+        if "editable" in options:
+            raise BadRequest(NOT_EDITABLE)
         if "cell" in options and caption not in (None, "paragraph"):
             raise BadRequest(BAD_CAPTION)
         result = self.look_up(node["request"]["number"], options | ({"caption": True} if caption else {}))

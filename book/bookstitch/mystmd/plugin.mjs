@@ -40,7 +40,7 @@ const demo = {
   alias: ["bookstitch-demo"],
   doc: "A notebook, or one of its cells.",
   arg: { type: String },
-  options: Object.fromEntries(["cell", "show", "output", "name", "alt", "width", "class"].map((name) => [name, { type: String }])),
+  options: Object.fromEntries(["cell", "show", "output", "name", "alt", "width", "class", "editable"].map((name) => [name, { type: String }])),
   body: { type: "myst" },
   run({ arg = "", body, node }, _file, { parseMyst }) {
     // The node has the options as they were written, including those that MyST has dropped with a warning.

@@ -16,7 +16,7 @@ from bookstitch.problems import BookError
 from bookstitch.stitching.build_state import Build
 
 OPTIONS = "bookstitch.yml"  # myst.yml has no place for a plugin's options
-SPHINX_ONLY = ("gallery", "web", "live", "wrap")
+SPHINX_ONLY = ("gallery", "web", "live", "wrap", "packages", "distribution")
 
 
 def open_book(root: Path, *, dry: bool) -> Build:

@@ -6,6 +6,7 @@ import re
 
 from bookstitch.mystmd.tree import Node, walk
 
+NOT_EDITABLE = "an editable cell works only in Sphinx and Jupyter Book 1; remove `editable`"
 REMEDIES = {
     "quiz": "call bookstitch.quiz.quiz in a cell of a demo",
     "drawn": "call the function in a cell of a demo",

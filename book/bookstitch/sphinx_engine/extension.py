@@ -4,9 +4,9 @@
 2. `builder-inited`: execute the notebooks that are out of date, and meanwhile pack the `bundle`. A failure here ends the build.
 3. `env-get-outdated`: a page whose results have changed must be read again, though its text did not change (`incremental`).
 4. reading: `stitch.StitchDemos` replaces markers, and the directives run. Each notes its problems on its page.
-5. `env-updated`: duplicates, unknown numbers, unused notebooks. It runs after all pages are read and before Sphinx
-   saves them, so the next build finds the same fault again. If the fault were raised later, the next build would find
-   unchanged pages, read nothing, and succeed.
+5. `env-updated`: duplicates, unknown numbers, unused notebooks, editable cells that fail their `trial`. It runs after all pages
+   are read and before Sphinx saves them, so the next build finds the same fault again. If the fault were raised later, the next
+   build would find unchanged pages, read nothing, and succeed.
 6. `build-finished`: give the `report`.
 """
 
@@ -32,7 +32,7 @@ from sphinx.config import Config
 from sphinx.util import logging
 from sphinx.util.docutils import is_directive_registered
 
-from bookstitch.browser import bundle
+from bookstitch.browser import bundle, trial
 from bookstitch.browser.downloads import fetch
 from bookstitch.caching import store
 from bookstitch.config.options import DEFAULTS
@@ -54,7 +54,7 @@ from bookstitch.sphinx_engine.line_wrapping import on_page
 from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
 from bookstitch.sphinx_engine.report import Report
 from bookstitch.sphinx_engine.stitch import StitchDemos
-from bookstitch.stitching.build_state import BUILDS, DRY, Build, Work, book_problems, build_of, page_of
+from bookstitch.stitching.build_state import BUILDS, DRY, Build, Program, Work, book_problems, build_of, page_of
 
 log = logging.getLogger(__name__)
 STYLE = Path(__file__).parents[1] / "static" / "bookstitch.css"
@@ -107,7 +107,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("html-page-context", sidebar.before_theme, priority=400)
     app.connect("html-page-context", sidebar.on_page, priority=800)  # after the theme has put its function there
     app.connect("build-finished", on_finished, priority=990)
-    return {"version": "1", "env_version": 9, "parallel_read_safe": True, "parallel_write_safe": True}
+    return {"version": "1", "env_version": 10, "parallel_read_safe": True, "parallel_write_safe": True}
 
 
 @stopping()
@@ -166,12 +166,24 @@ def on_builder(app: Sphinx) -> None:
 
 
 def pack_for_the_browser(app: Sphinx, build: Build) -> Work:
-    assert build.settings.live is not None
     began, before = time.monotonic(), set(build.settings.cache.glob("live/*"))
-    ready = bundle.prepare(build.settings, build.settings.live)
+    ready = bundle.prepare(build.settings)
     build.bundle = ready / "live"
+    trial.try_all(build.settings, build.bundle, [])
     app.config.html_static_path = [*app.config.html_static_path, str(ready)]
-    return Work("browser-bundle", build.settings.name(build.settings.live), None if ready in before else time.monotonic() - began)
+    return Work("browser-bundle", "_static/live", None if ready in before else time.monotonic() - began)
+
+
+def try_editable_cells(app: Sphinx, build: Build, programs: list[Program]) -> set[str]:
+    """Run them as a browser will, and return the names of all results of trials. Only reading shows whether a book has such cells."""
+    if programs and not build.bundle:
+        log.info("bookstitch: compiling for the browser")
+        REPORTS[app].work.append(pack_for_the_browser(app, build))
+    began = time.monotonic()
+    are_new = trial.try_all(build.settings, build.bundle, programs) if build.bundle else {}
+    if programs:
+        REPORTS[app].work.append(Work(trial.KIND, "editable cells", time.monotonic() - began if any(are_new.values()) else None))
+    return {path.name for path in are_new}
 
 
 def on_outdated(app: Sphinx, env: Any, *_: object) -> list[str]:
@@ -236,7 +248,8 @@ def on_updated(app: Sphinx, env: Any) -> list[str]:
         raise BookError(problems)
     if build.dry:
         return []
-    store.prune(build.settings, {name for page in env.bookstitch.values() for name in page.results}, of_notebooks=False)
+    trials = try_editable_cells(app, build, [each for _, page in sorted(env.bookstitch.items()) for each in page.programs])
+    store.prune(build.settings, trials | {name for page in env.bookstitch.values() for name in page.results}, of_notebooks=False)
     incremental.remove_leftovers(app, build.site_files)
     REPORTS[app].begin("writing the pages")
     copy_assets(app)

@@ -19,6 +19,7 @@ from bookstitch.directives.demo import Request
 from bookstitch.notebooks.leaks import WIDGET_STATE, widget_models
 from bookstitch.notebooks.runner import Result, prepared, with_outputs
 from bookstitch.problems import BookError
+from bookstitch.sphinx_engine import editable_cells
 from bookstitch.sphinx_engine.gallery import own_pages, render_card
 from bookstitch.sphinx_engine.headings import make_sections
 from bookstitch.sphinx_engine.links import ancestors, is_output
@@ -79,6 +80,7 @@ class StitchDemos(SphinxTransform):
         result = look_up(settings, results, number, options)
         self.page.stamps[int(number)] = result.stamp
         notebook = prepared(settings, result.demo) if self.build.dry else with_outputs(settings, result)
+        cells = list(notebook.cells)
         if "cell" in options:
             made = self.one_cell(node, result, notebook, options)
         else:
@@ -89,6 +91,7 @@ class StitchDemos(SphinxTransform):
             self.page.markers.append((int(number), self.where(node)))
             made = render_notebook(self.document, node, result.demo, notebook)
             self.boxes[made] = int(number)
+        editable_cells.mark(self.env, made, result.demo, notebook, cells)
         for inner in made.findall(nodes.Element):
             with self.noting(inner):
                 if isinstance(inner, Request) or (is_marker(inner) and not is_output(inner)):

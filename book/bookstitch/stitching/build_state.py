@@ -32,6 +32,15 @@ class Work(NamedTuple):
     seconds: float | None  # how long this build took to work it out; None if it was kept
 
 
+class Program(NamedTuple):
+    """What a browser runs for an editable cell."""
+
+    where: str  # the notebook and the cell
+    cells: list[dict[str, Any]]  # the earlier cells and then this one, as `cell_runner.run` takes them
+    files: list[Path]  # those that the cells use
+    digest: str  # a hash of the cells and the files
+
+
 @dataclass
 class Build:
     """One run of the engine."""
@@ -39,7 +48,7 @@ class Build:
     settings: Settings
     dry: bool
     written: set[str] = field(default_factory=set)  # the Sphinx options that the author has set
-    bundle: Path | None = None  # what the button of a live figure loads
+    bundle: Path | None = None  # the Python that a page loads
     results: dict[int, Result] = field(default_factory=dict)
     contents: dict[Watched, dict[str, str]] = field(default_factory=dict)  # the fingerprints of each place's files, taken once
     site_files: set[Path] = field(default_factory=set)  # the files that the pages of the last build put into the site
@@ -57,6 +66,7 @@ class Page:
     editions: list[tuple[tuple[str, ...], str]] = field(default_factory=list)  # packages, and the text shown for them
     figures: list[str] = field(default_factory=list)  # names of live figures
     exercises: list[str] = field(default_factory=list)  # and of exercises
+    programs: list[Program] = field(default_factory=list)  # one for each editable cell
     plays: list[tuple[str, str]] = field(default_factory=list)  # file:line, and the live figure that a link there plays
     watched: dict[Watched, str] = field(default_factory=dict)  # a hash of each place's files, from when the page was read
     results: dict[str, int] = field(default_factory=dict)  # the file of each directive's result, and its modification time

@@ -19,10 +19,12 @@ from bookstitch.notebooks.runner import NUMBER, Result
 from bookstitch.stitching.markers import FORM
 from bookstitch.stitching.outputs import TEXT, in_order, with_loaders
 
-OPTIONS = ("cell", "show", "output", "name", "alt", "width", "class")
+OPTIONS = ("cell", "show", "output", "name", "alt", "width", "class", "editable")
+EDITABLE = "editable"  # a cell's tag, and an option of the directive
 VALUES = {
     "width": re.compile(r"(\d+\.?\d*|\.\d+) *(%|r?em|ex|ch|v(w|h|min|max)|px|in|cm|mm|Q|pt|pc)?"),
     "class": re.compile(r".*\S.*", re.DOTALL),
+    EDITABLE: re.compile("|[Tt]rue"),
 }
 TAGS_TO_SHOW = {"output": ["remove-input"], "code": ["remove-output"], "both": []}
 HIDING = re.compile(r"(remove|hide)[-_](cell|input|output)")
@@ -72,10 +74,13 @@ def keep_one_cell(settings: Settings, notebook: Any, options: Mapping[str, Any],
 def cut(cells: list[Any], options: Mapping[str, Any], *, executed: bool) -> Any:
     """Return the cell that the options ask for, trimmed to what they show of it. Raises `BadRequest`."""
     cell = find(cells, options["cell"])
-    show = options.get("show", "output")
+    show = options.get("show", "both" if EDITABLE in options else "output")
     if show not in TAGS_TO_SHOW:
         raise BadRequest(f":show: is output, code or both, not {show!r}")
-    cell.metadata.tags = [tag for tag in cell.metadata.tags if not HIDING.fullmatch(tag)] + TAGS_TO_SHOW[show]
+    if show == "output" and EDITABLE in options:
+        raise BadRequest(":editable: needs the code; leave out `:show: output`")
+    kept = [tag for tag in cell.metadata.tags if not HIDING.fullmatch(tag) and (tag, show) != (EDITABLE, "output")]
+    cell.metadata.tags = kept + TAGS_TO_SHOW[show] + [EDITABLE] * (EDITABLE in options)
     cell.metadata["mystnb"] = {**cell.metadata.get("mystnb", {}), "remove_code_source": False, "remove_code_outputs": False}
     cell.metadata["mystnb"].pop("figure", None)  # its name would be defined twice
     cell.metadata.pop(CELL_OPTIONS, None)

@@ -1,0 +1,158 @@
+"""Runs an editable cell. This module runs in the browser, and imports only the standard library and `display`.
+
+Each run starts with no variables, and silently runs the notebook's earlier cells first. So a result depends on the code that the
+reader sees, and not on how often or in what order the buttons were pressed. Imported modules stay imported.
+"""
+
+from __future__ import annotations
+
+import ast
+import importlib
+import inspect
+import io
+import json
+import linecache
+import os
+import re
+import sys
+import traceback
+import warnings
+from collections.abc import Iterator
+from contextlib import chdir, contextmanager, redirect_stderr, redirect_stdout
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+from bookstitch.browser import on_demand
+from bookstitch.display import TEXT, as_html, outputs
+
+FOLDER = Path("/notebooks")
+TEXT_CHARS_MAX = 50_000
+OUTPUTS_MAX = 200
+LEFT_OUT = "The rest of the output is left out."
+SET_UP = re.compile(r"^[%!](matplotlib|config|pip)\b.*", re.MULTILINE)  # magics that mean nothing in a page
+COLOUR = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
+
+SHOWN: list[dict[str, str]] = []
+"""The outputs of the running cell. Each has a `kind` (stdout, stderr, value, error or html) and its `text`."""
+
+
+def show(kind: str, text: str) -> None:
+    """Add an output, unless the cell has shown as much as a page can take."""
+    if not text or (SHOWN and SHOWN[-1]["text"] is LEFT_OUT):
+        return
+    room = len(text) if kind == "html" else TEXT_CHARS_MAX - sum(len(each["text"]) for each in SHOWN if each["kind"] != "html")
+    if SHOWN and SHOWN[-1]["kind"] == kind and kind.startswith("std"):
+        SHOWN[-1]["text"] += text[:room]
+    else:
+        SHOWN.append({"kind": kind, "text": text[:room]})
+    if len(text) > room or len(SHOWN) >= OUTPUTS_MAX:
+        SHOWN.append({"kind": "stderr", "text": LEFT_OUT})
+
+
+class Stream(io.TextIOBase):
+    """Standard output or error. A logging handler may keep it from one run to the next."""
+
+    def __init__(self, kind: str) -> None:
+        self.kind = kind
+
+    def write(self, text: str) -> int:
+        show(self.kind, text)
+        return len(text)
+
+
+def display(*values: object) -> None:
+    """Show values as a notebook does."""
+    for value in values:
+        if type(value) is str or value is None:
+            show("value", repr(value))
+            continue
+        for output in outputs(value):
+            if output.data.keys() == {TEXT}:
+                show("value", output.data[TEXT])
+            else:
+                show("html", as_html(output))
+
+
+def show_plots(*_: object, **__: object) -> None:
+    """Show and close the open figures of `matplotlib.pyplot`."""
+    if pyplot := sys.modules.get("matplotlib.pyplot"):
+        display(*map(pyplot.figure, pyplot.get_fignums()))
+
+
+async def execute(name: str, source: str, variables: dict[str, Any]) -> None:
+    """Run one cell, and show the value of its last line. It may `await`."""
+    linecache.cache[name] = (len(source), None, source.splitlines(keepends=True), name)
+    tree = ast.parse(SET_UP.sub("", source), name)
+    parts: list[tuple[Any, str]] = [(tree, "exec")]
+    if tree.body and isinstance(last := tree.body[-1], ast.Expr) and not re.search(r";\s*(#.*)?\s*\Z", source):
+        tree.body.pop()
+        parts.append((ast.Expression(last.value), "eval"))
+    value = None
+    for code in [compile(part, name, mode, ast.PyCF_ALLOW_TOP_LEVEL_AWAIT, dont_inherit=True, optimize=0) for part, mode in parts]:
+        value = eval(code, variables)
+        if code.co_flags & inspect.CO_COROUTINE:
+            value = await value
+    if value is not None:
+        display(value)
+    show_plots()
+
+
+def described(error: BaseException) -> str:
+    """Return a traceback that has only the frames of cells."""
+    whole = traceback.TracebackException.from_exception(error)
+    waiting = [whole]
+    while waiting:
+        each = waiting.pop()
+        each.stack[:] = [frame for frame in each.stack if frame.filename.startswith("<cell ")]
+        waiting += filter(None, [each.__cause__, each.__context__, *(each.exceptions or ())])
+    return "".join(whole.format())[-TEXT_CHARS_MAX:]
+
+
+@contextmanager
+def as_a_notebook(folder: Path) -> Iterator[dict[str, Any]]:
+    """Yield the variables of a new `__main__`, which runs in a folder and can import from it."""
+    main, before = ModuleType("__main__"), sys.modules["__main__"]
+    folder.mkdir(exist_ok=True)
+    sys.modules["__main__"] = main
+    sys.path.insert(0, str(folder))
+    os.environ.setdefault("MPLBACKEND", "agg")
+    try:
+        with chdir(folder), redirect_stdout(Stream("stdout")), redirect_stderr(Stream("stderr")), warnings.catch_warnings():
+            warnings.filterwarnings("ignore", "FigureCanvasAgg is non-interactive")  # `plt.show()`; the cell's end shows the plot
+            vars(main)["display"] = display
+            yield vars(main)
+    finally:
+        sys.path.remove(str(folder))
+        sys.modules["__main__"] = before
+
+
+async def run(cells: list[dict[str, Any]], folder: Path) -> dict[str, Any]:
+    """Run cells, each with its `number`, its `code`, and whether it `may_raise`.
+
+    Returns the `outputs` of the last cell. If a cell fails, they end with its traceback, and `failed` has its number and the error.
+    """
+    failed = None
+    with as_a_notebook(folder) as variables:
+        for cell in cells:
+            SHOWN.clear()
+            try:
+                await execute(f"<cell {cell['number']}>", cell["code"], variables)
+            except BaseException as error:  # even one that would end the process: here it ends only the cell
+                show_plots()
+                SHOWN.append({"kind": "error", "text": described(error)})
+                if not cell["may_raise"]:
+                    failed = {"number": cell["number"], "error": f"{type(error).__name__}: {error}"[:TEXT_CHARS_MAX]}
+                    break
+    shown = [each if each["kind"] == "html" else {**each, "text": COLOUR.sub("", each["text"])} for each in SHOWN]
+    return {"outputs": shown, "failed": failed}
+
+
+async def answer(message: str) -> str:
+    """Carry out a page's request, which has the `cells` and the address of their `files`, if they use any. Both are JSON."""
+    told = json.loads(message)
+    if told["files"]:
+        on_demand.unpack(told["files"], FOLDER)
+    for cell in told["cells"]:  # this does nothing without `bookstitch_distribution`
+        await importlib.import_module("pyodide_js").loadPackagesFromImports(SET_UP.sub("", cell["code"]))
+    return json.dumps(await run(told["cells"], FOLDER))

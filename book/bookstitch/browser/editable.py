@@ -1,0 +1,82 @@
+"""What an editable cell needs in a browser: the notebook's earlier cells, and the files that they use.
+
+The files are those in the folder of notebooks that the code imports, or names in a string. No other file is published.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from bookstitch.browser.bytecode import imports, module_name
+from bookstitch.browser.cell_runner import SET_UP
+from bookstitch.caching.fingerprints import digest, fingerprints
+from bookstitch.config.settings import Settings
+from bookstitch.files import files, zipped
+from bookstitch.notebooks.runner import NUMBER
+from bookstitch.stitching.build_state import Program
+from bookstitch.stitching.outputs import has_tag
+
+IPYTHON = {  # Matplotlib and pandas ask any IPython that they find for these two
+    "IPython/__init__.py": b"version_info = (9, 0, 0)\ndef get_ipython(): return None\n",
+    "IPython/display.py": b"from bookstitch.browser.ipython_display import *\n",
+}
+
+
+def program(settings: Settings, where: str, cells: list[Any]) -> Program:
+    """Return what a page runs for the last of these cells."""
+    earlier = [cell for cell in cells[:-1] if cell.cell_type == "code" and not has_tag(cell, "skip-execution", "skip-in-browser")]
+    code = [
+        {"number": cell.metadata.get(NUMBER, 0), "code": cell.source.rstrip(), "may_raise": has_tag(cell, "raises-exception")}
+        for cell in (*earlier, cells[-1])
+    ]
+    used = used_files(settings.notebooks, [each["code"] for each in code])
+    return Program(where, code, used, digest(code, fingerprints(settings, used)))
+
+
+def used_files(folder: Path, sources: list[str]) -> list[Path]:
+    """Return the files below a folder that some code mentions, directly or through the modules that it imports from there."""
+    names = {path.relative_to(folder).as_posix(): path for path in files(folder) if not path.name.startswith(".")}
+    found: set[str] = set()
+    waiting = [(source, "") for source in sources]
+    while waiting:
+        mentioned = set(mentions(*waiting.pop()))
+        for name in names.keys() - found:
+            if name.endswith(".py") and module_name(name) in mentioned:
+                found.add(name)
+                waiting.append((names[name].read_text("utf-8-sig", "replace"), name.rpartition("/")[0].replace("/", ".")))
+            elif {f"./{each.as_posix()}" for each in (Path(name), *Path(name).parents[:-1])} & mentioned:
+                found.add(name)
+    return [names[name] for name in sorted(found)]
+
+
+def mentions(source: str, package: str) -> Iterator[str]:
+    """Yield the modules that code imports, and each of its strings as a path that begins with `./`."""
+    with suppress(SyntaxError, ValueError, ImportError):  # the `trial` reports them
+        tree = ast.parse(SET_UP.sub("", source))
+        for node in ast.walk(tree):
+            if isinstance(node, ast.Constant) and isinstance(node.value, str):
+                yield f"./{Path(node.value).as_posix()}"
+        for name in imports(tree, package, by_name=False, is_main=not package):
+            yield from (name.rsplit(".", dots)[0] for dots in range(name.count(".") + 1))
+
+
+def archive(settings: Settings, wanted: Program) -> Path | None:
+    """Return a zip in the cache with a program's files, or None if it needs none."""
+    content = {path.relative_to(settings.notebooks).as_posix(): path.read_bytes() for path in wanted.files}
+    code = [*(cell["code"].encode() for cell in wanted.cells), *(data for name, data in content.items() if name.endswith(".py"))]
+    if any(b"IPython" in each for each in code):
+        content |= IPYTHON
+    if not content:
+        return None
+    path = settings.cache / "cell-files" / f"{digest(list(content), fingerprints(settings, wanted.files))}.zip"
+    packed = zipped(content)
+    if not path.exists() or path.read_bytes() != packed:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        (partial := path.with_suffix(f".{os.getpid()}")).write_bytes(packed)  # pages are read side by side
+        partial.replace(path)
+    return path

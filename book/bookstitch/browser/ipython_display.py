@@ -1,0 +1,42 @@
+"""Stands in for `IPython.display` in an editable cell, so that a reader does not download IPython to show some HTML."""
+
+from __future__ import annotations
+
+from bookstitch.browser.cell_runner import SHOWN, display
+
+__all__ = ["HTML", "SVG", "Latex", "Markdown", "Math", "clear_output", "display"]
+
+
+class _Text:
+    form = ""
+    template = "{}"
+
+    def __init__(self, data: str) -> None:
+        self.data = data
+
+    def _repr_mimebundle_(self, **_: object) -> dict[str, str]:
+        return {self.form: self.template.format(self.data)}
+
+
+class HTML(_Text):
+    form = "text/html"
+
+
+class SVG(_Text):
+    form = "image/svg+xml"
+
+
+class Markdown(_Text):
+    form = "text/markdown"
+
+
+class Latex(_Text):
+    form = "text/latex"
+
+
+class Math(Latex):
+    template = "$${}$$"
+
+
+def clear_output(wait: bool = False) -> None:
+    SHOWN.clear()

@@ -1,0 +1,87 @@
+// Editable cells. The page shows the build's output until the reader runs the cell, and again after "Reset".
+// Whatever a cell prints comes back as text. Only a value that offers HTML is shown as HTML, as in a notebook.
+(() => {
+  if (!livePython) return;
+  const { ask, end, watched, make } = livePython, { Editor, button } = liveEditor;
+  const { size } = document.currentScript.dataset;
+  const cells = [];
+
+  class Cell {
+    constructor(cell) {
+      const { name, cells: program, files } = cell.querySelector(".editable-program").dataset;
+      this.program = JSON.parse(program);              // the earlier cells, and then this one
+      this.files = files ? new URL(files, location.href).href : "";
+      this.notebook = cell.closest(".bookstitch");     // null for an excerpt
+      const { number, code } = this.program.at(-1), given = make("div", {}, make("pre", {}, code));
+      this.number = number;
+      this.box = make("div", { class: "editable", id: name, role: "group", "aria-label": `Editable cell ${number}` }, given);
+      cell.querySelector(".cell_input").replaceWith(this.box);
+      this.built = cell.querySelector(".cell_output");
+      this.output = make("div", { class: "cell_output editable-output", "aria-live": "polite" });
+      cell.append(this.output);
+      const keys = make("small", { id: `${name}-keys` }, "Ctrl+Enter runs. Tab indents: to leave the code, press Escape, then Tab.");
+      this.editor = new Editor(this, given, `cell ${number}`, keys);
+      this.start = button("Run", "primary", () => this.run());
+      this.stop = button("Stop", "danger", () => { this.start.focus(); end(); });
+      this.again = button("Reset", "quiet", () => this.reset());
+      this.note = make("small", { role: "status" }, `Loads Python into this page: ${size}, once`);
+      this.bar = make("div", { class: "live-bar" }, this.start, this.stop, this.again, this.note);
+      this.stop.hidden = true;
+      this.box.append(keys, this.bar);
+      this.shownFor = this.editor.given;               // the code whose output is on show
+      this.editor.load();
+    }
+
+    say(words) { this.note.textContent = words; }
+
+    changed() {                                        // an output is dimmed beside other code than its own
+      const code = this.editor.code.value;
+      for (const each of [this.built, this.output]) each?.classList.toggle("editable-stale", code !== this.shownFor);
+      this.again.hidden = code === this.editor.given && !this.ran && !this.running;
+    }
+
+    reset() {
+      if (this.running) end();
+      this.show(null, this.editor.given);
+      this.editor.reset();
+      this.say("");
+    }
+
+    question() {                                       // earlier cells of the same notebook count as the reader has edited them
+      const edited = (number) => cells.find((each) => each.number === number && (each === this || (this.notebook && each.notebook === this.notebook)));
+      return { op: "run", files: this.files, cells: this.program.map((each) => ({ ...each, code: edited(each.number)?.editor.code.value ?? each.code })) };
+    }
+
+    async run() {
+      if (this.running) return;
+      this.running = true;
+      this.stop.hidden = false;
+      this.changed();
+      const code = this.editor.code.value;
+      try {
+        const { ok: { outputs, failed } } = await watched(this.bar, (words) => this.say(words), () => ask(this.question()));
+        this.show(outputs, code);
+        this.say(!failed ? "Ran in your browser." : failed.number === this.number ? "It raised an error." : `Cell ${failed.number}, which runs first, raised an error.`);
+      } catch (error) {
+        this.say(error.ended ? "Stopped." : `This did not work: ${error.message}`);
+        if (!error.ended) end();                       // code can break Python itself
+      } finally {
+        this.running = false;
+        this.stop.hidden = true;
+        this.changed();
+      }
+    }
+
+    show(outputs, code) {                              // null brings back the build's output
+      this.ran = !!outputs;
+      this.shownFor = code;
+      this.built?.classList.toggle("editable-replaced", this.ran);
+      this.output.replaceChildren(...(outputs ?? []).map(({ kind, text }) => kind === "html"
+        ? make("div", { class: "output text_html" }, document.createRange().createContextualFragment(text))   // its scripts run
+        : make("div", { class: `output editable-${kind}` }, make("pre", { tabindex: 0 }, text))));
+      if (this.output.querySelector(".math")) window.MathJax?.typesetPromise?.([...this.output.querySelectorAll(".math")]);
+    }
+  }
+
+  for (const cell of document.querySelectorAll(".bookstitch-editable")) cells.push(new Cell(cell));
+})();

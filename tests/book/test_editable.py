@@ -1,0 +1,88 @@
+"""Editable cells, without a browser: how a cell runs, which files it gets, and what is refused. `test_course` plays them."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+from bookmaker import markdown, marker, ran
+from bookstitch.browser import cell_runner
+from bookstitch.browser.editable import used_files
+from bookstitch.problems import BookError
+from bookstitch.sphinx_engine import commands
+from sphinxbook import new_project
+
+
+def answer(folder: Path, *sources: str, may_raise: bool = False) -> dict[str, Any]:
+    cells = [{"number": number, "code": source, "may_raise": may_raise} for number, source in enumerate(sources, 1)]
+    return asyncio.run(cell_runner.run(cells, folder))
+
+
+@pytest.fixture(autouse=True)
+def own_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MPLBACKEND", "agg")
+
+
+@pytest.mark.parametrize(
+    ("source", "shown"),
+    [
+        ("print(1)\nprint(2)\n'<b>'", [("stdout", "1\n2\n"), ("value", "'<b>'")]),
+        ("1 + 1;  # quiet", []),
+        ("%matplotlib inline\n2", [("value", "2")]),
+        ("import asyncio\nawait asyncio.sleep(0, 3)", [("value", "3")]),
+        ("import sys\nprint('\\x1b[31mred', file=sys.stderr)", [("stderr", "red\n")]),
+        ("from bookstitch.markup import tag\ndisplay(tag('b', '<'), [1])", [("html", "<b>&lt;</b>"), ("value", "[1]")]),
+        ("import pickle\nclass A: pass\ntype(pickle.loads(pickle.dumps(A()))) is A", [("value", "True")]),
+    ],
+)
+def test_a_cell_shows_what_a_notebook_would(tmp_path: Path, source: str, shown: list[tuple[str, str]]) -> None:
+    assert [(each["kind"], each["text"]) for each in answer(tmp_path, "print('earlier')", source)["outputs"]] == shown
+
+
+@pytest.mark.slow
+def test_an_open_plot_is_shown_once(tmp_path: Path) -> None:
+    for last in ("plt.plot([1, 2])", "plt.plot([1, 2]); plt.show()"):
+        (plot,) = answer(tmp_path, "import matplotlib.pyplot as plt", last)["outputs"]
+        assert plot["text"].startswith('<img src="data:image/png')
+
+
+def test_a_failure_names_its_cell_and_shows_only_the_reader_s_frames(tmp_path: Path) -> None:
+    got = answer(tmp_path, "import json\njson.loads('')", "1")
+    assert got["failed"]["number"] == 1 and got["failed"]["error"].startswith("JSONDecodeError")
+    assert 'File "<cell 1>", line 2' in got["outputs"][0]["text"] and ".py" not in got["outputs"][0]["text"]
+    assert answer(tmp_path, "raise SystemExit", "1", may_raise=True) == {
+        "outputs": [{"kind": "value", "text": "1"}],
+        "failed": None,
+    }
+
+
+@pytest.mark.parametrize("source", ["print('x' * 10**6)", "for n in range(1000): display(n)"])
+def test_a_flood_of_output_is_cut_short(tmp_path: Path, source: str) -> None:
+    *kept, last = (each["text"] for each in answer(tmp_path, source)["outputs"])
+    assert last == cell_runner.LEFT_OUT
+    assert len(kept) <= cell_runner.OUTPUTS_MAX and len("".join(kept)) <= cell_runner.TEXT_CHARS_MAX
+
+
+def test_only_the_files_that_code_mentions_are_published(tmp_path: Path) -> None:
+    used = {"kit/__init__.py": "from . import inner", "kit/inner.py": "open('./a.csv')", "a.csv": "", "data/b.csv": ""}
+    for name, text in (used | {"kit/unused.py": "", "key.txt": "", ".env": ""}).items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    found = used_files(tmp_path, ["import kit  # key.txt", "Path('data') / name, '', '.', '.env'", "not python"])
+    assert {path.relative_to(tmp_path).as_posix() for path in found} == set(used)
+
+
+def test_a_cell_that_cannot_be_edited_is_refused(tmp_path: Path) -> None:
+    book = new_project(tmp_path)
+    prose = {**markdown("Text."), "metadata": {"tags": ["editable"]}}
+    book.saved("01-a", prose, ran("1", tags=("editable", "remove-input")))
+    book.page("index", f"# Page\n\n{marker(1)}```{{demo}} 1\n:cell: 2\n:show: output\n:editable:\n```\n")
+    with pytest.raises(BookError) as refused:
+        commands.check(book.root)
+    assert sorted(refused.value.problems) == [
+        "demos/01-a.ipynb: cell 1: only a cell of Python code can be editable",
+        "demos/01-a.ipynb: cell 2: is editable, but its code is removed from the page",
+        "index.md:5: :editable: needs the code; leave out `:show: output`",
+    ]
