@@ -21,7 +21,7 @@ from sphinx.util.osutil import relative_uri
 
 HANDOUT = "build-your-own.zip"
 LICENSE = Path(__file__).parents[2] / "LICENSE"
-EXERCISE = re.compile(r"^```\{exercise\} .*\n((?::.*\n)+)", re.MULTILINE)
+EXERCISE = re.compile(r"^```\{exercise\} exercises\..*\n((?::.*\n)+)", re.MULTILINE)  # not the example in the generator's manual
 README = """\
 Build your own
 

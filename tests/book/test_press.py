@@ -9,15 +9,17 @@ from xml.etree import ElementTree
 import pytest
 from bookmaker import REPOSITORY, Book, code, markdown
 from bookstitch.problems import BookError
+from bookstitch.publishing import pdf
+from bookstitch.publishing.contents import Page
 from bookstitch.sphinx_engine import commands
 from bs4 import BeautifulSoup
-from press import paper, text
-from press.contents import Page
+from press import text
 
 CONFIGURATION = f"""\
 extensions = ["bookstitch", "press"]
 root_doc, html_title, press_summary = "text/first", "Dice", "A book of dice."
-templates_path, html_sidebars = [{str(REPOSITORY / "book/_templates")!r}], {{"**": ["formats.html"]}}
+templates_path = [{str(REPOSITORY / "book/_templates")!r}]
+html_theme, html_theme_options = "sphinx_book_theme", {{"article_footer_items": ["formats.html"]}}
 """
 
 
@@ -85,6 +87,6 @@ def test_markdown(html: str, expected: str) -> None:
 def test_an_article_on_paper_is_unfolded_and_links_within_the_file() -> None:
     links = "".join(f'<a href="{to}">x</a>' for to in ("#it", "two.html#it?at=3", "two.html", "../x.zip", "https://example.org/"))
     html = BeautifulSoup(f'<article class="bd-article"><details id="it">{links}</details></article>', "html.parser")
-    article = paper.article(html, Page("a/one", "One", "", 1), {"a/one", "a/two"})
+    article = pdf.article(html, Page("a/one", "One", "", 1), {"a/one", "a/two"})
     assert [link["href"] for link in article.select("a")] == ["#a-one--it", "#a-two--it", "#a-two--", "https://example.org/"]
     assert article.select("details#a-one--it[open]")

@@ -8,18 +8,22 @@ from pathlib import Path
 from typing import Any
 
 from bookstitch.problems import BookError
+from bookstitch.publishing import github_pages
 
 TEMPLATE = Path(__file__).parents[1] / "template"
 MYST = "myst.yml"
 LOADER = "bookstitch.mjs"  # the file in a book that hands Jupyter Book 2 over to `mystmd`
 
 
-def create(folder: Path, engine: str = "sphinx") -> None:
-    """Copy the template for an engine into a new or empty folder."""
+def create(folder: Path, engine: str = "sphinx", *, course: bool = False) -> None:
+    """Copy the template for an engine into a new or empty folder. A course shows every feature, and needs Sphinx."""
+    if course and engine != "sphinx":
+        raise BookError(["--course: its editable cell, exercise and figures work only in Sphinx; leave out --engine"])
     if folder.exists() and (not folder.is_dir() or any(not each.name.startswith(".") for each in folder.iterdir())):
         raise BookError([f"{folder}: already exists and is not an empty folder"])
-    shutil.copytree(TEMPLATE / engine, folder, ignore=shutil.ignore_patterns("__pycache__"), dirs_exist_ok=True)
-    shutil.copytree(TEMPLATE / "demos", folder / "demos")
+    for part, target in [(engine, folder), ("course", folder) if course else ("demos", folder / "demos")]:
+        shutil.copytree(TEMPLATE / part, target, ignore=shutil.ignore_patterns("__pycache__"), dirs_exist_ok=True)
+    github_pages.set_up(folder, "live" if course else "" if engine == "sphinx" else engine)
 
 
 def configuration_file(root: Path) -> str:

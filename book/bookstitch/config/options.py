@@ -32,7 +32,13 @@ DEFAULTS: dict[str, Any] = {
     "wrap": [],
     "label": "Demo",
     "style": True,
+    "launch": [],
+    "repository": "",
+    "pdf": "",
+    "subtitle": "",
 }
+SERVICES = ("jupyterlite", "colab", "binder")
+REPOSITORY = re.compile(r"https://github\.com/(?P<name>[\w.-]+/[\w.-]+)(/tree/(?P<branch>[\w.-]+)(?P<folder>/[^?#]*)?)?/?")
 LEAKS = ("addresses", "paths", "pids")
 
 
@@ -106,6 +112,10 @@ KINDS: dict[str, tuple[str, Callable[[Any], bool]]] = {
     "leaks": (f"a list of {', '.join(LEAKS)} and /regular expressions/", list_of(is_leak)),
     "lookalikes": ("close, broad or none", lambda value: value in ("close", "broad", "none")),
     "wrap": ("a list of languages", list_of(is_text)),
+    "launch": (f"a list of {', '.join(SERVICES)}", list_of(lambda value: value in SERVICES)),
+    "repository": ("an address like https://github.com/OWNER/NAME", matches(f"({REPOSITORY.pattern})?")),
+    "pdf": ("a file name like book.pdf", matches(r"(\w[\w.-]*\.pdf)?")),
+    "subtitle": ("a text", lambda value: isinstance(value, str)),
     "label": ("a word", lambda value: isinstance(value, str)),
     "style": ("true or false", lambda value: isinstance(value, bool)),
 }

@@ -42,6 +42,10 @@ class Settings:
     gallery: Path | None = None
     packages: tuple[str, ...] = ()  # requirements for the browser's Python
     distribution: str = ""  # the address of a folder, with its slash
+    launch: tuple[str, ...] = ()  # the services in which a reader can open a demo
+    repository: str = ""
+    pdf: str = ""  # the name of its file in the site
+    subtitle: str = ""
 
     @classmethod
     def make(cls, root: Path, build: Path, options: Mapping[str, Any], file: str = "_config.yml") -> Settings:
@@ -55,6 +59,8 @@ class Settings:
             raise BookError(f"{file}: bookstitch_sources: there is no {s}" for s in missing)
         if given["gallery"] and not (root / given["gallery"]).is_dir():
             raise BookError([f"{file}: bookstitch_gallery: there is no folder {given['gallery']}"])
+        if {"colab", "binder"} & set(given["launch"]) and not given["repository"]:
+            raise BookError([f"{file}: bookstitch_launch: Colab and Binder open a notebook on GitHub; set bookstitch_repository"])
         return cls(
             root=root,
             cache=build / ".bookstitch",
@@ -69,6 +75,10 @@ class Settings:
             committed=results_folder(root, given["results"], file),
             packages=tuple(given["packages"]),
             distribution=given["distribution"] and given["distribution"].rstrip("/") + "/",
+            launch=tuple(given["launch"]),
+            repository=given["repository"],
+            pdf=given["pdf"],
+            subtitle=given["subtitle"],
             saved=tuple(given["saved"]),
             leaks=tuple(given["leaks"]),
             lookalikes=given["lookalikes"],

@@ -46,7 +46,10 @@ def check(root: Path) -> None:
 def build(root: Path, *, strict: bool) -> int:
     """Build the site, and return Jupyter Book's status."""
     command = jupyter_book("build", "--html", *["--strict"] * strict)
-    return subprocess.run(command, cwd=root, env=environment(), check=False).returncode
+    status = subprocess.run(command, cwd=root, env=environment(), check=False).returncode
+    if (site := root / "_build" / "html").is_dir():
+        (site / ".nojekyll").touch()  # without it, GitHub Pages omits each file whose name begins with an underscore
+    return status
 
 
 def serve(root: Path, port: int) -> None:

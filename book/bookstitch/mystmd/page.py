@@ -17,6 +17,7 @@ from bookstitch.mystmd.unsupported import NOT_EDITABLE, refusal
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.runner import NUMBER, Result, prepared, with_outputs
 from bookstitch.problems import BookError
+from bookstitch.publishing import notebook_links
 from bookstitch.stitching import outputs
 from bookstitch.stitching.build_state import Build, Page
 from bookstitch.stitching.cell_selection import BAD_CAPTION, BadRequest, check_options, find, keep_one_cell, look_up, misplaced
@@ -128,10 +129,14 @@ class Stitcher:
         """Return the box that shows a whole notebook, and make it the target `demo-N`."""
         self.page.markers.append((demo.number, where))
         name = f"demo-{demo.number}"
-        url = quote(os.path.relpath(demo.path, self.folder))
-        source = wrapped("link", {"type": "inlineCode", "value": demo.path.name}, url=url, static=True)
+        links = []
+        for path in notebook_links.downloads(self.settings, demo):
+            words = {"type": "inlineCode", "value": path.name if path == demo.path else path.suffix}
+            links += [text(" "), wrapped("link", words, url=quote(os.path.relpath(path, self.folder)), static=True)]
+        for label, address in notebook_links.launchers(self.settings, demo).items():
+            links += [text(" "), wrapped("link", text(label), url=address)]
         between = text(" (saved output) " if demo.saved else " ")
-        head = wrapped("paragraph", wrapped("strong", text(self.heading(demo))), between, source)
+        head = wrapped("paragraph", wrapped("strong", text(self.heading(demo))), between, *links[1:])
         box = wrapped("div", head, embed(notebook.label(demo, "cells")), identifier=name, label=name, html_id=name)
         return box | {"class": "bookstitch"} | ({"style": BOX} if self.settings.style else {})
 

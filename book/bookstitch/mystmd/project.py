@@ -13,10 +13,11 @@ from bookstitch.config.settings import Settings
 from bookstitch.notebooks.discovery import Demo, discover, is_numbered_notebook
 from bookstitch.notebooks.scheduler import results
 from bookstitch.problems import BookError
+from bookstitch.publishing import notebook_links
 from bookstitch.stitching.build_state import Build
 
 OPTIONS = "bookstitch.yml"  # myst.yml has no place for a plugin's options
-SPHINX_ONLY = ("gallery", "web", "live", "wrap", "packages", "distribution")
+SPHINX_ONLY = ("gallery", "web", "live", "wrap", "packages", "distribution", "pdf", "subtitle")
 
 
 def open_book(root: Path, *, dry: bool) -> Build:
@@ -26,11 +27,14 @@ def open_book(root: Path, *, dry: bool) -> Build:
     if refused := [name for name in SPHINX_ONLY if options.get(name)]:
         raise BookError(f"{OPTIONS}: bookstitch_{name}: works only in Sphinx and Jupyter Book 1; remove it" for name in refused)
     settings = Settings.make(root, root / "_build", options, OPTIONS)
+    if "jupyterlite" in settings.launch:
+        raise BookError([f"{OPTIONS}: bookstitch_launch: jupyterlite works only in Sphinx and Jupyter Book 1; remove it"])
     settings = replace(settings, pages=frozenset(page for page in chapters(root) if page.is_relative_to(settings.notebooks)))
     demos = discover(settings)
     if foreign := [settings.name(demo.path) for demo in demos.values() if not is_readable(demo)]:
         remedy = "convert it with `jupytext --to ipynb`, and keep both files or only the new one"
         raise BookError(f"{name}: Jupyter Book 2 reads only .ipynb and MyST Markdown; {remedy}" for name in foreign)
+    notebook_links.check(settings, demos.values())
     return Build(settings, dry, results=results(settings, demos))
 
 

@@ -7,7 +7,7 @@
 5. `env-updated`: duplicates, unknown numbers, unused notebooks, editable cells that fail their `trial`. It runs after all pages
    are read and before Sphinx saves them, so the next build finds the same fault again. If the fault were raised later, the next
    build would find unchanged pages, read nothing, and succeed.
-6. `build-finished`: give the `report`.
+6. `build-finished`: add what `publishing` makes, and give the `report`.
 """
 
 from __future__ import annotations
@@ -49,6 +49,8 @@ from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks.discovery import discover
 from bookstitch.notebooks.scheduler import execute, results
 from bookstitch.problems import BookError, BuildStopped
+from bookstitch.publishing import extension as publishing
+from bookstitch.publishing import notebook_links
 from bookstitch.sphinx_engine import headings, incremental, links, page_discovery, sidebar, speedups
 from bookstitch.sphinx_engine.line_wrapping import on_page
 from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
@@ -106,6 +108,9 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("html-page-context", on_live_page)
     app.connect("html-page-context", sidebar.before_theme, priority=400)
     app.connect("html-page-context", sidebar.on_page, priority=800)  # after the theme has put its function there
+    app.connect("html-page-context", publishing.on_page, priority=800)
+    app.add_event(publishing.EVENT)
+    app.connect("build-finished", on_written, priority=950)  # after all style sheets are in place
     app.connect("build-finished", on_finished, priority=990)
     return {"version": "1", "env_version": 10, "parallel_read_safe": True, "parallel_write_safe": True}
 
@@ -130,6 +135,7 @@ def on_config(app: Sphinx, config: Config) -> None:
         config.nb_execution_excludepatterns = config.execution_excludepatterns = ["*"]  # pages that are notebooks themselves
         config.intersphinx_mapping = {}
         return
+    publishing.check_tools(settings)
     if settings.web:
         config.html_static_path = [*config.html_static_path, str(fetch(settings.web))]
     speedups.use_cores(app, settings.workers, asked=bool(config.bookstitch_workers))
@@ -154,6 +160,7 @@ def on_builder(app: Sphinx) -> None:
     env.bookstitch = getattr(env, "bookstitch", {})
     build = BUILDS[env] = app.bookstitch  # type: ignore[attr-defined]
     build.results = results(build.settings, discover(build.settings))
+    notebook_links.check(build.settings, (result.demo for result in build.results.values()))
     if not build.dry:
         report = REPORTS[app] = Report(is_quiet=app.quiet, is_parallel=app.parallel > 1)
         report.begin("executing the notebooks that are out of date" + ", and compiling for the browser" * bool(build.settings.live))
@@ -175,7 +182,7 @@ def pack_for_the_browser(app: Sphinx, build: Build) -> Work:
 
 
 def try_editable_cells(app: Sphinx, build: Build, programs: list[Program]) -> set[str]:
-    """Run them as a browser will, and return the names of all results of trials. Only reading shows whether a book has such cells."""
+    """Run the cells as a browser will, and return the names of all trials' results. Only reading finds such cells."""
     if programs and not build.bundle:
         log.info("bookstitch: compiling for the browser")
         REPORTS[app].work.append(pack_for_the_browser(app, build))
@@ -254,6 +261,12 @@ def on_updated(app: Sphinx, env: Any) -> list[str]:
     REPORTS[app].begin("writing the pages")
     copy_assets(app)
     return incremental.rewritten(app, env)
+
+
+@stopping()
+def on_written(app: Sphinx, exception: Exception | None) -> None:
+    if exception is None and app.builder.name in links.SITE_BUILDERS:
+        publishing.finish(app)
 
 
 def on_finished(app: Sphinx, exception: Exception | None) -> None:

@@ -32,8 +32,9 @@ from bookstitch.stitching.raw_html import NOT_RELATIVE, readdressed
 
 log = logging.getLogger(__name__)
 
-# A placeholder for the address of a copied file, a page or a demo, which only the builder knows.
-PENDING = re.compile(r"bookstitch-(file|page|demo):([\w%/.~-]+)")
+# A placeholder for the address of a copied file, a page, a demo or another file of the site, which only the builder knows.
+PENDING = re.compile(r"bookstitch-(file|page|demo|site):([\w%/.~-]+)")
+SITE_BUILDERS = ("html", "dirhtml", "singlehtml")
 IN_THE_SITE = re.compile(r"_static/|_images/")
 ANCHOR = re.compile(r"""<(?:a|div|span|h\d)\b[^<>]*?\s(?:id|name)=["']?([^\s"'>]+)""")
 
@@ -151,6 +152,10 @@ def on_resolved(app: Sphinx, doctree: nodes.document, docname: str) -> None:
     for link in list(doctree.findall(addnodes.download_reference)):
         if target := app.env.domaindata["std"]["anonlabels"].get(f"demo-{link.get('demo')}"):
             link.replace_self(make_refnode(app.builder, docname, target[0], target[1], list(link.children[0].children)))
+    if app.builder.name not in SITE_BUILDERS:
+        for reference in list(doctree.findall(nodes.reference)):
+            if reference.get("refuri", "").startswith("bookstitch-site:"):  # it would lead nowhere
+                reference.parent.remove(reference)
 
 
 def on_page(app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
@@ -160,6 +165,8 @@ def on_page(app: Sphinx, _page: str, _template: str, context: dict[str, Any], _d
         kind, name = found.groups()
         if kind == "page":
             return str(context["pathto"](unquote(name))).removesuffix("#")
+        if kind == "site":
+            return str(context["pathto"](name, True))
         if kind == "demo":
             number, _, name = name.partition("/")
             if target := app.env.domaindata["std"]["anonlabels"].get(f"demo-{number}"):

@@ -68,7 +68,7 @@ def as_html(env: Any, form: str, value: Any) -> str | None:
         return script(value)
     if form == PLOTLY:
         NbMetadataCollector.add_js_file(env, env.docname, PLOTLY_JS, PLOTLY_JS, {})
-        return script(f"const figure = {json.dumps(value)}; {DRAW_PLOTLY}")
+        return script(f"const figure = {json.dumps(value)}; {DRAW_PLOTLY}", "plotly-graph-div")  # Plotly's own class
     if form == SVG and "currentColor" in value:  # it must inherit the page's colour: an <img> would stay black in dark mode
         return f'<div class="bookstitch-figure">{re.sub(r"(?s)^.*?(?=<svg)", "", value, count=1)}</div>'
     if form in ("image/webp", "image/bmp", PDF):
@@ -77,10 +77,11 @@ def as_html(env: Any, form: str, value: Any) -> str | None:
     return None
 
 
-def script(code: str) -> str:
+def script(code: str, class_: str | None = None) -> str:
     """Return HTML that runs a script as Jupyter does: in a scope of its own, where `element` is the place of the output."""
     quoted = json.dumps(code).replace("<", "\\u003c")
-    return f'<div></div><script>new Function("element", {quoted})(document.currentScript.previousElementSibling)</script>'
+    place = tag("div", class_=class_)
+    return f'{place}<script>new Function("element", {quoted})(document.currentScript.previousElementSibling)</script>'
 
 
 def styled(text: str, block: nodes.Element) -> nodes.Element:

@@ -29,7 +29,7 @@ from bookstitch.files import PAGE_SUFFIXES, files, modified
 from bookstitch.notebooks.leaks import COLOUR
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine.commands import opened
-from bookstitch.stitching.build_state import BUILDS
+from bookstitch.stitching.build_state import BUILDS, PREVIEW
 
 POLL_S = 0.2
 STATUS = "/_bookstitch/status"
@@ -114,7 +114,7 @@ def build(root: Path, changed: set[Path], answer: Connection) -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # an exception, so that the kernels are ended
     warnings = io.StringIO()
     try:
-        with opened(root, root / "_build", status=None, warning=warnings) as app:
+        with opened(root, root / "_build", status=None, warning=warnings, tags=[PREVIEW]) as app:
             env = app.env
             # Sphinx misses an edit that was saved while it was reading the page.
             app.connect("env-get-outdated", lambda *_: [name for name in env.found_docs if Path(env.doc2path(name)) in changed])

@@ -28,6 +28,7 @@ from bookstitch.files import modified
 from bookstitch.notebooks.cell_options import OPTIONS
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.runner import NUMBER
+from bookstitch.publishing import notebook_links
 from bookstitch.sphinx_engine import mime_types
 from bookstitch.sphinx_engine.headings import keep_levels
 from bookstitch.sphinx_engine.links import Links, ancestors
@@ -56,9 +57,7 @@ def render_notebook(document: nodes.document, place: nodes.Element, demo: Demo, 
     line = nodes.paragraph("", "", nodes.inline("", label, classes=["bookstitch-number"]), nodes.Text(" "), title, nodes.Text(" "))
     if demo.saved:
         line += [saved_note(), nodes.Text(" ")]
-    link = addnodes.download_reference("", "", reftarget="/" + settings.name(demo.path), refdoc="", classes=["bookstitch-source"])
-    link += nodes.literal("", demo.path.name)
-    line += link
+    line += ways_out(env, demo)
     box = nodes.container("", nodes.container("", line, classes=["bookstitch-head"]), classes=["bookstitch"], ids=[anchor])
     fill(box, title, Links(document, demo), place, notebook)
     env.get_domain("std").note_hyperlink_target(name, env.docname, anchor, f"{label}: {title.astext()}".removesuffix(": "))
@@ -66,6 +65,19 @@ def render_notebook(document: nodes.document, place: nodes.Element, demo: Demo, 
     if settings.gallery and heading and heading.astext() == title.astext().removeprefix(f"{demo.number}. "):
         title.clear()  # the demo's own page already shows the title
     return box
+
+
+def ways_out(env: Any, demo: Demo) -> list[nodes.Node]:
+    """Return the links that download a demo, and those that open it elsewhere."""
+    build = build_of(env)
+    links: list[nodes.Node] = []
+    for path in [demo.path] if build.dry else notebook_links.downloads(build.settings, demo):
+        words = nodes.literal("", path.name if path == demo.path else path.suffix)
+        target = "/" + build.settings.name(path)
+        links.append(addnodes.download_reference("", "", words, reftarget=target, refdoc="", classes=["bookstitch-source"]))
+    for label, address in notebook_links.launchers(build.settings, demo, "bookstitch-site:").items():
+        links.append(nodes.reference("", label, refuri=address, classes=["bookstitch-launch"]))
+    return [node for link in links for node in (nodes.Text(" "), link)][1:]
 
 
 def render_cell(document: nodes.document, place: nodes.Element, demo: Demo, notebook: Any) -> nodes.Element:

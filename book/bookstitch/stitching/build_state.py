@@ -15,6 +15,7 @@ from bookstitch.notebooks.runner import Result
 
 LINES_PER_CELL = 10_000  # MyST-NB's convention: line 30002 of a notebook is in its third cell
 DRY = "bookstitch_dry"  # the tag of a Sphinx that reads pages, but executes and downloads nothing
+PREVIEW = "bookstitch_preview"  # the tag of a Sphinx that builds for `serve`
 
 
 class Watched(NamedTuple):

@@ -1,0 +1,63 @@
+"""Joins publishing to Sphinx's events.
+
+Before JupyterLite is built, the event `bookstitch-jupyterlite` hands another extension the notebooks, by their file names, to
+change or add to. A preview makes neither JupyterLite nor the PDF, which would delay every edit.
+"""
+
+from __future__ import annotations
+
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from sphinx.application import Sphinx
+from sphinx.util.display import progress_message
+
+from bookstitch.config.settings import Settings
+from bookstitch.problems import BookError
+from bookstitch.publishing import jupyterlite, pdf
+from bookstitch.publishing.contents import contents
+from bookstitch.stitching.build_state import PREVIEW, build_of
+
+EVENT = "bookstitch-jupyterlite"
+INSTALL = "pip install './book[publish]' in a checkout of bookstitch, or add [publish] to its line in requirements.txt"
+
+
+def check_tools(settings: Settings) -> None:
+    """Raise `BookError` before the build begins if something that the book asks for cannot be made."""
+    if settings.pdf and not pdf.chromium():
+        raise BookError(["bookstitch_pdf: needs Chromium or Chrome (Debian: apt-get install chromium)"])
+    if settings.pdf and not all(map(find_spec, ("playwright", "pypdf", "bs4"))):
+        raise BookError([f"bookstitch_pdf: needs more packages: {INSTALL}"])
+    if "jupyterlite" in settings.launch and not all(map(find_spec, ("jupyterlite_pyodide_kernel", "jupyter_server"))):
+        raise BookError([f"bookstitch_launch: jupyterlite needs more packages: {INSTALL}"])
+
+
+def on_page(app: Sphinx, _name: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+    """Link to the PDF from the top of each page, in the book theme."""
+    if (name := build_of(app.env).settings.pdf) and "header_buttons" in context:
+        link = {"type": "link", "url": context["pathto"](name, True), "label": "pdf-button"}
+        context["header_buttons"].append(link | {"tooltip": "The book as a PDF", "icon": "fas fa-file-pdf"})
+
+
+def finish(app: Sphinx) -> None:
+    """Add to a site whose pages are written. Raises `BookError`."""
+    build, site = build_of(app.env), Path(app.outdir)
+    (site / ".nojekyll").touch()  # without it, GitHub Pages omits each folder whose name begins with an underscore
+    if app.tags.has(PREVIEW):
+        return
+    settings = build.settings
+    if "jupyterlite" in settings.launch:
+        with progress_message("building JupyterLite"):
+            notebooks = {
+                f"{each.demo.path.stem}.ipynb": jupyterlite.for_the_browser(settings, each) for each in build.results.values()
+            }
+            app.emit(EVENT, notebooks)
+            jupyterlite.build(settings, notebooks, site)
+    if settings.pdf:
+        if app.builder.name != "html":
+            raise BookError([f"bookstitch_pdf: needs the builder html, not {app.builder.name}"])
+        with progress_message("printing the PDF"):
+            title = app.config.html_title if "html_title" in build.written else app.config.project
+            cover = pdf.Cover(title or app.config.project, settings.subtitle, app.config.author)
+            (site / settings.pdf).write_bytes(pdf.printed(site, cover, contents(app.env)))

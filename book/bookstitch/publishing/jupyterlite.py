@@ -1,0 +1,111 @@
+"""The notebooks in JupyterLite, served entirely by the book.
+
+JupyterLite normally loads Python and its packages from other hosts. Here it gets the book's own `runtime`, and a lock file that
+knows only the kernel's wheels (`jupyterlite.txt`), the book's packages and its library. The kernel loads them all as it starts, so
+no notebook needs a `%pip install`.
+
+A notebook whose metadata says `needs_processes` shows the outputs of the book's build instead, and refuses to run.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import nbformat
+
+from bookstitch.browser import bundle, runtime
+from bookstitch.browser.downloads import read_json
+from bookstitch.config.settings import Settings
+from bookstitch.files import files, zipped
+from bookstitch.notebooks.discovery import is_numbered_notebook
+from bookstitch.notebooks.runner import Result, with_outputs
+from bookstitch.problems import BookError
+from bookstitch.publishing.notebook_links import needs_processes
+from bookstitch.stitching.outputs import WIDGET_VIEW
+
+BUILD_TIMEOUT_S = 600
+KERNEL = {"name": "python", "display_name": "Python (Pyodide)", "language": "python"}
+CANNOT_RUN = "This notebook needs real processes, and a browser has none."
+RECORDED = f"> **{CANNOT_RUN}** You are looking at the outputs from the book's build."
+
+
+def for_the_browser(settings: Settings, result: Result) -> Any:
+    """Return a demo as JupyterLite gets it: without outputs, unless it cannot run there."""
+    notebook, recorded = with_outputs(settings, result), needs_processes(result.demo)
+    notebook.metadata = {"language_info": notebook.metadata.language_info}
+    if recorded:
+        refusal = nbformat.v4.new_code_cell(f"raise RuntimeError({CANNOT_RUN!r})", id="refusal")
+        notebook.cells[:0] = [nbformat.v4.new_markdown_cell(RECORDED, id="note"), refusal]
+    for cell in notebook.cells:
+        if cell.cell_type == "code":
+            cell.outputs = [output for output in cell.outputs if recorded and WIDGET_VIEW not in output.get("data", ())]
+            cell.update(execution_count=None, metadata={"trusted": True})  # Jupyter strips the figures from untrusted output
+    return notebook
+
+
+def build(settings: Settings, notebooks: dict[str, Any], site: Path) -> None:
+    """Write `lite/` into the site, with these notebooks by their file names, and with their neighbours. Raises `BookError`."""
+    target = site / "lite"
+    shutil.rmtree(target, ignore_errors=True)
+    with tempfile.TemporaryDirectory() as name:
+        work = Path(name)
+        (work / "files").mkdir()
+        for path in files(settings.notebooks):
+            if not (path.name.startswith(".") or is_numbered_notebook(path) or path in settings.pages):
+                (copy := work / "files" / path.relative_to(settings.notebooks)).parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy(path, copy)
+        for file, notebook in notebooks.items():
+            notebook["metadata"]["kernelspec"] = KERNEL
+            (work / "files" / file).write_text(json.dumps(notebook, default=str), "utf8")  # nbformat would drop `trusted`
+        packages = host_python(settings, work / "python")
+        kernel = {"pyodideUrl": "./python/pyodide.mjs", "disablePyPIFallback": True, "loadPyodideOptions": {"packages": packages}}
+        options = {"litePluginSettings": {"@jupyterlite/pyodide-kernel-extension:kernel": kernel}}
+        (work / "jupyter-lite.json").write_text(json.dumps({"jupyter-config-data": options}), "utf8")
+        command = [sys.executable, "-m", "jupyterlite_core", "build", "--apps=lab", "--no-sourcemaps", f"--output-dir={target}"]
+        done = subprocess.run(command, cwd=work, capture_output=True, text=True, timeout=BUILD_TIMEOUT_S, check=False)
+        if done.returncode:
+            raise BookError([f"JupyterLite could not be built:\n{done.stderr[-2000:]}"])
+        shutil.move(work / "python", target)
+
+
+def host_python(settings: Settings, folder: Path) -> list[str]:
+    """Fill a folder with Pyodide and its wheels, and return the names of their packages. The distribution's stay where they are."""
+    fetched = runtime.pyodide(settings)
+    shutil.copytree(fetched / "vendor" / "pyodide", folder)
+    kernel = runtime.downloaded(settings, "jupyterlite", Path(__file__).with_suffix(".txt").read_text("utf8"), is_complete=True)
+    wheels = [*runtime.packages(settings), *sorted(fetched.glob("wheels/*.whl")), *kernel]  # of two versions, the later counts
+    packages = {entry["name"]: entry for entry in map(lock_entry, [*wheels, pack_library(settings, folder)])}
+    for wheel in wheels:
+        shutil.copy(wheel, folder)
+    distributed = runtime.distributed(settings, fetched)
+    others = {name: entry | {"file_name": settings.distribution + entry["file_name"]} for name, entry in distributed.items()}
+    (folder / runtime.LOCK).write_text(json.dumps(read_json(folder / runtime.LOCK) | {"packages": others | packages}), "utf8")
+    return list(packages)
+
+
+def pack_library(settings: Settings, folder: Path) -> Path:
+    """Write as much of a wheel as Pyodide needs, with `bookstitch_sources` and the part of bookstitch that notebooks import."""
+    metadata = {"the_book-0.dist-info/METADATA": b"Metadata-Version: 2.1\nName: the-book\nVersion: 0\n"}
+    (wheel := folder / "the_book-0-py3-none-any.whl").write_bytes(zipped(bundle.library(settings) | metadata))
+    return wheel
+
+
+def lock_entry(wheel: Path) -> dict[str, Any]:
+    name, number, *_ = wheel.name.split("-")
+    return {
+        "name": name.replace("_", "-").lower(),
+        "version": number,
+        "file_name": wheel.name,
+        "sha256": hashlib.sha256(wheel.read_bytes()).hexdigest(),
+        "install_dir": "site",
+        "package_type": "package",
+        "imports": [],
+        "depends": [],
+    }

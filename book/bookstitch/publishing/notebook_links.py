@@ -1,0 +1,64 @@
+"""The ways in which a reader can take a demo away: as `.ipynb`, or opened in a service that `bookstitch_launch` names."""
+
+from __future__ import annotations
+
+import json
+import posixpath
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, unquote
+
+from bookstitch.config.options import REPOSITORY
+from bookstitch.config.settings import Settings
+from bookstitch.files import replace
+from bookstitch.notebooks.discovery import Demo
+from bookstitch.problems import BookError
+
+LITE = "lite/lab/index.html?path="  # from the top of the site; followed by a notebook's name, or by nothing
+
+
+def as_ipynb(demo: Demo) -> dict[str, Any]:
+    """Return a demo in a text format as the content of an `.ipynb`. Jupytext would draw the ids at random."""
+    cells = [{**cell, "id": f"cell-{number}"} for number, cell in enumerate(demo.content["cells"], 1)]
+    metadata = {key: value for key, value in demo.content["metadata"].items() if key != "jupytext"}
+    return {"cells": cells, "metadata": metadata, "nbformat": 4, "nbformat_minor": 5}
+
+
+def downloads(settings: Settings, demo: Demo) -> list[Path]:
+    """Return the demo's file, and an `.ipynb` in the cache if that file is something else."""
+    if demo.path.suffix == ".ipynb":
+        return [demo.path]
+    path, text = settings.cache / "ipynb" / f"{demo.path.stem}.ipynb", json.dumps(as_ipynb(demo), indent=1, default=str) + "\n"
+    if not path.exists() or path.read_text("utf8") != text:  # a newer file would make Sphinx read the page again
+        path.parent.mkdir(parents=True, exist_ok=True)
+        replace(path, text)
+    return [demo.path, path]
+
+
+def needs_processes(demo: Demo) -> bool:
+    """Whether a notebook's metadata says that it cannot run in a browser."""
+    return bool(demo.content["metadata"].get("needs_processes"))
+
+
+def launchers(settings: Settings, demo: Demo, to_the_top: str = "") -> dict[str, str]:
+    """Return the address of each service, by the words of its link. ``to_the_top`` leads from the page to the top of the site."""
+    links = {}
+    if "jupyterlite" in settings.launch and not needs_processes(demo):
+        links["Run it in your browser"] = to_the_top + LITE + quote(f"{demo.path.stem}.ipynb")
+    if found := REPOSITORY.fullmatch(settings.repository):
+        name, branch = found["name"].removesuffix(".git"), found["branch"] or "main"
+        path = quote(posixpath.normpath(posixpath.join(unquote(found["folder"] or "/"), settings.name(demo.path))))
+        if "colab" in settings.launch:
+            links["Open in Colab"] = f"https://colab.research.google.com/github/{name}/blob/{branch}{path}"
+        if "binder" in settings.launch:
+            editor = "" if demo.path.suffix == ".ipynb" else "?factory=Jupytext+Notebook"
+            links["Open in Binder"] = f"https://mybinder.org/v2/gh/{name}/{branch}?urlpath={quote(f'lab/tree{path}{editor}', '')}"
+    return links
+
+
+def check(settings: Settings, demos: Iterable[Demo]) -> None:
+    """Raise `BookError` if a link would lead to a file that its service cannot open."""
+    remedy = "add one with `jupytext --to ipynb`, or take colab out of bookstitch_launch"
+    if texts := [demo for demo in demos if demo.path.suffix != ".ipynb" and "colab" in settings.launch]:
+        raise BookError(f"{settings.name(demo.path)}: Colab opens only an .ipynb in the repository; {remedy}" for demo in texts)

@@ -1,0 +1,173 @@
+"""The book as a PDF, printed from the finished site by headless Chromium.
+
+The articles of all pages are joined into one document, so links between pages become links within the file. Their scripts are left
+out, so a stepped figure is a strip of frames, and a quiz has its answers overleaf. Chromium cannot put page numbers into a table of
+contents, so the book is printed twice: the first print shows where each article begins.
+
+A book styles its PDF through the class `bookstitch-pdf` of the body, and leaves an element out with the class `only-on-screen`.
+Limit: an output that a script draws, such as a widget or a Plotly figure, is not printed.
+"""
+
+from __future__ import annotations
+
+import io
+import posixpath
+import re
+import shutil
+import tempfile
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from html import escape
+from itertools import groupby
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import quote, unquote, urlsplit
+
+from sphinx.util import logging
+
+from bookstitch.directives.edition import day
+from bookstitch.markup import tag
+from bookstitch.problems import BookError
+from bookstitch.publishing.contents import Page
+
+if TYPE_CHECKING:
+    from bs4 import BeautifulSoup, Tag
+
+log = logging.getLogger(__name__)
+STYLE = Path(__file__).with_suffix(".css")
+LOAD_TIMEOUT_MS = 300_000
+ARTICLES = ("article.bd-article", "[role=main]", "main", "body")  # where themes put a page's own content; the first match counts
+FOR_SCREENS = "script, .headerlink, .only-on-screen, .bookstitch-launch, .bookstitch-source, .toctree-wrapper"
+FOR_SCREENS += ", details.hide > summary, .sd-summary-state-marker"
+SCRIPTED = 'script[type$="widget-view+json"], .plotly-graph-div, [data-root-id]'  # a widget, Plotly, Bokeh
+READY = "async () => { await window.MathJax?.startup?.promise; await document.fonts.ready; }"
+
+
+class Cover(NamedTuple):
+    title: str
+    subtitle: str
+    author: str
+
+
+def chromium() -> str | None:
+    return shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+
+
+def printed(site: Path, cover: Cover, pages: list[Page]) -> bytes:
+    """Return the PDF of these pages of a site. Raises `BookError`."""
+    names, html = {page.name for page in pages}, {page: read(site, page) for page in pages}
+    top = head(html) + tag("title", cover.title)
+    small = tag("small", cover.author, tag("br"), f"Built on {day()}. The web edition is interactive.")
+    front = tag("div", tag("b", cover.title), tag("p", cover.subtitle), small, class_="cover")
+    articles = "".join(str(article(html[page], page, names)) for page in pages)
+
+    def once(numbers: Mapping[str, int]) -> bytes:
+        # Each print needs a new tab: Chromium may break the pages differently when it prints the same tab again.
+        with opened(site, top, front + table_of_contents(pages, numbers) + articles, "print") as tab:
+            if numbers and tab.evaluate("document.querySelector('.math') && !window.MathJax?.typeset"):
+                log.warning("MathJax could not be loaded, so the PDF shows formulas as TeX", type="bookstitch", subtype="pdf")
+            return bytes(tab.pdf(prefer_css_page_size=True, print_background=True, tagged=True, outline=True))
+
+    return once({"": 0} | page_numbers(once({})))
+
+
+def head(html: Mapping[Page, BeautifulSoup]) -> str:
+    """Return the style sheets of all these pages, and MathJax if one of them has a formula."""
+    sheets: dict[str, None] = {}
+    mathjax = ""
+    for page, each in html.items():
+        sheets |= {from_the_top(page, str(link["href"])): None for link in each.select("link[rel=stylesheet]")}
+        if not mathjax and each.select_one(".math") and (script := each.select_one("script[src*=mathjax i]")):
+            options = "".join(str(one) for one in each.select("script:not([src])") if "window.MathJax =" in str(one))
+            mathjax = options + tag("script", src=from_the_top(page, str(script["src"])))
+    return "".join(tag("link", rel="stylesheet", href=sheet) for sheet in [*sheets, STYLE.as_uri()]) + mathjax
+
+
+def page_numbers(pdf: bytes) -> dict[str, int]:
+    """Return the page number of every anchor that is linked to."""
+    from pypdf import PdfReader
+
+    reader = PdfReader(io.BytesIO(pdf))
+    places = {name.lstrip("/"): reader.get_destination_page_number(place) for name, place in reader.named_destinations.items()}
+    return {name: index + 1 for name, index in places.items() if index is not None}
+
+
+def table_of_contents(pages: list[Page], numbers: Mapping[str, int]) -> str:
+    lines = []
+    for part, members in groupby(pages[1:], lambda page: page.part):
+        lines.append(f"<p>{escape(part)}</p>")
+        for page in members:
+            to = anchor(page.name)
+            lines.append(f'<a class="depth-{page.depth}" href="#{to}">{escape(page.title)}<i>{numbers.get(to, "")}</i></a>')
+    return f'<div class="contents"><h1>Contents</h1>{"".join(lines)}</div>' if lines else ""
+
+
+def anchor(name: str, section: str = "") -> str:
+    """Return the id that a page, or one of its sections, has in the joined document."""
+    return quote(f"{name.replace('/', '-')}--{section}").replace("%", "_")  # a PDF's names are ASCII
+
+
+def article(html: BeautifulSoup, page: Page, names: Collection[str]) -> Tag:
+    """Return a page's article, unfolded, with ids and addresses that suit the joined document."""
+    body = next(filter(None, map(html.select_one, ARTICLES)), html)
+    for widget in body.select(SCRIPTED):
+        widget.replace_with(html.new_tag("small", string="This output is interactive: see the web edition."))
+    for each in body.select(FOR_SCREENS):
+        each.extract()
+    for cell in body.select("details.hide"):
+        cell.unwrap()
+    for folded in body.select("details"):
+        folded["open"] = ""
+    for image in body.select("img[src]"):
+        image["src"] = from_the_top(page, str(image["src"]))
+    for target in body.select("[id]"):
+        if target.name != "svg" and not target.find_parent("svg"):  # a drawing refers to its own ids
+            target["id"] = anchor(page.name, str(target["id"]))
+    for link in body.select("a[href]"):
+        address = urlsplit(str(link["href"]))
+        name = from_the_top(page, unquote(address.path)).removesuffix(".html") if address.path else page.name
+        if address.scheme:
+            continue
+        if name in names:
+            link["href"] = f"#{anchor(name, unquote(address.fragment.partition('?')[0]))}"
+        else:
+            link.unwrap()  # it would lead to a file on the machine that printed the book
+    if page.depth > 1:  # in the PDF's bookmarks, the page belongs below its chapter
+        for heading in body.find_all(re.compile("^h[1-5]$")):
+            heading["aria-level"] = str(int(heading.name[1]) + 1)
+    body.name = "article"
+    body.attrs = {"id": anchor(page.name), "class": f"bd-article depth-{page.depth}"}
+    return body
+
+
+def read(site: Path, page: Page) -> BeautifulSoup:
+    from bs4 import BeautifulSoup
+
+    return BeautifulSoup((site / f"{page.name}.html").read_text("utf8"), "html.parser")
+
+
+def from_the_top(page: Page, address: str) -> str:
+    """Make an address on a page relative to the top of the site."""
+    return address if urlsplit(address).scheme else posixpath.normpath(posixpath.join(posixpath.dirname(page.name), address))
+
+
+@contextmanager
+def opened(site: Path, top: str, body: str, media: Any) -> Iterator[Any]:
+    """Yield a browser's tab with this head and body, once its formulas and fonts are ready. Raises `BookError`."""
+    from playwright.sync_api import Error, sync_playwright
+
+    with tempfile.NamedTemporaryFile("w", encoding="utf8", dir=site, suffix=".html") as file, sync_playwright() as playwright:
+        file.write(
+            f'<!doctype html><html lang="en" data-theme="light"><meta charset="utf-8">{top}<body class="bookstitch-pdf">{body}'
+        )
+        file.flush()
+        try:
+            with playwright.chromium.launch(executable_path=chromium()) as browser:
+                tab = browser.new_page(reduced_motion="reduce")
+                tab.set_default_timeout(LOAD_TIMEOUT_MS)
+                tab.emulate_media(media=media)
+                tab.goto(Path(file.name).as_uri())
+                tab.evaluate(READY)
+                yield tab
+        except Error as error:
+            raise BookError([f"Chromium could not print the book: {error.message}"]) from error

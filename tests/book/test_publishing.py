@@ -1,0 +1,153 @@
+"""What gets a book to its readers: the files for GitHub Pages, a demo's links, and the PDF. `test_course` has JupyterLite."""
+
+from __future__ import annotations
+
+import html
+import json
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from email import message_from_string
+from pathlib import Path
+
+import nbformat
+import pytest
+import yaml
+from bookmaker import REPOSITORY, displayed, markdown, marker, ran
+from bookstitch.__main__ import main
+from bookstitch.problems import BookError
+from bookstitch.publishing import github_pages, pdf
+from bookstitch.sphinx_engine import commands
+from bookstitch.stitching.outputs import PLOTLY
+from sphinx.cmd.build import build_main
+from sphinxbook import Project, new_project
+
+GITHUB = "https://github.com/somebody/course"
+
+
+@pytest.fixture
+def mine(tmp_path: Path) -> Project:
+    return new_project(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("option", "extra"), [("--engine=sphinx", ""), ("--engine=jupyter-book-2", "[jupyter-book-2]"), ("--course", "[live]")]
+)
+def test_a_new_book_has_all_that_its_workflow_installs(tmp_path: Path, option: str, extra: str) -> None:
+    assert main(["new", option, str(tmp_path)]) == 0
+    steps = yaml.safe_load((tmp_path / github_pages.WORKFLOW).read_text("utf8"))["jobs"]["publish"]["steps"]
+    assert [step["run"] for step in steps if "run" in step] == [
+        "python -m pip install -r requirements.txt",
+        "python -m bookstitch build -W",
+    ]
+    (wheel,) = tmp_path.glob("vendor/*.whl")
+    assert (tmp_path / "requirements.txt").read_text("utf8").splitlines()[-1] == f"./vendor/{wheel.name}{extra}"
+    assert "_build/" in (tmp_path / ".gitignore").read_text("utf8").split()
+    if actionlint := shutil.which("actionlint"):
+        subprocess.run([actionlint, github_pages.WORKFLOW], cwd=tmp_path, check=True)
+
+
+def test_the_copy_of_bookstitch_declares_what_the_project_does() -> None:
+    project = tomllib.loads((REPOSITORY / "book/pyproject.toml").read_text("utf8"))["project"]
+    metadata = message_from_string((github_pages.TEMPLATE / "METADATA.txt").read_text("utf8"))
+    extras = project["optional-dependencies"]
+    optional = [f'{each}; extra == "{extra}"' for extra, needed in extras.items() for each in needed]
+    assert (metadata["Version"], metadata["Requires-Python"]) == (project["version"], project["requires-python"])
+    assert metadata.get_all("Provides-Extra") == list(extras)
+    assert metadata.get_all("Requires-Dist") == project["dependencies"] + optional
+
+
+@pytest.mark.slow
+def test_pip_installs_the_copy_and_the_copy_makes_the_same_book(tmp_path: Path) -> None:
+    main(["new", "--course", str(first := tmp_path / "first")])
+    pip = [sys.executable, "-m", "pip", "install", "-q", "--no-index", "--no-deps", "--no-compile", "--target", tmp_path / "site"]
+    subprocess.run([*pip, "-r", "requirements.txt"], cwd=first, check=True)
+    subprocess.run([sys.executable, "-S", "-m", "bookstitch", "new", "--course", "../second"], cwd=tmp_path / "site", check=True)
+
+    def content(root: Path) -> dict[Path, bytes]:
+        return {path.relative_to(root): path.read_bytes() for path in root.rglob("*") if path.is_file()}
+
+    assert content(tmp_path / "second") == content(first)
+
+
+def test_the_workflow_command_keeps_the_author_s_own_lines(mine: Project) -> None:
+    (mine.root / "requirements.txt").write_bytes(b"numpy\r\n./vendor/bookstitch-0.1-py3-none-any.whl[publish]\r\n")
+    for name, text in {".gitignore": "secret", github_pages.WORKFLOW: "mine", "vendor/bookstitch-0.1-py3-none-any.whl": ""}.items():
+        mine.write(name, text)
+    for _ in range(2):
+        assert main(["workflow", "--root", str(mine.root)]) == 0
+    (wheel,) = mine.root.glob("vendor/*")
+    assert (mine.root / "requirements.txt").read_bytes() == f"numpy\r\n./vendor/{wheel.name}[publish]\r\n".encode()
+    ignored = (mine.root / ".gitignore").read_text("utf8").split()
+    assert ignored[0] == "secret" and ignored.count("_build/") == 1
+    assert (mine.root / github_pages.WORKFLOW).read_text("utf8") == "mine"
+
+
+@pytest.mark.slow
+def test_a_demo_in_a_text_format_downloads_as_a_notebook(mine: Project) -> None:
+    mine.write("demos/01-a.py", "# %%\nprint('é')\n")
+    address = re.search(r'href="(_downloads/\w+/01-a\.ipynb)"', mine.built())[1]
+    notebook = json.loads((mine.root / "_build/html" / address).read_text("utf8"))
+    nbformat.validate(notebook)
+    assert [cell["source"] for cell in notebook["cells"]] == ["print('é')"]
+    assert (mine.root / "_build/html/.nojekyll").exists()
+
+
+@pytest.mark.parametrize(
+    ("repository", "branch", "folder"), [(f"{GITHUB}.git", "main", ""), (f"{GITHUB}/tree/v1/my%20book/", "v1", "my%20book/")]
+)
+def test_colab_and_binder_open_the_demo_s_file(mine: Project, repository: str, branch: str, folder: str) -> None:
+    mine.saved("01-a&b #", ran("1"))
+    mine.configure(launch=["colab", "binder"], repository=repository)
+    colab, binder = map(html.unescape, re.findall(r'bookstitch-launch[^>]*href="(.*?)"', mine.built()))
+    path = f"{folder}demos/01-a%26b%20%23.ipynb"
+    assert colab == f"https://colab.research.google.com/github/somebody/course/blob/{branch}/{path}"
+    inner = f"lab/tree/{path}".replace("%", "%25").replace("/", "%2F")
+    assert binder == f"https://mybinder.org/v2/gh/somebody/course/{branch}?urlpath={inner}"
+
+
+def test_only_a_site_links_to_jupyterlite(mine: Project) -> None:
+    pytest.importorskip("jupyterlite_pyodide_kernel", reason="the extra `publish` is not installed")
+    mine.saved("01-a", ran("1"))
+    mine.configure(launch=["jupyterlite"])
+    assert build_main(["-q", "-b", "text", str(mine.root), str(mine.root / "_build/text")]) == 0
+    assert "browser" not in (mine.root / "_build/text/index.txt").read_text("utf8")
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({"launch": ["colab"]}, "set bookstitch_repository"),
+        ({"launch": ["colab"], "repository": GITHUB}, "demos/01-a.py: Colab opens only an .ipynb"),
+        ({"launch": ["kaggle"]}, "is not a list of jupyterlite, colab, binder"),
+        ({"repository": "somebody/course"}, "is not an address like"),
+        ({"pdf": "../book.pdf"}, "is not a file name"),
+        ({"packages": "numpy"}, "is not a list of requirements"),
+    ],
+)
+def test_what_cannot_work_is_refused_before_anything_runs(mine: Project, options: dict[str, object], said: str) -> None:
+    mine.write("demos/01-a.py", "# %%\n1 / 0\n")
+    mine.configure(**options)
+    with pytest.raises(BookError, match=re.escape(said)):
+        commands.build(mine.root, strict=False)
+
+
+@pytest.mark.slow
+@pytest.mark.browser
+def test_a_pdf_in_any_theme_keeps_text_as_text_and_numbers_pages_with_odd_names(mine: Project) -> None:
+    reader = pytest.importorskip("pypdf", reason="the extra `publish` is not installed").PdfReader
+    pytest.importorskip("plotly", reason="the package plotly is not installed")
+    if not pdf.chromium():
+        pytest.skip("there is no Chromium on this machine (Debian: apt-get install chromium)")
+    mine.saved("01-a", markdown("# A"), ran("plot", displayed({PLOTLY: {"data": []}})))
+    mine.page("index", "# First\n\n[Onwards](<über uns.md>)\n\n```{toctree}\nüber uns\n```\n")
+    mine.page("über uns", f"# `<i>` & co\n\n{marker(1)}")
+    mine.configure(pdf="book.pdf", subtitle="<b>bold</b>")
+    mine.built()
+    sheets = reader(mine.root / "_build/html/book.pdf").pages
+    cover, contents, _, last = (sheet.extract_text() for sheet in sheets)
+    assert "<b>bold</b>" in cover and re.search(r"<i> & co ?4", contents)
+    assert any("/Dest" in link.get_object() for link in sheets[2].annotations)
+    assert "This output is interactive" in last
