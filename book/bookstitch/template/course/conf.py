@@ -1,0 +1,14 @@
+project = html_title = "Prime numbers"
+author = copyright = "Its author"
+extensions = ["bookstitch"]
+exclude_patterns = [".*", "venv", "README.md"]
+html_theme = "sphinx_book_theme"
+myst_enable_extensions = ["amsmath", "colon_fence", "dollarmath"]
+numfig = True
+
+bookstitch_live = "live"  # exercises and live figures
+bookstitch_results = "_results"  # commit this folder, and other checkouts execute nothing
+
+# These two need the extra `publish`, here and in requirements.txt. The PDF also needs Chromium.
+# bookstitch_launch = ["jupyterlite"]
+# bookstitch_pdf = "primes.pdf"

@@ -1,0 +1,7 @@
+def factors(n):
+    found = []
+    for d in range(2, n + 1):
+        if n % d == 0:
+            found.append(d)
+            n //= d
+    return found
