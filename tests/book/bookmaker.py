@@ -12,7 +12,8 @@ from typing import Any
 import forking
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-MANUAL = (REPOSITORY / "book/chapters/your-own-book.md").read_text("utf8")
+MANUAL_PAGES = [REPOSITORY / "book/chapters/your-own-book.md", *sorted(REPOSITORY.glob("book/chapters/bookstitch/*.md"))]
+MANUAL = "\n".join(page.read_text("utf8") for page in MANUAL_PAGES)  # the generator's, beginning with its tutorial
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 
 CONFIG = """\

@@ -267,7 +267,7 @@ def test_the_manual_s_book_works_as_written(tmp_path: Path) -> None:
     (root,) = set(tmp_path.iterdir()) - {tmp_path / "checkout"}
     book = MystBook(root)
     book.use_empty_theme()
-    (figure,) = re.findall(r"^````markdown\n(.*?)^````", MANUAL, re.MULTILINE | re.DOTALL)
+    figure, *_ = re.findall(r"^````markdown\n(.*?)^````", MANUAL, re.MULTILINE | re.DOTALL)
     book.page("index", f"{(root / 'index.md').read_text('utf8')}\n{figure}")
     book.built()
     page = "".join(shown(book.tree()))
@@ -285,6 +285,25 @@ def test_directives_that_need_sphinx_stop_the_build(mine: MystBook) -> None:
         ("index.md:13", "play"),
         ("index.md:16", "terminal"),
     ]
+
+
+def test_editable_cells_jupyterlite_and_the_pdf_are_refused(mine: MystBook) -> None:
+    mine.saved("01-a", ran("1", tags=("editable",)))
+    mine.page("index", f"# Page\n\n{marker(1)}```{{demo}} 1\n:cell: 1\n:editable:\n```")
+    places = [fault.partition(": an editable cell works only in Sphinx")[0] for fault in mine.faults()]
+    assert places == ["demos/01-a.ipynb: cell 1", "index.md:5"]
+    for name, value in {"launch": ["jupyterlite"], "pdf": "a.pdf", "packages": ["numpy"]}.items():
+        mine.configure(**{name: value})
+        assert re.search(f"bookstitch_{name}: .*works only in Sphinx", mine.bookstitch("execute").text)
+
+
+def test_a_demo_downloads_as_a_notebook_and_opens_in_binder(mine: MystBook) -> None:
+    mine.write("demos/01-a.md", HEADER + "```{code-cell}\n6 * 7\n```\n")
+    mine.configure(launch=["binder"], repository="https://github.com/somebody/course")
+    mine.built()
+    _, notebook, binder = (link["url"] for link in of_type(mine.tree(), "link"))
+    assert json.loads((mine.root / "_build/site/public" / Path(notebook).name).read_text("utf8"))["cells"][0]["source"] == "6 * 7"
+    assert binder.startswith("https://mybinder.org/v2/gh/somebody/course/main?urlpath=lab%2Ftree%2Fdemos%2F01-a.md")
 
 
 def test_a_stepped_figure_a_quiz_and_options_in_comments_reach_the_page(mine: MystBook) -> None:
