@@ -19,7 +19,7 @@ CONFIGURATION = f"""\
 extensions = ["bookstitch", "press"]
 root_doc, html_title, press_summary = "text/first", "Dice", "A book of dice."
 templates_path = [{str(REPOSITORY / "book/_templates")!r}]
-html_theme, html_theme_options = "sphinx_book_theme", {{"article_footer_items": ["formats.html"]}}
+html_theme, html_theme_options = "sphinx_book_theme", {{"article_footer_items": ["formats.html"], "use_download_button": False}}
 """
 
 
