@@ -1,7 +1,7 @@
 """How a client learns that the workers would refuse its submit: its workflow is unknown to them, or they have no room.
 
 A client does not wait for a worker to take its submit, and there may be none. So each worker announces its workflows in its row of
-``durable.workers``, and whether it is nearly full. The client reads those rows before it leaves a submit:
+``durable.workers``, and whether it is nearly full. A client checks its submit against those rows:
 
 - It refuses a name that is not registered in its own process if workers are alive, and none of them has announced it.
 - If the owner is nearly full, it first asks that worker to `Reserve` a place.
