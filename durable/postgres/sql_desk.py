@@ -413,7 +413,9 @@ class PostgresDesk:
                 return await self._ask(request, partition, workflow_id)
             is_left, reading = await self._offer(request)
             if is_left and reading.knows(request):
-                return None if request.version is not None else await self._hear_refusal(request)
+                if request.version is None or request.workflow in REGISTRY.limited:
+                    await self._wait_for_owner(request)
+                return None
             # A submit that is already queued is left again, because its first commit may not have reached the replicas.
             if not (is_known := reading.knows(request)):
                 await self._check_submit(request, reading.status(workflow_id))
