@@ -145,3 +145,14 @@ def test_it_is_logged_if_django_is_first_imported_inside_a_step(db: Schema) -> N
             worker.submit(imports).result()
     """
     assert "Django was first imported while late ran" in output_of(program, db.url)
+
+
+def test_a_role_that_is_granted_without_set_cannot_be_assumed(db: Schema) -> None:
+    from durable.postgres import orm_django
+
+    login, granted = f"{db.name}_login", f"{db.name}_granted"
+    has_option = db.server.connection.info.server_version >= 160000  # before that, every member may set the role
+    db.sql(f"create role {login} login; create role {granted}; grant {granted} to {login} {'with set false' * has_option}")
+    with db.server.connect(user=login) as connection:
+        [(place,)] = connection.execute(f"select {orm_django._PLACE}")
+        assert connection.execute(orm_django._COMPARE, [place, granted]).fetchone() == (not has_option,)
