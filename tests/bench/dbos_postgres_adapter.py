@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 from support import postgres_servers
 
@@ -21,6 +23,25 @@ def about() -> dict[str, str]:
 
 
 class Adapter(dbos_adapter.Adapter):
+    def age(self, execute: Callable[..., Any], model: str, ids: list[str]) -> None:
+        """Copy the finished workflow ``model`` under these ids, in every table that has rows of it."""
+        self._execute = execute
+        tables = """
+            select table_name, array_agg(column_name::text order by ordinal_position) from information_schema.columns
+            where table_schema = 'dbos' group by 1 having bool_or(column_name = 'workflow_uuid')
+            order by table_name <> 'workflow_status'"""
+        for table, columns in execute(tables).fetchall():
+            values = ", ".join("new_id" if each == "workflow_uuid" else f'"{each}"' for each in columns)
+            copies = f"select {values} from unnest(%s::text[]) as new_id, dbos.{table} where workflow_uuid = %s"
+            execute(f"insert into dbos.{table} {copies}", [ids, model])
+
+    async def latest(self, kind: str | None = None, *, failed: bool = False) -> int:
+        filters = {"name": kind and self._workflows[kind].__qualname__, "status": "ERROR" if failed else None}
+        return len(await self._dbos.list_workflows_async(limit=20, sort_desc=True, **filters))
+
+    async def total(self) -> int:
+        return sum(count for _, count in self._execute("select status, count(*) from dbos.workflow_status group by 1"))
+
     async def open(self, folder: Path) -> None:
         await self.launch(postgres.url(folder))
 

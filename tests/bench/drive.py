@@ -168,10 +168,12 @@ def latencies(seconds: list[float]) -> Metrics:
 
 
 def drivers() -> dict[str, Driver]:
-    from bench import drive_cluster, drive_own
+    from bench import drive_cluster, drive_old, drive_own
 
     common = (sequence, fan, fan_of_orders, latency, far_away, sleepers, waiting, until_killed, recovered)
-    return {driver.__name__: driver for driver in itertools.chain(common, drive_own.DRIVERS, drive_cluster.DRIVERS)}
+    return {
+        driver.__name__: driver for driver in itertools.chain(common, drive_own.DRIVERS, drive_cluster.DRIVERS, drive_old.DRIVERS)
+    }
 
 
 async def _main(driver: str, name: str, folder: Path, size: Size) -> None:

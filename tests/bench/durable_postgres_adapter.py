@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from support import postgres_servers
+from support import old_stores, postgres_servers
 
 import durable
 from bench import durable_adapter, postgres
@@ -19,6 +20,16 @@ def about() -> dict[str, str]:
 
 
 class Adapter(durable_adapter.Adapter):
+    def age(self, execute: Callable[..., Any], model: str, ids: list[str]) -> None:
+        """Copy the finished workflow ``model`` under these ids."""
+        old_stores.clone(lambda statement, *given: execute(statement, given), model, ids, apart_ms=0)
+
+    async def latest(self, kind: str | None = None, *, failed: bool = False) -> int:
+        return len(await self.runtime.latest(20, workflow=kind and self._workflows[kind].name, status="FAILED" if failed else None))
+
+    async def total(self) -> int:
+        return int((await self.runtime.totals()).all)
+
     async def open(self, folder: Path) -> None:
         self.runtime = await durable.open(postgres.url(folder))
 
