@@ -13,9 +13,13 @@ import pytest
 from support import memory_nodes, postgres_servers
 
 
-@pytest.fixture
-def db(monkeypatch: pytest.MonkeyPatch) -> postgres_servers.Schema:
+@pytest.fixture(autouse=True)
+def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(memory_nodes, "PATIENCE_S", 180.0)
+
+
+@pytest.fixture
+def db() -> postgres_servers.Schema:
     return postgres_servers.Schema()
 
 

@@ -79,11 +79,11 @@ def _as_owner() -> dict[str, Any]:
 class Server:
     """Starts at once, with these settings. Its data is in ``data``, or beside its socket. It may be a ``standby_of`` another."""
 
-    def __init__(self, *settings: str, data: Path | None = None, standby_of: Server | None = None) -> None:
+    def __init__(self, *settings: str, data: Path | None = None, standby_of: Server | None = None, port: int = 5432) -> None:
         self.folder = _new_folder()
-        self.url = f"postgresql://app@/postgres?host={self.folder}&port=5432"
+        self.url = f"postgresql://app@/postgres?host={self.folder}&port={port}"
         self._data = data or self.folder / "data"
-        self._settings = ["listen_addresses=", "port=5432", f"unix_socket_directories={self.folder}", *settings]
+        self._settings = ["listen_addresses=", f"port={port}", f"unix_socket_directories={self.folder}", *settings]
         self._data.mkdir(mode=0o700)
         if os.geteuid() == 0:
             shutil.chown(self._data, USER)

@@ -1,0 +1,74 @@
+"""The manual's recipe from end to end: a role with only its grants, over TLS, through an upgrade and a restore from a dump.
+
+``nox -s postgres`` runs it on the oldest and the newest PostgreSQL too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import socket
+import subprocess
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from support.memory_nodes import asynchronous
+from support.postgres_servers import USER, Server, programs, require
+
+import durable
+
+require(None if shutil.which("openssl") else "openssl is not installed")
+import psycopg
+from support import postgres_app as app
+
+from durable import postgres
+from durable.postgres import schema
+
+GRANTS = "grant usage on schema durable to shop; grant select, insert, update, delete on all tables in schema durable to shop"
+
+
+def with_tls(server: Server) -> str:
+    """Let only the role ``shop`` in over TCP, with TLS and a password. Returns its URL, with ``{}`` for the database."""
+    data = server.folder / "data"
+    subject = ["-subj", "/CN=127.0.0.1", "-addext", "subjectAltName=IP:127.0.0.1"]
+    files = ["-keyout", data / "server.key", "-out", data / "server.crt"]
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", *subject, *files], check=True, capture_output=True)
+    if os.geteuid() == 0:
+        shutil.chown(data / "server.key", USER)
+    (data / "pg_hba.conf").write_text("local all app trust\nhostssl all shop 127.0.0.1/32 scram-sha-256\n")
+    server.connection.execute("set password_encryption = 'scram-sha-256'; create role shop login password 'secret'")
+    server.configure("ssl", "on")
+    port = server.url.rpartition("=")[2]
+    return f"postgresql://shop:secret@127.0.0.1:{port}/{{}}?sslmode=verify-full&sslrootcert={data / 'server.crt'}"
+
+
+@pytest.mark.slow
+@asynchronous
+async def test_a_dump_taken_beside_workers_is_restored_and_continues(server: Callable[..., Server], monkeypatch: Any) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    own = server("listen_addresses=127.0.0.1", port=port)
+    url, dump, copy = with_tls(own), own.folder / "shop.dump", own.url.replace("/postgres?", "/copy?")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(schema, "VERSION", 2)
+        postgres.migrate(own.url)
+    own.connection.execute(GRANTS)
+    async with durable.open(url.format("postgres")) as worker:
+        await (await worker.submit(app.pg_steps, 3, "done", labels={"customer": "ada"}))
+        waiting = await worker.submit(app.pg_collects, workflow_id="waits")
+        await asyncio.to_thread(postgres.migrate, own.url)
+        await waiting.send("mail", 1)
+        await asyncio.to_thread(subprocess.check_call, [f"{programs()}/pg_dump", "-Fc", "--schema=durable", "-f", dump, own.url])
+        await waiting.send("mail", "after the dump")
+    own.connection.execute("create database copy")
+    await asyncio.to_thread(subprocess.check_call, [f"{programs()}/pg_restore", "--single-transaction", "-d", copy, dump])
+    with psycopg.connect(copy) as restored:
+        restored.execute("delete from durable.workers")
+    async with durable.open(url.format("copy")) as worker:
+        await worker.handle("waits").send("mail", "end")
+        assert await worker.handle("waits") == [1]
+        assert [one.workflow_id for one in await worker.list(labels={"customer": "ada"})] == ["done"]
+        assert ((totals := await worker.totals()).all, totals.open) == (2, 0)
+        assert sorted(await worker.purge()) == ["done", "waits"]
