@@ -123,7 +123,9 @@ def test_the_page_opens_with_its_headlines_and_leaves_the_goals_to_the_terminal(
     assert headline.startswith("- [**0.5 ms**](#measured-w3) ")
     assert "goal" not in text and "**missed**" not in text
     assert "| W3 | p99 at most 0.45 times Restate's p99 | 4.5 ms | 6 ms | **missed** |" in table
-    assert table.count("\n| W") == sum(len(workload.goals) for workload in WORKLOADS.values() if workload.in_table)
+    assert table.count("\n| W") + table.count("\n| OLD") == sum(
+        len(workload.goals) for workload in WORKLOADS.values() if workload.in_table
+    )
 
 
 def test_a_workload_that_was_not_measured_says_so() -> None:
