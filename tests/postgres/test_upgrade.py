@@ -21,6 +21,8 @@ from support import postgres_app as app
 
 from durable import postgres
 from durable.postgres import log, schema
+from durable.postgres.database import Database
+from durable.postgres.move import move
 from durable.postgres.worker_session import REGISTER
 
 VERSION = "select version from durable.durable_version"
@@ -118,3 +120,9 @@ async def test_what_a_release_left_behind_is_upgraded_beside_a_worker(dump: str,
             assert await client.list(limit=10_000, labels=dict(labels)) == [
                 one for one in everything if one.has_labels(dict(labels))
             ]
+
+
+def test_an_upgraded_folder_is_not_moved_to_where_an_earlier_release_can_work(old: Schema, tmp_path: Path) -> None:
+    durable.open(tmp_path).start().close()
+    with pytest.raises(durable.StoreError, match=r"has version 2.*durable migrate"):
+        move(tmp_path, Database(old.url), progress=print)
