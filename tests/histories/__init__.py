@@ -1,6 +1,9 @@
 """A seeded property test for the places where features meet: `python -m histories --help`, or `nox -s histories`.
 
-A *history* has many orders, each with a workflow drawn from the operations (`program`). They share one timeline of interruptions,
-and each gets its own events from outside (`trial`). After every tick, each order must stand where the `model` says. `stores` has
-the same levers for a folder, a simulated cluster and PostgreSQL.
+A *history* is many executions on one timeline of interruptions, each with its own events from outside. There are two kinds:
+
+- `trial` draws each order's workflow from the operations (`program`). After every tick, each must stand where the `model` says.
+- `deploy_trial` runs the workflows of `shop` through deploys, deadlines, reused ids and retention, and checks invariants.
+
+`stores` has the same levers for a folder, a simulated cluster and PostgreSQL.
 """

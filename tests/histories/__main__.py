@@ -1,29 +1,40 @@
-"""Plays seed after seed, and prints every order that differs from the model."""
+"""Plays seed after seed, and prints every order that differs from the model and every invariant that is broken."""
 
 from __future__ import annotations
 
 import argparse
 import logging
 import sys
+from collections import Counter
 
+from histories.deploy_trial import FEATURES, DeployTrial
 from histories.stores import STORES
 from histories.trial import Trial
+
+TRIALS = {"model": Trial, "deploys": DeployTrial}
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m histories", description=__doc__)
     parser.add_argument("--store", choices=STORES, action="append", help="may be given several times (default: all three)")
+    parser.add_argument("--trial", choices=TRIALS, action="append", help="may be given several times (default: both)")
     parser.add_argument("--first", type=int, default=0, help="the first seed (default: 0)")
     parser.add_argument("--seeds", type=int, default=6, help="how many seeds on each store (default: 6)")
     parser.add_argument("--orders", type=int, default=100, help="how many orders in each seed (default: 100)")
-    options, failed = parser.parse_args(), False
+    options, failed, drawn = parser.parse_args(), False, Counter[str]()
     logging.disable(logging.CRITICAL)
     for name in options.store or STORES:
-        for seed in range(options.first, options.first + options.seeds):
-            with STORES[name](seed) as store:
-                problems = Trial(store, seed, options.orders).play()
-            print(*problems, f"{name}, seed {seed}: {len(problems)} of {options.orders} orders differ", sep="\n", flush=True)
-            failed |= bool(problems)
+        for kind in options.trial or TRIALS:
+            for seed in range(options.first, options.first + options.seeds):
+                with STORES[name](seed) as store:
+                    problems = (trial := TRIALS[kind](store, seed, options.orders)).play()
+                print(*problems, f"{name}, {kind}, seed {seed}: {len(problems)} problems", sep="\n", flush=True)
+                failed |= bool(problems)
+                drawn.update(getattr(trial, "drawn", {}))
+    if drawn:
+        print("drawn:", ", ".join(f"{feature} {drawn[feature]}" for feature in FEATURES))
+        if never := [feature for feature in FEATURES if not drawn[feature]]:
+            sys.exit(f"never drawn: {', '.join(never)}. Play more seeds.")
     return failed
 
 

@@ -92,7 +92,7 @@ async def order(ctx: Context, job: tuple[list[Step], int]) -> None:
 async def _take(ctx: Context, number: int, step: Step) -> Any:
     if step.kind in CALLS:
         return await ctx.call(do_in_turn if step.kind == "limited" else do, ctx.workflow_id, f"{step.kind} {number}")
-    until = _start_of_tick(ctx, step.ticks)
+    until = start_of_tick(ctx, step.ticks)
     timeout = until - ctx.now()
     try:
         match step.kind:
@@ -107,7 +107,7 @@ async def _take(ctx: Context, number: int, step: Step) -> Any:
                 return question.value
     except TimeoutError:
         return None
-    started = None if step.kind == "sleep" else ctx.start(child, (ctx.workflow_id, _start_of_tick(ctx, 1), step.kind != "child"))
+    started = None if step.kind == "sleep" else ctx.start(child, (ctx.workflow_id, start_of_tick(ctx, 1), step.kind != "child"))
     watched = ctx.result_of(started.workflow_id) if started is not None and step.ticks % 2 else None
     await ctx.sleep_until(until)
     result = None if started is None else await started
@@ -116,5 +116,5 @@ async def _take(ctx: Context, number: int, step: Step) -> Any:
     return result
 
 
-def _start_of_tick(ctx: Context, ticks: int) -> datetime:
+def start_of_tick(ctx: Context, ticks: int) -> datetime:
     return datetime.fromtimestamp((ctx.now().timestamp() // TICK_S + ticks) * TICK_S, UTC)

@@ -7,9 +7,11 @@ import tempfile
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
@@ -29,12 +31,20 @@ from histories.program import TICK_S
 Work = Callable[[Any], Awaitable[object]]
 INTO_TICK_S = 3
 """How long after the start of a tick its events begin."""
+_BETWEEN_WORKERS = """
+    select count(*) from durable.requests
+    where answer is null and workflow_id !~ '^calls:' and at > clock_timestamp() - interval '0.3 seconds'"""
+"""Counts the requests on their way. An older one may wait for a paused execution, and those to a label's board never cease."""
 
 
 class Store(ExitStack, ABC):
     while_down: tuple[str, ...] = ()
     """The events that it records while no process runs the workflows."""
     patience_s = 10.0
+    poll_s = TICK_S / 6
+    """How often a slow function should look whether a tick has passed."""
+    has_threads = False
+    """Whether a function may keep a thread for several ticks. In virtual time, that would stop the clock."""
 
     def __init__(self, seed: int) -> None:
         super().__init__()
@@ -67,11 +77,16 @@ class Store(ExitStack, ABC):
         self.start(config)
 
     def sweep(self) -> None:
-        self.call(lambda _: self.engines()[0].retention._sweep())
+        self.call(lambda _: asyncio.gather(*(engine.retention._sweep() for engine in self.engines())))
 
     def one_id_per_node(self, prefix: str) -> list[str]:
         ids = [f"{prefix}-{number}" for number in range(100)]
         return [next(filter(engine.owned.runs, ids)) for engine in self.engines() if engine.ownerships]
+
+
+def _dealt(config: NodeConfig, *, is_first: bool) -> NodeConfig:
+    """Only the first of several workers serves labels, so that the others route their calls to it."""
+    return config if is_first else replace(config, serves=())
 
 
 class Folder(Store):
@@ -132,7 +147,8 @@ class Cluster(Store):
     def _make_node(self, world: SimWorld, name: str, transport: Any, clock: Any, entropy: Any, store: Any) -> ClusterNode:
         self._clock = clock
         ports = {"transport": transport, "clock": clock, "entropy": entropy, "syncer": world.machine(name).process.syncer}
-        return ClusterNode(world.config_of(name), NodeStorage.make(store), node_config=self._config, **ports)
+        config = _dealt(self._config, is_first=name == self.NAMES[0])
+        return ClusterNode(world.config_of(name), NodeStorage.make(store), node_config=config, **ports)
 
     def start(self, config: NodeConfig) -> None:
         self._config = config
@@ -181,11 +197,11 @@ class Cluster(Store):
 
 
 class Postgres(Store):
-    """A real worker and server. The worker's clock stands still between ticks. While there is no worker, events come from the
+    """Two real workers and a server. The workers' clock stands still between ticks. While there is no worker, events come from the
     application's own connection."""
 
     while_down = ("send", "wrong", "again", "cancel")
-    patience_s = 30.0
+    patience_s, poll_s, has_threads = 30.0, 0.05, True
 
     def __init__(self, seed: int) -> None:
         from support import postgres_servers
@@ -194,7 +210,8 @@ class Postgres(Store):
         self._schema = postgres_servers.Schema()
         self._run = self.enter_context(asyncio.Runner()).run
         self._now_ms = round(time.time()) // TICK_S * TICK_S * 1000 + TICK_S * 500
-        self._worker: Any = None
+        self._workers: list[Any] = []
+        self._random = Random(seed)
         self._queued: dict[int, int] = {}
         """When each request was left in the table, by its id."""
         self.callback(self.stop, kill=False)
@@ -203,14 +220,17 @@ class Postgres(Store):
         from durable.postgres.database import Database
         from durable.postgres.runtime import PostgresRuntime
 
-        async def start() -> Any:
+        async def start() -> None:
             clock = SimpleNamespace(now_ms=lambda: self._now_ms, at_least=lambda _: None)
-            return await PostgresRuntime(Database(self._schema.url), config, self.patience_s, clock).start()
+            for own in (config, _dealt(config, is_first=False)):
+                self._workers.append(await PostgresRuntime(Database(self._schema.url), own, self.patience_s, clock).start())
+            async with asyncio.timeout(self.patience_s):
+                while any(len(engine.ownerships) != keys.PARTITIONS // 2 for engine in self.engines()):
+                    await asyncio.sleep(0.02)
 
         self._age_requests()
         self._schema.sql("delete from durable.workers")  # as another worker would, once the lease has run out
-        self._worker = self._run(start())
-        assert len(self._worker._engine.ownerships) == keys.PARTITIONS
+        self._run(start())
 
     def _age_requests(self) -> None:
         """Give each waiting request the age that it has by the worker's clock."""
@@ -220,22 +240,21 @@ class Postgres(Store):
         self._queued.clear()
 
     def stop(self, *, kill: bool) -> None:
-        async def end(worker: Any) -> None:
-            if kill:
+        async def end() -> None:
+            for worker in self._workers if kill else ():
                 _bury(worker)
                 worker._log.end(worker._log.session, ClusterError("the worker was killed"))
-            await worker.close()
+            await asyncio.gather(*(worker.close() for worker in self._workers))
 
-        if self._worker is not None:
-            self._run(end(self._worker))
-        self._worker = None
+        self._run(end())
+        self._workers = []
 
     def call(self, work: Work) -> None:
         async def run() -> None:
-            await work(self._worker or SimpleNamespace(handle=self._handle))
+            await work(self._random.choice(self._workers or [SimpleNamespace(handle=self._handle)]))
 
         self._run(run())
-        if self._worker is None:
+        if not self._workers:
             for (number,) in self._schema.sql("select id from durable.requests"):
                 self._queued.setdefault(number, self._now_ms)
 
@@ -254,23 +273,28 @@ class Postgres(Store):
             worker._engine.alarm._ring()
 
         self._now_ms += TICK_S * 1000
-        if self._worker is not None:
-            self._run(ring(self._worker))
+        for worker in self._workers:
+            self._run(ring(worker))
 
     def settling(self) -> Iterator[None]:
-        async def rest(engine: Engine) -> None:
+        def is_busy(worker: Any) -> bool:
+            engine = worker._engine
+            return bool(engine.scheduler._ready or engine.batches._open or engine.batches._groups or worker._cache._coming)
+
+        async def rest() -> None:
             idle = 0
-            while idle < 20:
-                is_busy = engine.scheduler._ready or engine.batches._open or engine.batches._groups or self._worker._cache._coming
-                idle = 0 if is_busy else idle + 1
-                await asyncio.sleep(0.001)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self.patience_s / 10):
+                    while idle < 5 or self._schema.one(_BETWEEN_WORKERS):
+                        idle = 0 if any(map(is_busy, self._workers)) else idle % 5 + 1
+                        await asyncio.sleep(0.005)
 
         deadline = time.monotonic() + self.patience_s / 3
         while time.monotonic() < deadline:
-            yield self._run(rest(self._worker._engine))
+            yield self._run(rest())
 
     def engines(self) -> list[Engine]:
-        return [self._worker._engine]
+        return [worker._engine for worker in self._workers]
 
 
 STORES: dict[str, type[Store]] = {"folder": Folder, "cluster": Cluster, "postgres": Postgres}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from histories.deploy_trial import DeployTrial
 from histories.stores import STORES
 from histories.trial import Trial
 
@@ -19,4 +20,11 @@ from histories.trial import Trial
 def test_every_order_does_what_the_model_says(name: str, seed: int) -> None:
     with STORES[name](seed) as store:
         problems = Trial(store, seed, orders=40).play()
+    assert not problems, "\n".join(problems)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_every_invariant_holds_through_deploys(seed: int) -> None:
+    with STORES["folder"](seed) as store:
+        problems = DeployTrial(store, seed, size=42).play()
     assert not problems, "\n".join(problems)
