@@ -59,6 +59,8 @@ class DeployTrial:
         self._store, self._random, self._size = store, Random(seed), size
         self._config = NodeConfig(drain=0, keep=KEPT_TICKS * TICK_S, serves=["labels"], **PARKING[(seed + 1) % len(PARKING)])
         self._numbers = count(1)
+        self._outages = dict(zip(self._random.sample(range(2, TICKS), 2), ("kill", "restart"), strict=True))
+        """The ticks at which every process is replaced, and how."""
         self._releases: list[str] = []
         """The releases that are left of this round."""
         self._orders: dict[str, int] = {}
@@ -131,9 +133,10 @@ class DeployTrial:
             self._releases = self._releases or random.sample(list(shop.RELEASES), len(shop.RELEASES))
             shop.deploy(release := self._releases.pop())
             self.drawn["rollback" if release == "old" else release] += 1
-        if (is_killed := self._draws("kill", 0.1)) or self._draws("restart", 0.1):
+        if outage := self._outages.get(LEDGER.tick):
+            self.drawn[outage] += 1
             LEDGER.working = None
-            store.stop(kill=is_killed)
+            store.stop(kill=outage == "kill")
             store.start(self._config)
             LEDGER.working = {}
 
