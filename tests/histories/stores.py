@@ -289,7 +289,7 @@ class Postgres(Store):
                         idle = 0 if any(map(is_busy, self._workers)) else idle % 5 + 1
                         await asyncio.sleep(0.005)
 
-        deadline = time.monotonic() + self.patience_s / 3
+        deadline = time.monotonic() + 2 * self.patience_s
         while time.monotonic() < deadline:
             yield self._run(rest())
 
