@@ -251,7 +251,8 @@ IN_COLLECTIONS = [wrap(*each) for each in HASHABLE for wrap in OF_HASHABLE]
 
 
 def ids(each):
-    return str(each)[:30]
+    """Name a case by its class. A repr may differ between the workers of pytest, which must all collect the same tests."""
+    return getattr(each, "__name__", type(each).__name__)
 
 
 @pytest.mark.parametrize(
