@@ -13,6 +13,7 @@ import durable
 from durable import Context, Status, function, workflow
 from durable.formatting import label, outcome
 from durable.journal.entries import ENCODING
+from durable.journal.values.summaries import summarized
 from durable.storage import InMemoryStore
 from durable.testing import check_replay
 from durable.testing.replays import read_export
@@ -140,8 +141,41 @@ async def test_a_large_argument_is_stored_once_and_still_compared(monkeypatch: p
     assert len(repr(journal)) < 10_000
     check_replay(many, export)
     monkeypatch.setitem(globals(), "SCALE", [2])
-    with pytest.raises(durable.NonDeterminismError, match="an argument changed"):
+    with pytest.raises(durable.NonDeterminismError, match=r"an argument changed.*in a part that is not shown"):
         check_replay(many, export)
     recorded = read_export(export)
     with pytest.raises(durable.ReplayError, match="a later release"):
         replay(many, replace(recorded.start, encoding=ENCODING + 1), recorded.rows, "many")
+
+
+class Author(Name):
+    pass
+
+
+class Editor(Name):
+    pass
+
+
+@workflow("travel-rename")
+async def rename(ctx: Context, name: Name) -> None:
+    pass
+
+
+@pytest.mark.parametrize(("one", "other"), [(Name(last=""), Name()), (Author(), Editor())])
+@asynchronous
+async def test_an_input_with_other_set_fields_or_of_another_class_is_another_input(one: Name, other: Name) -> None:
+    async with await open_node(InMemoryStore()) as runtime:
+        for _ in range(2):
+            await runtime.submit(rename, one, "rename")
+        await runtime.submit(rename, Name(first="", last=""), "rename")  # without notes, as an earlier release repeats it
+        with pytest.raises(durable.WorkflowAlreadyExists, match="other set fields or of another class"):
+            await runtime.submit(rename, other, "rename")
+
+
+@asynchronous
+async def test_people_are_shown_a_summary_of_the_input_of_a_schedule() -> None:
+    async with await open_node(InMemoryStore()) as runtime:
+        await runtime.schedule("nightly", child, CHANGE, every=86_400)
+        shown = summarized((await runtime.handle("schedule:nightly").metadata()).input_json)
+    assert "<numpy.ndarray 2 int64>" in shown
+    assert "u0024" not in shown

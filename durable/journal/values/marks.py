@@ -43,6 +43,8 @@ ZONES, TYPES, MODELS, CLASSES = 1, 2, 4, 8
 NOTES = MODELS | CLASSES
 _BITS = {b"type": TYPES, b"unset": MODELS, b"fields": MODELS, b"class": CLASSES}
 _names_in = re.compile(re.escape(_LOADED) + rb"(\w+)").findall
+_unset_in = re.compile(re.escape(_STORED) + rb'unset(?:\.is)?":\[([^\]]*)').findall
+_classes_in = re.compile(re.escape(_STORED) + rb'class(?:\.is)?":\["[^":]*:([^"]*)').findall
 
 
 def stored(data: bytes) -> bytes:
@@ -133,6 +135,13 @@ def without_notes(data: bytes) -> bytes:
 def are_same(one: bytes, other: bytes) -> bool:
     """Whether two stored values differ in nothing but their notes."""
     return one == other or without_notes(one) == without_notes(other)
+
+
+def contradict(one: bytes, other: bytes) -> bool:
+    """Whether the notes of two stored values name other unset fields or other classes. A missing note says nothing, because an
+    earlier release writes none. Nor does the module of a class, which may be ``__main__`` in one process."""
+    notes = ((find(one), find(other)) for find in (_unset_in, _classes_in))
+    return any(len(these) == len(those) and these != those for these, those in notes)
 
 
 def as_encoding_1(data: bytes) -> bytes | None:

@@ -15,6 +15,7 @@ import typing
 from collections import abc
 from collections.abc import Callable
 from contextlib import suppress
+from datetime import datetime, timedelta
 from typing import Any
 
 import msgspec
@@ -47,6 +48,7 @@ from durable.journal.values.type_introspection import (
     named_members,
     plain_of,
     required_keys,
+    short_name,
 )
 
 encode = msgspec.json.Encoder().encode
@@ -58,6 +60,8 @@ _OF_ANY: dict[Any, Any] = {
     **{kind: kind[Any] for kind in (list, set, frozenset, abc.Collection, abc.Sequence, abc.MutableSequence, abc.Set)},
 }
 """What each collection means if it is declared without parameters."""
+_TIMES_OF_PANDAS = {"pandas.Timestamp": datetime, "pandas.Timedelta": timedelta}
+"""Each is written as this base, and can be made from it."""
 
 
 class _Part(type):
@@ -252,8 +256,8 @@ def _reader(hint: Any, found: int) -> Callable[[Any], Any] | None:
         return functools.partial(_read_text, kind)
     if is_of_pydantic(kind):
         return functools.partial(read_pydantic, hint, found)
-    plain = plain_of(kind)
-    return None if plain is None else functools.partial(_read_subclass, kind, plain)
+    plain = plain_of(kind) or _TIMES_OF_PANDAS.get(short_name(kind))
+    return None if plain is None else functools.partial(_read_subclass, kind, plain, found & ZONES if plain is datetime else 0)
 
 
 @kept
@@ -308,8 +312,8 @@ def _read_items(hint: Any, found: int, value: Any) -> Any:
     return collections.deque(items) if class_of(hint) is collections.deque else items
 
 
-def _read_subclass(kind: Any, plain: Any, value: Any) -> Any:
-    return kind(read(plain, value, 0))
+def _read_subclass(kind: Any, plain: Any, found: int, value: Any) -> Any:
+    return kind(read(plain, value, found))
 
 
 def _read_key(hint: Any, found: int, text: str) -> Any:

@@ -41,10 +41,15 @@ def _summary(value: Any) -> Any:
     if marks.DIGEST in value:
         return f"<{value['bytes']:,} bytes: {value[marks.SUMMARY][0]}>"
     if (name := value.get(marks.TYPE)) is None:
-        return {_key(key): _summary(item) for key, item in value.items()}
+        return {_key(key): _field(key, item) for key, item in value.items()}
     if name == "bytes":
         return f"<{len(value['value'].rstrip('=')) * 3 // 4:,} bytes>"
     return f"<{name} {value[marks.SUMMARY][0]}>" if marks.SUMMARY in value else {name: _summary(value["value"])}
+
+
+def _field(key: str, value: Any) -> Any:
+    """A schedule holds the JSON of its workflow's input as text."""
+    return summarized(value) if key == "input_json" and type(value) is str else _summary(value)
 
 
 def _key(key: str) -> str:

@@ -166,8 +166,10 @@ class Writer:
         self._check_whole_microseconds(getattr(value, "nanoseconds", 0))
         return timedelta.__pos__(value)  # a plain `timedelta`, not one of the subclass
 
-    def _check_whole_microseconds(self, nanoseconds: int) -> None:
+    def _check_whole_microseconds(self, nanoseconds: float) -> None:
         if nanoseconds and self._has_marks:
+            if math.isnan(nanoseconds):
+                raise TypeError("NaT would not come back outside an array or a frame; use None")
             raise TypeError("its nanoseconds would not come back; round it to microseconds")
 
     def _numpy_scalar(self, value: Any, hint: Any) -> Any:

@@ -13,7 +13,7 @@ import pytest
 
 import durable
 from durable import EncodingError
-from durable.journal.codec import ANY, encode_value, value_type
+from durable.journal.codec import ANY, check_type, encode_value, value_type
 from durable.journal.values import marks, registered_types, summaries
 
 np, pd, pl = map(pytest.importorskip, ("numpy", "pandas", "polars"))
@@ -267,6 +267,29 @@ def test_a_run_of_encoding_1_refuses_an_array_and_says_why():
 def test_a_single_value_that_json_would_change_is_refused(value):
     with pytest.raises(EncodingError):
         encode_value([value])
+
+
+def test_a_missing_time_is_refused_as_such():
+    with pytest.raises(EncodingError, match=r"NaT .* use None"):
+        encode_value([pd.NaT])
+
+
+AUTUMN = pd.Timestamp("2026-10-25 01:30", tz="UTC").tz_convert(ZoneInfo("Europe/Zurich"))  # the second 02:30 of that night
+
+
+@pytest.mark.parametrize(
+    ("value", "hint"),
+    [
+        (pd.Timestamp("2026-01-01 09:00:00.000001"), pd.Timestamp),
+        (AUTUMN, pd.Timestamp),
+        ([AUTUMN, None], list[pd.Timestamp | None]),
+        ({AUTUMN: pd.Timedelta(hours=-1)}, dict[pd.Timestamp, pd.Timedelta]),
+        ([AUTUMN, pd.Timedelta(days=1), "soon"], list[pd.Timestamp | pd.Timedelta | str]),
+    ],
+)
+def test_a_time_of_pandas_comes_back_where_it_is_declared(value, hint):
+    check_type(hint, "the result")
+    assert repr(back(value, hint)) == repr(value)
 
 
 @pytest.mark.slow
