@@ -108,6 +108,17 @@ def test_faults_stop_the_build_and_the_check_with_their_places(tmp_path):
     assert places == ["index.md:11", "index.md:16", "index.md:29", "demos/01-a.ipynb: cell 2", "other.rst:9"]
 
 
+@pytest.mark.slow
+def test_html_that_would_swallow_other_answers_stops_the_build(tmp_path):
+    book = new_project(tmp_path)
+    whole = PRIME.replace("9", "<kbd>9</kbd><br> `<b>` \\<i> <class 'int'>")
+    broken = [PRIME.replace("9", "<b>9"), PRIME.replace("*prime*", "a List<int>"), PRIME.replace("no number", "</div>")]
+    book.page("index", "# Page\n\n" + "".join(map(directive, [whole, *broken])))
+    faults = book.faults()
+    assert [fault.partition(": quiz: ")[0] for fault in faults] == ["index.md:18", "index.md:28", "index.md:48"]
+    assert "<int>" in faults[1] and "backticks" in faults[1]
+
+
 @pytest.fixture(scope="module")
 def built(tmp_path_factory):
     book = new_project(tmp_path_factory.mktemp("quiz"))

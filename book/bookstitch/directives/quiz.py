@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from pathlib import Path
+from textwrap import shorten
 from typing import Any, ClassVar
 
 from docutils import nodes
@@ -34,6 +35,7 @@ from bookstitch.caching.fingerprints import digest
 from bookstitch.display import asset
 from bookstitch.quiz import BadQuiz, Passage, Run
 from bookstitch.stitching.build_state import build_of, page_of, place
+from bookstitch.stitching.raw_html import contained
 
 OPTIONS = ("predict", "folder", "name", "class")
 
@@ -98,6 +100,10 @@ class Quiz(SphinxDirective):
     def parsed(self, passage: Passage, into: nodes.Element) -> nodes.Element:
         lines = StringList(passage.text.splitlines(), source=self.get_source_info()[0])
         self.state.nested_parse(lines, self.content_offset + passage.line, into)
+        tags = [raw.astext() for raw in into.findall(nodes.raw) if raw.get("format") == "html"]
+        if contained("".join(tags)) != "".join(tags):  # a browser would move the next answers into the open element
+            remedy = "to show a tag as text, put it in backticks"
+            raise BadQuiz(f"the HTML tags {shorten(' '.join(tags), 80)} do not pair up; {remedy}", passage.line)
         return into
 
 
