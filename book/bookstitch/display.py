@@ -32,6 +32,7 @@ METHODS = {
     "application/json": "_repr_json_",
     "application/javascript": "_repr_javascript_",
 }
+CODE_SPAN = re.compile(r"(?<!`)(`+)(?!`)(.+?)(?<!`)\1(?!`)", re.DOTALL)  # `static/live/exercise.js` has it too
 TYPESET = "math mathjax_process"  # the classes of an element whose formulas MathJax draws
 PIXEL_RATIO = 2  # of a plot, so that it is sharp on a phone and on paper
 
@@ -209,13 +210,15 @@ def markdown(text: str) -> Markup:
 
 
 def with_code(text: str) -> Markup:
-    """Return text in which backticks mark code.
+    """Return text in which backticks mark code. As in Markdown, two can enclose one, and one without a partner stays text.
 
     >>> with_code("`a < b` & c")
     '<code>a &lt; b</code> &amp; c'
     """
-    parts = re.split("`([^`]+)`", text)
-    return Markup("".join(tag("code", part) if index % 2 else escaped(part) for index, part in enumerate(parts)))
+    first, *rest = CODE_SPAN.split(text)
+    spans = zip(rest[1::3], rest[2::3], strict=True)
+    marked = (tag("code", code.strip() if "`" in code else code) + escaped(after) for code, after in spans)
+    return Markup(escaped(first) + "".join(marked))
 
 
 def asset(name: str) -> Markup:

@@ -161,6 +161,7 @@ def test_a_reader_plays_the_figure_and_solves_the_exercise_with_any_standard_mod
             (given, "Not yet. factors(12) gives [2, 3]", False),
             (STANDARD + given.replace("if n", "while n"), "Right.", True),
             ("import nowhere", "No module named 'nowhere'", True),
+            ("t = chr(96)\nraise ValueError(f'{t}{t} {t}a {t}{t}, b{t}c')", "ValueError: `a, b`c", True),
         ]:
             page.fill(".exercise textarea", source)
             page.get_by_role("button", name="Check").click()

@@ -9,6 +9,8 @@ import zipfile
 from xml.etree import ElementTree
 
 import pytest
+from bookstitch.cell import Verdict
+from bookstitch.directives.exercise import said
 from bookstitch.markup import Markup, tag
 from bookstitch.steps import steps
 from stepping import chromium, opened, step_through, violations
@@ -31,6 +33,20 @@ def test_strings_stay_text_and_markup_is_markup():
     assert [(picture[0].tag, picture[0].text) for picture in pictures(figure)] == [("pre", HOSTILE), ("b", "bold")]
     assert "<script>alert" not in figure.html
     assert str(figure) == f"{HOSTILE}\n1. `{HOSTILE}` {HOSTILE}\n   {HOSTILE}\n2. Two."
+
+
+@pytest.mark.parametrize(
+    ("text", "html"),
+    [
+        ("``a`b`` and `<c>`", "<code>a`b</code> and <code>&lt;c&gt;</code>"),
+        ("`` `a` `` or ` b `", "<code>`a`</code> or <code> b </code>"),
+        ("`a` and a lone ` here", "<code>a</code> and a lone ` here"),
+        ("gives ``, not `a`", "gives ``, not <code>a</code>"),
+    ],
+)
+def test_backticks_mark_code_in_a_caption_and_in_a_verdict(text, html):
+    assert html in steps([("a", text)], "Title").html
+    assert html in said("Not yet. ", Verdict("wrong", text, ""))
 
 
 @pytest.mark.parametrize(

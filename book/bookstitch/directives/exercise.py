@@ -29,6 +29,7 @@ from bookstitch.caching.directive_cache import cached_call
 from bookstitch.cell import Verdict
 from bookstitch.directives import programs
 from bookstitch.directives.live import Running
+from bookstitch.display import with_code
 from bookstitch.markup import Markup, tag
 from bookstitch.notebooks.leaks import find_leak
 from bookstitch.stitching.build_state import page_of
@@ -81,6 +82,5 @@ def program(source: str) -> nodes.Node:
 
 def said(label: str, verdict: Verdict) -> Markup:
     """Return what the check says, with `backticks` as code, and what the program printed; `exercise.js` does the same."""
-    words = [tag("code", part) if at % 2 else part for at, part in enumerate(verdict.said.split("`"))]
     printed = tag("pre", verdict.printed, tabindex=0, aria_label="What the code printed") if verdict.printed else ""
-    return Markup(tag("p", tag("b", label), *words) + printed)
+    return Markup(tag("p", tag("b", label), with_code(verdict.said)) + printed)

@@ -6,6 +6,10 @@
   if (!livePython) return;                             // a page from a file: task, code and solution can be read
   const { ask, end, watched, make } = livePython, { Editor, button } = liveEditor;
 
+  // As `with_code` in display.py. The parts are words, backticks, code, words, and so on.
+  const withCode = (text) => text.split(/(?<!`)(`+)(?!`)(.+?)(?<!`)\1(?!`)/s).map((part, at) =>
+    at % 3 === 0 ? part : at % 3 === 1 ? "" : make("code", {}, part.includes("`") ? part.trim() : part));
+
   class Exercise {
     constructor(box) {
       const given = [...box.querySelectorAll(".exercise-given")], title = box.querySelector(".live-title").textContent;
@@ -67,9 +71,8 @@
 
     show(verdict) {
       const { outcome, said, printed, picture } = verdict;
-      const words = said.split("`").map((part, at) => at % 2 ? make("code", {}, part) : part);
       this.said.className = `exercise-said ${outcome}`;
-      this.said.replaceChildren(make("p", {}, make("b", {}, outcome === "right" ? "Right. " : "Not yet. "), ...words));
+      this.said.replaceChildren(make("p", {}, make("b", {}, outcome === "right" ? "Right. " : "Not yet. "), ...withCode(said)));
       if (printed) this.said.append(make("pre", { tabindex: 0, "aria-label": "What the code printed" }, printed));
       if (picture) this.said.insertAdjacentHTML("beforeend", picture);
       this.said.scrollIntoView({ block: "nearest" });
