@@ -17,14 +17,14 @@ from durable.notebook.figure import Figure
 GOODS = [("violin strings", 31), ("metronome", 24), ("ukulele", 79), ("music stand", 45)]
 
 
-async def weekend(orders):
+async def weekend(runtime):
     dice = Random(7)
     for number in range(7001, 7420):
         bank_is_away = 7290 < number < 7330 or number == 7419
         card = "unlucky" if bank_is_away else "empty" if dice.random() < 0.12 else "good"
-        await orders.submit(sell, Order(*dice.choice(GOODS), card), f"order-{number}")
+        await runtime.submit(sell, Order(*dice.choice(GOODS), card), f"order-{number}")
         await asyncio.sleep(dice.expovariate(1 / (120 if bank_is_away else 660)))
-    await orders.submit(sell, Order("piano", 4200), "order-7420")
+    await runtime.submit(sell, Order("piano", 4200), "order-7420")
     await asyncio.sleep(240)
 
 
@@ -36,9 +36,9 @@ async def get(address):
     async def everybody(request):
         return True
 
-    async with durable.open("memory:") as orders:
-        await weekend(orders)
-        await durable.ui.app(orders, allow=everybody, name="orders.db")(request, None, answer.put)
+    async with durable.open("memory:") as runtime:
+        await weekend(runtime)
+        await durable.ui.app(runtime, allow=everybody, name="orders.db")(request, None, answer.put)
     assert answer.get_nowait()["status"] == 200
     return answer.get_nowait()["body"].decode()
 
