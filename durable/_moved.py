@@ -119,6 +119,7 @@ MOVED = {
     "postgres.share": "postgres.assignment",
     "postgres.slips": "postgres.request_queue",
     "postgres.sqldesk": "postgres.sql_desk",
+    "postgres.stream_reads": "postgres.followed_rows",
     "replication": "cluster.replication",
     "replication.birth": "cluster.replication.cluster_bootstrap",
     "replication.digests": "cluster.replication.heartbeats",

@@ -49,8 +49,8 @@ class Call(msgspec.Struct, eq=False):
     """When the body last showed that it is alive, by the event loop's clock. None until it has begun."""
     _encoding: int = 1
     """The encoding of its result, heartbeats and emitted values: that of its run, but at least 1."""
-    _has_beaten: bool = False
-    """Whether this attempt has recorded a heartbeat of its own."""
+    _has_reported: bool = False
+    """Whether this attempt has recorded a heartbeat or emitted a value. After that, `_resumes` no longer changes."""
     _resumes: bool = False
     """Whether the body has read the heartbeat of an earlier attempt."""
 
@@ -58,10 +58,15 @@ class Call(msgspec.Struct, eq=False):
     def last_heartbeat(self) -> Any:
         """The details of the newest `heartbeat`, even from an earlier attempt; None if there was none.
 
-        A body that reads those of an earlier attempt is taken to resume from there, so its stream is not marked as a restart.
+        A body that reads those of an earlier attempt before it emits is taken to resume from there, so its stream is not marked as
+        a restart.
         """
-        self._resumes |= self._heartbeat is not None and not self._has_beaten
+        self._resumes |= self._heartbeat is not None and not self._has_reported
         return self._heartbeat
+
+    @last_heartbeat.setter
+    def last_heartbeat(self, details: Any) -> None:
+        self._heartbeat = details
 
     @property
     def idempotency_key(self) -> str:
@@ -77,7 +82,7 @@ class Call(msgspec.Struct, eq=False):
             details: how far the work has got, as any value that can be recorded.
         """
         self._beat(self, details)
-        self._heartbeat, self._has_beaten = details, True
+        self._heartbeat, self._has_reported = details, True
 
     def emit(self, value: Any) -> Awaitable[None]:
         """Append a value to the execution's stream, which `WorkflowHandle.stream` reads. It counts as a sign of life too.
@@ -90,6 +95,7 @@ class Call(msgspec.Struct, eq=False):
             value: any value that can be recorded.
         """
         assert self._emit is not None
+        self._has_reported = True
         return self._emit(self, value)
 
 

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from durable.journal import keys
 from durable.journal.codec import encode_value, unpack_row
-from durable.journal.entries import INSTANT, Command, Completion
+from durable.journal.entries import INSTANT, QUEUE_WAITS, Command, Completion
 from durable.notebook.playground.child_process import Printed, answering, connect_to_parent
 from durable.ports import Batch, Store
 from durable.runtime.runtime import NodeRuntime
@@ -193,9 +193,9 @@ class WatchedLog:
                 self._seen("finished", commands[row.sequence_number])
         elif table in (keys.ATTEMPT, keys.HEARTBEAT):  # behind the id: incarnation (8 bytes), run, sequence number
             numbers = key.index(b"\0", 3) + 1 + 8
-            commands = self._commands[key[:2] + keys.JOURNAL + key[3 : numbers + 4]]
-            command = commands[int.from_bytes(key[numbers + 4 : numbers + 8])]
-            self._seen("failed" if table == keys.ATTEMPT else "heartbeat", command)
+            if (number := int.from_bytes(key[numbers + 4 : numbers + 8])) < QUEUE_WAITS:  # a wait in a queue is no failed attempt
+                commands = self._commands[key[:2] + keys.JOURNAL + key[3 : numbers + 4]]
+                self._seen("failed" if table == keys.ATTEMPT else "heartbeat", commands[number])
 
     def _seen(self, kind: str, command: Command) -> None:
         for name in {command.name: 0, command.entry_type.value.lower(): 0}:

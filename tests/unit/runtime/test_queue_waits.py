@@ -22,7 +22,7 @@ durable.function("waits-limited", limit=Limit("waits-mailer", at_once=1), retry=
 durable.function("waits-routed", on="gpu", limit=Limit("waits-gpu", at_once=1))(work)
 
 
-@durable.workflow("waits")
+@durable.workflow("waits-calls")
 async def waits(ctx: Context, what: tuple[str, list[float]]) -> None:
     await asyncio.gather(*(ctx.call(f"waits-{what[0]}", seconds) for seconds in what[1]))
 
