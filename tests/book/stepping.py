@@ -19,6 +19,8 @@ PAGE = """<!doctype html><html lang="en"><meta charset="utf-8"><title>Figures</t
 <style>:root{color-scheme:light dark}body{font-family:system-ui;max-width:46rem;margin:16px auto;padding:0 16px}
 @media screen{body{color:light-dark(#222,#e4e2dd);background:light-dark(#fdfcf8,#16171a)}}</style><main>%s</main></html>"""
 
+STEPPABLE = ".steps:not([inert] *)"  # not the thumbnail on a demo's card
+
 # Ends the motions, and describes the frame on show.
 AT_REST = """figure => {
   figure.getAnimations({subtree: true}).filter(one => one.effect.getTiming().iterations < Infinity).forEach(one => one.finish());
@@ -65,7 +67,8 @@ def violations(page: Any, selector: str) -> list[str]:
     if not page.evaluate("'axe' in window"):
         package = pytest.importorskip("axe_playwright_python", reason="the package axe-playwright-python is not installed")
         page.evaluate((Path(package.__file__).parent / "axe.min.js").read_text("utf8"))
-    found = page.evaluate("selector => axe.run(selector, {resultTypes: ['violations']})", selector)["violations"]
+    # axe's preload would fetch a style sheet's @import from beside the page, where there is none
+    found = page.evaluate("selector => axe.run(selector, {resultTypes: ['violations'], preload: false})", selector)["violations"]
     return [f"{rule['id']}: {node['html'][:120]}: {node['failureSummary']}" for rule in found for node in rule["nodes"]]
 
 
@@ -86,7 +89,7 @@ def step_through(page: Any, *, axe: bool = True, pictures: Path | None = None) -
     errors: list[object] = []
     page.on("pageerror", lambda error: errors.append(error))
     page.evaluate("async () => { await document.fonts.ready; }")
-    figures = page.locator(".steps:not([inert] *)").all()
+    figures = page.locator(STEPPABLE).all()
     assert figures, "the page has no figure to step through"
     captions = []
     for index, figure in enumerate(figures, 1):
