@@ -6,7 +6,8 @@ Only that code can clean up, so the execution waits for it. Only a terminate end
 the execution                               then
 =========================================== ==========================================================================
 has not begun, is a schedule, or is corrupt it ends at once, because there is no clean-up to wait for
-is cancelled                                the cancel goes into its journal, and the next replay that fits applies it
+is cancelled, and has done nothing but wait it ends at once, because it has no step to undo
+is cancelled otherwise                      the cancel goes into its journal, and the next replay that fits applies it
 is past its deadline                        nothing is written: the deadline is enforced when the code is loaded
 =========================================== ==========================================================================
 """
@@ -18,7 +19,7 @@ from collections import deque
 from collections.abc import Sequence
 
 from durable.errors import JournalCorrupted
-from durable.journal.entries import CANCEL, Command, Completion, Row, Start
+from durable.journal.entries import CANCEL, Command, Completion, EntryType, Row, Start
 from durable.runtime import deadlines
 from durable.runtime.execution import Execution
 from durable.runtime.state import NodeState
@@ -38,12 +39,12 @@ def postpone(engine: NodeState, execution: Execution) -> bool:
         rows = engine.storage.rows(execution.workflow_id, execution.incarnation, execution.run)
     except JournalCorrupted:
         return False
-    if not _has_begun(rows):
-        return False
     cancels = [answer for answer in execution.inbox if answer.sequence_number == CANCEL]
+    requests = [answer for answer in cancels if not deadlines.is_cause_of(answer)]
+    if not _has_begun(rows) or (requests and _has_only_waited(rows)):
+        return False
     execution.inbox = deque(answer for answer in execution.inbox if answer.sequence_number != CANCEL)
     execution.cancelled, execution.rows = False, len(rows)
-    requests = [answer for answer in cancels if not deadlines.is_cause_of(answer)]
     batch = engine.put_down(execution)
     if requests and not is_recorded(rows):
         execution.record_only(requests.pop(0), batch, execution.now_ms())
@@ -66,3 +67,10 @@ def _has_begun(rows: Sequence[Row]) -> bool:
     start = rows[0]
     assert isinstance(start, Start)
     return sum(type(row) is Command for row in rows) > bool(start.begins_at)
+
+
+def _has_only_waited(rows: Sequence[Row]) -> bool:
+    """Whether a first run has made no operation but sleeps and receives, and none of those has ended."""
+    start, *others = rows
+    assert isinstance(start, Start)
+    return not start.run and all(type(row) is Command and row.entry_type in (EntryType.SLEEP, EntryType.RECEIVE) for row in others)

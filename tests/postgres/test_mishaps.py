@@ -266,4 +266,4 @@ async def test_a_worker_that_was_out_of_touch_judges_nobody_for_one_lease(db: Sc
             rival = db.register(owner=False)
             [(renewed_at,)] = db.sql("select to_json(renewed_at) from durable.workers where session = %s", rival)
             worker._for_session.connections += 1  # it has had to connect again, as the rival may be doing now
-        assert await session._judge([(rival, renewed_at, 0, True, False)]) == set()
+        assert await session._judge([(rival, renewed_at, 0, True, False, False)]) == set()

@@ -267,3 +267,18 @@ async def test_a_declaration_that_is_overruled_is_logged(caplog: pytest.LogCaptu
             await node._desk.ask(Declare("schedule:s", plan_json, False))
     said = [line.split(",")[0] for line in caplog.messages]
     assert said == [f"another process declares 'schedule:s' {how}" for how in ("differently", "as ended")]
+
+
+@in_virtual_time
+async def test_the_cancel_of_an_execution_that_has_only_waited_needs_no_code() -> None:
+    @durable.workflow(ORDER)
+    async def order(ctx: Context) -> None:
+        await ctx.receive("go", timeout=HOUR)
+
+    async with await open_node(park_after=0) as runtime:
+        handle = await runtime.submit(order)
+        await asyncio.sleep(10)
+        withdraw(ORDER)
+        await handle.cancel()
+        await asyncio.sleep(10)
+        assert await handle.status() is Status.CANCELLED
