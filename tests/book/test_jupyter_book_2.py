@@ -205,7 +205,7 @@ def test_a_markdown_notebook_with_parameters_is_executed_by_the_command_line(min
     built = mine.jupyter_book("build", "--site", "--strict")
     assert (built.status, built.executed) == (0, 0), built.text
     assert [each.strip() for each in shown(mine.tree()) if each.strip()] == [
-        *("Lab 1: Title", "Note", "Lab 1: Title", "01-a.md", "n = 1", "# Parameters\nn = 6"),
+        *("Lab 1: Title", "Note", "Lab 1: Title", "01-a.md", ".ipynb", "n = 1", "# Parameters\nn = 6"),
         *("First.", "Second.", "print(n * 7)", "42", "Last.", "Second."),
     ]
 

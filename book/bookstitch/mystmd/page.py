@@ -130,7 +130,7 @@ class Stitcher:
         self.page.markers.append((demo.number, where))
         name = f"demo-{demo.number}"
         links = []
-        for path in notebook_links.downloads(self.settings, demo):
+        for path in [demo.path] if self.build.dry else notebook_links.downloads(self.settings, demo):
             words = {"type": "inlineCode", "value": path.name if path == demo.path else path.suffix}
             links += [text(" "), wrapped("link", words, url=quote(os.path.relpath(path, self.folder)), static=True)]
         for label, address in notebook_links.launchers(self.settings, demo).items():
