@@ -114,6 +114,11 @@ def _bytes(value: str | None) -> bytes | None:
     return None if value is None else value.encode()
 
 
+def _moment(at_ms: int) -> int:
+    """Return the nearest time that a timestamp can hold. An index converts these columns, and would refuse any other."""
+    return max(-(10**14), min(at_ms, 10**15))
+
+
 def _bigint(number: int) -> int:
     return number if number < 1 << 63 else 0
 
@@ -142,7 +147,7 @@ class _Execution(msgspec.Struct, gc=False):
     def fill(self, data: bytes) -> StatusRow:
         row = STATUS_ROW.unpack(data)
         self.workflow, self.status, self.owner, self.paused = text(row.workflow), row.status, text(row.owner), row.paused
-        self.created_at, self.updated_at = _bigint(row.created_at), _bigint(row.updated_at)
+        self.created_at, self.updated_at = _moment(row.created_at), _moment(row.updated_at)
         self.incarnation, self.run = row.incarnation, _bigint(row.run)
         self.output, self.error = _json(row.output_json), _headline(row.error)
         if self.packed() != data:

@@ -12,6 +12,7 @@ from typing import Any
 
 from sphinx.application import Sphinx
 from sphinx.util.display import progress_message
+from sphinx.util.typing import ExtensionMetadata
 
 from bookstitch.config.settings import Settings
 from bookstitch.problems import BookError
@@ -61,3 +62,9 @@ def finish(app: Sphinx) -> None:
             title = app.config.html_title if "html_title" in build.written else app.config.project
             cover = pdf.Cover(title or app.config.project, settings.subtitle, app.config.author)
             (site / settings.pdf).write_bytes(pdf.printed(site, cover, contents(app.env)))
+
+
+def setup(app: Sphinx) -> ExtensionMetadata:
+    """Declare the event, which a book may connect to as soon as bookstitch is set up."""
+    app.add_event(EVENT)
+    return {"parallel_read_safe": True, "parallel_write_safe": True}

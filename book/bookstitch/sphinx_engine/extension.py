@@ -109,7 +109,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("html-page-context", sidebar.before_theme, priority=400)
     app.connect("html-page-context", sidebar.on_page, priority=800)  # after the theme has put its function there
     app.connect("html-page-context", publishing.on_page, priority=800)
-    app.add_event(publishing.EVENT)
+    app.setup_extension(publishing.__name__)
     app.connect("build-finished", on_written, priority=950)  # after all style sheets are in place
     app.connect("build-finished", on_finished, priority=990)
     return {"version": "1", "env_version": 10, "parallel_read_safe": True, "parallel_write_safe": True}
