@@ -9,8 +9,9 @@ lock table durable.workers, durable.logs in access exclusive mode;
 alter table durable.durable_version add column applied int not null default 3;
 
 -- Earlier releases are locked out. Their workers draw sessions of 63 bits, and later ones of 40. Any that are left here are dead.
-delete from durable.workers where abs(session) >> 40 > 0;
-alter table durable.workers add constraint this_schema_needs_a_later_durable check (abs(session) >> 40 = 0);
+-- Without a log they can write nothing, and the constraint refuses a renewal too. The next worker dismisses them as usual.
+delete from durable.logs where abs(session) >> 40 > 0;
+alter table durable.workers add constraint this_schema_needs_a_later_durable check (abs(session) >> 40 = 0) not valid;
 
 -- A client or a server of functions that was connected before the upgrade has no row in workers. It is refused when it next asks.
 create function durable.refuse_earlier_release() returns trigger language plpgsql as $$
