@@ -131,6 +131,8 @@ def _members(owner: type) -> Iterator[Entry]:
     assert isinstance(node, ast.ClassDef)
     yield from _fields(node.body).values()
     for method in (each for each in node.body if isinstance(each, Function)):
+        if any(ast.unparse(each).endswith(".setter") for each in method.decorator_list):
+            continue  # the getter describes a property
         if method.name == "__init__":
             yield from (each for each in _fields(method.body, "self.").values() if each.text)
         if method.name == "__init__" or not method.name.startswith("_"):
