@@ -199,10 +199,12 @@ async def test_cancelling_an_execution_that_diverges_in_that_moment_ends_it_when
 
     @workflow("stops-variant")
     async def varies(ctx: Context) -> None:
+        await ctx.side_effect(lambda: "reserved")  # an execution that has only waited would end at once
         await ctx.receive(variant[0])
 
     async with await open_node(park_after=0.0) as runtime:
         handle = await runtime.submit(varies, workflow_id="s4")
+        await reached(handle, Status.WAITING)
         await until(lambda: "s4" not in runtime._engine.live, "parking")
         variant[0] = "b"
         await asyncio.wait_for(handle.cancel(), 5)
