@@ -199,7 +199,7 @@ async def test_cancelling_an_execution_that_diverges_in_that_moment_ends_it_when
 
     @workflow("stops-variant")
     async def varies(ctx: Context) -> None:
-        await ctx.side_effect(lambda: "reserved")  # an execution that has only waited would end at once
+        await ctx.side_effect("reserve", lambda: 1)  # an execution that has only waited would end at once
         await ctx.receive(variant[0])
 
     async with await open_node(park_after=0.0) as runtime:
