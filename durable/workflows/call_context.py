@@ -43,12 +43,12 @@ class Call(msgspec.Struct, eq=False):
     cancelled: bool = False
     """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
     _emit: Callable[[Call, Any], Awaitable[None]] | None = None
+    _encoding: int = 1
+    """The encoding of its result, heartbeats and emitted values: that of its run, but at least 1."""
     _channel: Channel | None = None
     """Made for the first value that it emits."""
     _heard_s: float | None = None
     """When the body last showed that it is alive, by the event loop's clock. None until it has begun."""
-    _encoding: int = 1
-    """The encoding of its result, heartbeats and emitted values: that of its run, but at least 1."""
     _has_reported: bool = False
     """Whether this attempt has recorded a heartbeat or emitted a value. After that, `_resumes` no longer changes."""
     _resumes: bool = False
