@@ -1,6 +1,6 @@
 """The book's figures, drawn from a result file: ``python -m bench.figures bench.json FOLDER``.
 
-One SVG a workload (bars on a log scale: the bar is the median, the line over it the spread, every round a
+One SVG a workload that compares peers (bars on a log scale: the bar is the median, the line over it the spread, every round a
 dot) and one a curve (medians, with the spread as a band). They are read on a light and on a dark page: the
 background is transparent, text and axes a grey that stands out from both, and the peers' colours are close to
 Okabe and Ito's palette, which colour-blind readers tell apart; on curves each peer has a marker of its own as
@@ -16,7 +16,7 @@ import json
 import math
 import statistics
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -75,13 +75,18 @@ def draw(document: dict[str, Any], folder: Path) -> list[Path]:
     written = []
     with mpl.rc_context(STYLE):
         for name, peers in summarise(document["runs"]).items():
-            if any(WORKLOADS[name].headline in metrics for metrics in peers.values()):
+            if is_compared(WORKLOADS[name], peers):
                 written.append(_bars(WORKLOADS[name], document["runs"], peers, folder / f"{name.lower()}.svg"))
         for curve in CURVES.values():
             points = [point for point in document["points"] if point.get("curve") == curve.name and point["metrics"]]
             if points:
                 written.append(_curve(curve, points, folder / f"curve-{curve.name}.svg"))
     return written
+
+
+def is_compared(workload: Workload, peers: Mapping[str, Any]) -> bool:
+    """Whether the workload gets a bar chart: at least two peers have a result."""
+    return sum(workload.headline in metrics for metrics in peers.values()) > 1
 
 
 def _bars(workload: Workload, runs: Sequence[dict[str, Any]], peers: dict[str, Any], path: Path) -> Path:

@@ -19,7 +19,7 @@ from typing import Any
 from bench.stats import faults
 from bench.workloads import CURVES, WORKLOADS
 
-TRACED = ("profile", "profile_cluster", "profile_created", "commit", "floor")
+TRACED = ("profile", "profile_cluster", "profile_created", "commit")
 Document = Mapping[str, Any]
 Part = str | tuple[str, int]
 """A workload, or a curve and a size."""

@@ -35,10 +35,10 @@ class Study:
 
 
 SIMULATED_RUNS_A_ROUND = 80
-"""Five rounds are 400 runs of a small cluster."""
+"""Three rounds are 240 runs of a small cluster."""
 
 KILLS_A_ROUND = 8
-"""Five rounds are 40 kills a preset: ten minutes."""
+"""Three rounds are 24 kills a preset: six minutes."""
 
 STUDIES: dict[str, Study] = {
     row.name: row

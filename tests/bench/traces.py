@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from bench import commit, floor, profile
+from bench import commit, profile
 
-TRACES: dict[str, Callable[[dict[str, Any], Path], None]] = {"PROFILE": profile.add, "COMMIT": commit.add, "FLOOR": floor.add}
+TRACES: dict[str, Callable[[dict[str, Any], Path], None]] = {"PROFILE": profile.add, "COMMIT": commit.add}
 """By name: given the document, and a folder that is on a real disk."""

@@ -326,13 +326,20 @@ def test_with_nothing_named_all_is_measured_that_the_page_shows() -> None:
     assert curves == list(CURVES)
     text = (Path(__file__).resolve().parents[3] / page.PAGE).read_text()
     assert {f"(measured-{name.lower()})=" for name in workloads} == {line for line in text.split("\n") if "(measured-" in line[:10]}
-    assert of_studies == ["W10", "W11", "W11P"] and of_traces == ["PROFILE", "COMMIT", "FLOOR"]
+    assert of_studies == ["W10", "W11", "W11P"] and of_traces == ["PROFILE", "COMMIT"]
 
 
 def test_what_is_named_is_measured_and_nothing_else() -> None:
     assert named("--workloads", "W1,w11,commit") == (["W1"], [], ["W11"], ["COMMIT"])
     assert named("--curves", "memory") == ([], ["memory"], [], [])
     assert named("--workloads", "none", "--curves", "all") == ([], list(CURVES), [], [])
+
+
+def test_the_headline_run_leaves_out_the_slowest_workloads_and_has_every_figure_of_the_readme() -> None:
+    workloads, curves, of_studies, of_traces = named("--workloads", "headline")
+    assert set(named()[0]) - set(workloads) == {"W5", "W5L"}
+    assert {name for name, _, _ in page.HEADLINES} <= set(workloads)
+    assert (curves, of_studies, of_traces) == ([], [], ["PROFILE", "COMMIT"])
 
 
 def canned(workload: Workload, name: str, number: int, folder: Path) -> dict[str, Any]:
@@ -360,7 +367,7 @@ def test_the_figures_are_drawn_beside_the_result_file(tmp_path: Path, monkeypatc
     out = tmp_path / "here" / "bench.json"
     where = ["--peers", "durable", "--out", str(out), "--folder", str(tmp_path / "data")]
     assert main(["--workloads", "W7", "--curves", "open", "--rounds", "1", "--repeat", "2", *where]) == 0
-    assert {path.name for path in out.parent.iterdir()} == {"bench.json", "w7.svg", "curve-open.svg"}
+    assert {path.name for path in out.parent.iterdir()} == {"bench.json", "curve-open.svg"}, "one engine alone gets no bar chart"
     document = json.loads(out.read_text())
     assert len(document["runs"]) == 1 and len(document["points"]) == 2 * 4 + 1
     assert stats.faults(document) == []

@@ -54,10 +54,10 @@ def w8(*names: str) -> dict[str, Any]:
 
 def test_a_cluster_of_one_is_on_the_page_only_where_it_was_measured() -> None:
     without = page.page(w8("durable", "durable_cluster"), {})
-    assert "cluster of 1" not in without and "cluster of one" not in without and "durable, 3 nodes" in without
+    assert "cluster of 1" not in without and "durable, 3 nodes" in without
     found = page.page(w8("durable", "durable_cluster_one", "durable_cluster"), {})
     assert "| | durable | durable, cluster of 1 | durable, 3 nodes |" in found
-    assert "from 1 ms to 2 ms, and throughput from 900 to 800 steps/s" in found and "the numbers are 3 ms" in found
+    assert "| commit | 1 ms | 2 ms | 3 ms |" in found
 
 
 def test_a_cluster_of_one_is_one_node() -> None:

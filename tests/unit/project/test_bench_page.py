@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
 from importlib.util import find_spec
@@ -10,14 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from bench import cluster_page, floor, goals, page
+from bench import cluster_page, goals, page
 from bench.__main__ import _options
 from bench.stats import summarise
 from bench.studies import read_studies
 from bench.workload_page import RESULT
 from bench.workloads import PEERS, WORKLOADS, at_least, at_most, never
-
-from durable.storage import open_store
 
 ROOT = Path(__file__).resolve().parents[3]
 PUBLISHED = ROOT / "book" / "measures" / "bench.json"
@@ -256,18 +253,6 @@ def test_the_profile_says_when_it_was_taken_if_that_is_known() -> None:
     assert f"`PYTHONPATH=tests python -m bench.profile {RESULT}`)" in page.page(document, {})
     document["profile_created"] = "2026-02-03T00:00:00Z"
     assert f"`PYTHONPATH=tests python -m bench.profile {RESULT}`, 2026-02-03)" in page.page(document, {})
-
-
-@pytest.mark.parametrize("engine", floor.ENGINES)
-def test_a_stripped_down_engine_writes_both_rows_of_every_step(engine: str) -> None:
-    store = open_store("memory:")
-    asyncio.run(floor.ENGINES[engine](store, ["a", "b", "c"]))
-    assert len(list(store.scan(b""))) == 3 * 2 * floor.SIZE.steps
-
-
-def test_the_page_says_how_much_of_a_step_is_spent_on_tasks() -> None:
-    us = {"rows": 8.0, "workflow_tasks": 10.0, "body_tasks": 15.0, "durable": 50.0}
-    assert "Tasks account for 17% of what" in page.page(result(runs("W7", rows_per_s=1.0), floor=us), {})
 
 
 def test_temporal_has_a_table_of_its_own_that_names_its_smaller_loads() -> None:
