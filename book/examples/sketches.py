@@ -114,13 +114,13 @@ def two_workers() -> Figure:
 def a_transaction() -> Figure:
     return sketch(
         "A transfer is rolled back when its worker dies, and then commits together with its result",
-        ["worker", "database"],
-        Arrow("worker", "database", "begin; move 30"),
+        ["worker", "PostgreSQL"],
+        Arrow("worker", "PostgreSQL", "begin; move 30"),
         KILLED,
-        Note("database", "rolls back", DOUBT),
-        Arrow("worker", "database", "begin; move 30"),
-        Arrow("worker", "database", "record the result; commit"),
-        Note("database", "has both"),
+        Note("PostgreSQL", "rolls back", DOUBT),
+        Arrow("worker", "PostgreSQL", "begin; move 30"),
+        Arrow("worker", "PostgreSQL", "record the result; commit"),
+        Note("PostgreSQL", "has both"),
     )
 
 

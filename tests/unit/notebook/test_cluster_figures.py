@@ -32,6 +32,7 @@ from durable.notebook.figure import Figure
 from durable.notebook.membership_history import mark_rows, stretches
 from durable.notebook.partition_owners import owners_of
 from durable.notebook.ring_arcs import CIRCLE, arcs, changed_hands, moved, shares
+from durable.notebook.sequence import Arrow, sequence
 from durable.notebook.styles import colours, in_order, prefix_of, short_names
 from durable.sim.experiments.swim_at_scale import Swarm
 from durable.sim.records import Sent
@@ -352,6 +353,17 @@ def test_an_exchange_draws_every_packet_it_is_given_from_its_sender_to_its_recei
     lanes = {head.text: head.get("x") for head in heads}
     for arrow, packet in zip(arrows, sent, strict=False):
         assert (arrow.get("x1"), arrow.get("x2")) == (lanes[packet.source], lanes[packet.target.host])
+
+
+@pytest.mark.parametrize("name", ["a", "PostgreSQL", "orders-db.eu-west.example.com", "x" * 200])
+def test_the_names_of_the_outer_lanes_fit_on_a_phone(name: str) -> None:
+    figure = sequence([("0.1", Arrow(f"1{name}", f"2{name}", "Ping"))], [f"1{name}", f"2{name}"], "A ping")
+    edges = [0.0, 42.0]  # in pixels; the heading of the times comes first
+    for head in ET.fromstring(figure.html).iterfind(".//text[@class='durable-strong']"):
+        middle, half = float(head.attrib["x"].rstrip("%")) * 3.3, 7 * len(head.text or "") / 2
+        edges += [middle - half, middle + half]
+    assert len(edges) == 6 and edges == sorted(edges) and edges[-1] <= 330
+    assert f"1{name} -> 2{name}" in str(figure)
 
 
 def test_a_lost_packet_ends_in_a_cross_and_a_belief_is_a_note() -> None:
