@@ -32,7 +32,7 @@ STYLE = """
 .net-later{outline-color:#888}.net-dead>b{text-decoration:line-through}.net-dead .net-chips{filter:grayscale(1)}
 .net-say{position:absolute;width:max-content;max-width:27%;padding:3px 8px;border-radius:10px;font-size:13px;text-align:center;
  background:#565b63;color:#fff}
-.net-say.net-cut{background:#b84700}
+.net-say.net-cut{background:#b84700}.net-say span{white-space:nowrap}
 @container (max-width:420px){.net-say{font-size:12px;padding:2px 5px}}
 """.replace("\n", "")
 
@@ -133,4 +133,5 @@ class Diagram:
             above = (MIDDLE, 0) in (self._places[arrow.source], self._places[arrow.target])
             shift = f"{'calc(-100% - 6px)' if middle_x < MIDDLE else '6px'},{'calc(-100% - 6px)' if above else '6px'}"
         style = f"left:{middle_x:g}%;top:{middle_y:g}px;transform:translate({shift})"
-        return tag("div", arrow.words, class_="net-say" + " net-cut" * arrow.lost, style=style, data_key=" ".join(arrow[:3]))
+        words = Markup(" ".join(tag("span", word) for word in arrow.words.split()))  # so that no line breaks inside "order-7"
+        return tag("div", words, class_="net-say" + " net-cut" * arrow.lost, style=style, data_key=" ".join(arrow[:3]))

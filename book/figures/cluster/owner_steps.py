@@ -83,11 +83,11 @@ def _way(way: Way) -> Iterator[tuple[Markup, str]]:
     yield way.draw(hashed, sliced=False, zoom=False, taken=0), "The id is hashed, which gives it a point on the ring."
     yield (
         way.draw(placed, zoom=False, taken=0),
-        f"The hash begins with `{begins[:2]}`, which is {PARTITION}: that is its partition.",
+        f"The first byte of the hash names the partition: `{begins[:2]}` is {PARTITION} in decimal.",
     )
     yield way.draw(placed, taken=0), "From the start of that partition, we walk clockwise past the nodes' positions."
     yield way.draw(placed, taken=1), f"The first node that we meet, {FIRST}, keeps a replica of the partition."
-    yield way.draw(placed), f"So do the next two different nodes, {SECOND} and {THIRD}."
+    yield way.draw(placed), f"So do the next two nodes, {SECOND} and {THIRD}. We skip a node that we have already met."
     assert PARTITION in way.run.node(FIRST).owned()
     yield way.draw((FIRST, "runs", ORDER), roles="owner"), f"The first of the three is the owner, which runs {ORDER}."
 

@@ -66,7 +66,7 @@ def _wrong_guess(run: Recording) -> Frames:
     refusal = run.sends(N1, Response, CLIENT)
     error = error_of(refusal.message.fault)
     assert isinstance(error, NotOwner) and error.owner == N5
-    yield draw(guess, refusal.arrow("NotOwner: ask node-5.")), "Node-1 does nothing with it, and says whom it takes for the owner."
+    yield draw(guess, refusal.arrow("NotOwner: ask node-5.")), "Node-1 does nothing with it, and replies that node-5 is the owner."
     again = run.sends(CLIENT, SendMessage, N5)
     yield draw(hint, again.arrow("Approve order-7.")), "The client keeps that as a hint, and sends the same request to node-5."
     done = run.sends(N5, Response, CLIENT)
@@ -127,7 +127,10 @@ def _silences() -> Frames:
             owner = owner._replace(note=owner.note.partition(",")[0])
             yield diagram.draw({CLIENT: silence, N1: owner, N2: Card("follower", chips)}, [arrow]), caption
     unknown = Card("", [Chip("has order-7?", "none")])
-    yield diagram.draw({CLIENT: silence, N1: unknown, N2: unknown}), "For the client, all three runs look the same. It can't tell."
+    yield (
+        diagram.draw({CLIENT: silence, N1: unknown, N2: unknown}),
+        "All three runs look the same to the client, so it can't tell whether the order exists.",
+    )
 
 
 def asking_twice() -> Figure:
@@ -239,7 +242,7 @@ def _stale_read(story: Replaced) -> Frames:
     read = run.spawn(CLIENT, story.handle.metadata())
     yield (
         story.draw(run.sends(CLIENT, Metadata, N1).arrow("How is order-7?")),
-        "Node-1 wakes up just as she reloads the page, and is asked.",
+        "Node-1 wakes up, and when she reloads the page, her request goes to node-1.",
     )
     answer = run.sends(N1, Response, CLIENT)
     run.until(read.done)
@@ -264,7 +267,7 @@ def _confirmed_read(story: Replaced) -> Frames:
     )
     asked = run.sends(CLIENT, Metadata, N2)
     yield story.draw(asked.arrow("How is order-7?")), "The client gets no status there, and tries the next node."
-    yield story.draw(run.sends(N2, Confirm, N3).arrow(question)), "Node-2 has to ask the same question."
+    yield story.draw(run.sends(N2, Confirm, N3).arrow(question)), "Node-2, too, must ask a follower before it answers."
     yield story.draw(run.sends(N3, Confirmed, N2).arrow("Yes.")), "Node-3 knows of no newer owner, and two of three are a majority."
     answer = run.sends(N2, Response, CLIENT)
     run.until(read.done)
@@ -313,11 +316,11 @@ def _envelope(run: Recording) -> Frames:
     run.until(lambda: outbox(N1))
     written = run.node(N1).copy(ORDER).last
     assert is_copied()
-    yield draw(), "The order's step puts the message into its outbox, as envelope 1. That is copied to node-2, like every row."
+    yield draw(), "The order puts the message into its outbox, as envelope 1. Like every write, that is copied to node-2."
     posted = run.sends(N1, Post, N3)
     yield draw(posted.arrow("Envelope 1: pack it.")), "Once that is committed, node-1 sends the envelope, and keeps a copy."
     run.until(received)
-    yield draw(), "Node-3 records the message and its number, both in one batch."
+    yield draw(), "Node-3 records the message and the envelope's number in one atomic write."
     run.crash(N1)
     yield draw(), "Node-1 dies before any answer reaches it."
     run.until(lambda: PARTITION in run.node(N2).owned() and outbox(N2))
@@ -326,7 +329,7 @@ def _envelope(run: Recording) -> Frames:
     assert again.message.envelope == posted.message.envelope
     yield draw(again.arrow("Envelope 1: pack it.")), "So node-2 sends it again."
     answer = run.sends(N3, Response, N2)
-    yield draw(answer.arrow("I have it.")), "Node-3 has had number 1 already, so it only answers, and packs nothing."
+    yield draw(answer.arrow("I have it.")), "Node-3 has already recorded envelope 1, so it answers, but packs nothing more."
     run.until(lambda: not outbox(N2))
     drawn = draw()
     run.call(N3, stock.send("pack", "closing time"))

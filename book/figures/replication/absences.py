@@ -57,7 +57,7 @@ def r6() -> Fragment:
     bad.until(lambda: bad.sent(Ack) and bad.paid("Cy"))
     assert bad.log(NODE_1) == ["Ada", "Ben"]
     bad.show(
-        "Node-2 sends Cy as entry 2. Node-1 says that it has entry 2, but means Ben. Node-2 takes that for Cy, and commits.",
+        "Node-2 sends Cy's payment as entry 2. Node-1 replies that it has entry 2, which is Ben's, so node-2 wrongly commits Cy's.",
         Append,
         Ack,
     )
@@ -71,7 +71,7 @@ def r6() -> Fragment:
     assert good.row(NODE_2).role == "follower"
     good.show("Node-2 restarts as a follower that has forgotten what is committed, and must win an election like anybody else.")
     good.until(lambda: good.owns(NODE_2) and good.log(NODE_2) == ["Ada", "Ben"])
-    good.show("The election compares the logs, so node-2 begins epoch 2 with Ben's entry.")
+    good.show("Node-2 is elected, but node-1 has the better log, so epoch 2 begins with Ben's entry.")
     good.pay(NODE_2, "Cy")
     good.until(lambda: good.paid("Cy"))
     assert good.log(NODE_1) == good.log(NODE_2)
@@ -106,7 +106,9 @@ def r7() -> Fragment:
     good.show("Node-1 returns with an empty disk, whose id is not that of a voter.", labels={NODE_1: Label("a stranger")})
     good.wait(20)
     assert good.owner() is None
-    good.show("Node-3 alone is no majority, so nobody is elected, and the partition waits.", labels={NODE_3: Label("1 vote of 3")})
+    good.show(
+        "Node-3 alone is not a majority, so nobody is elected, and the partition waits.", labels={NODE_3: Label("1 vote of 3")}
+    )
     good.start(NODE_2)
     good.until(lambda: good.owner() and good.log(NODE_3) == ["Ada", "Ben"])
     good.show("Node-2 comes back, its log wins the election, and Ben's payment is safe.")

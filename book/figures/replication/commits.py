@@ -158,7 +158,7 @@ def r10() -> Fragment:
     bad.until(lambda: bad.owns(NODE_1))
     assert bad.row(NODE_1).fact == "due"
     bad.show(
-        "Node-1 takes over and goes by its own store, where Ben's payment is lost.", labels={NODE_1: Label("Ben still owes", "bad")}
+        "Node-1 takes over, and its store still says “due”: Ben's payment is lost.", labels={NODE_1: Label("Ben still owes", "bad")}
     )
 
     good.rewind(bad, "Back to step {step}, but this time every replica applies the entries in the order of the log.")

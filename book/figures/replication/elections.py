@@ -34,7 +34,9 @@ def shut_out() -> Fragment:
     run.until(lambda: run.sent(Prepare))
     run.show("Node-1 wants to take over, so it picks epoch 2, and asks for promises. Only node-3 hears it.", Prepare)
     run.until(lambda: run.sent(Promise))
-    run.show("Node-3 promises, and with node-1 itself that makes a majority.", labels={NODE_3: Label("I promise.", "speech")})
+    run.show(
+        "Node-3 promises, and with node-1 itself that makes a majority.", Promise, labels={NODE_3: Label("I promise.", "speech")}
+    )
     run.until(lambda: run.owns(NODE_1))
     assert run.owns(NODE_2)
     run.show("Node-1 is the owner in epoch 2, but nobody can tell node-2.")
@@ -56,12 +58,12 @@ def _an_election() -> Run:
     run.show("Ben pays, and node-2 sends that out as an entry, but only node-1 receives it.", Append, more=True)
     run.until(lambda: run.paid("Ben"))
     run.show(
-        "Two of three have the entry, so node-2 commits it, and tells Ben. The followers' bars stay: they don't know yet.", Ack
+        "Two of three have the entry, so node-2 commits it, and tells Ben. The followers don't yet know that it is committed.", Ack
     )
     run.kill(NODE_2)
-    run.show("Node-2 dies, and it was the only node that knew Ben's entry to be committed.")
+    run.show("Node-2 dies. It was the only node that knew that Ben's entry is committed.")
     run.until(lambda: run.sent(PreVoted))
-    run.show("Node-1 becomes a candidate, and first asks whether it would have a chance.", PreVote, PreVoted)
+    run.show("Node-1 becomes a candidate, and first asks whether a majority would follow it.", PreVote, PreVoted)
     run.until(lambda: run.sent(Prepare))
     run.show("Node-1 picks epoch 2, promises to refuse anything older, and asks for the same promise.", Prepare)
     run.until(lambda: run.sent(Promise))
@@ -93,7 +95,7 @@ def r1() -> Fragment:
         run.cut_off(NODE_2)
         run.show("Node-2, the owner in epoch 1, is cut off.")
         run.until(lambda run=run: run.sent(Promise))
-        run.show("Node-1 wants to take over, and node-3 promises it to refuse everything below epoch 2.", Promise)
+        run.show("Node-1 wants to take over, and node-3 promises to refuse every epoch below 2.", Promise)
         run.crash(NODE_3)
         run.until(lambda run=run: run.row(NODE_1).role == "elected")
         run.show("That promise elects node-1, but node-3 crashes before it gets the new log.")
@@ -108,7 +110,7 @@ def r1() -> Fragment:
     bad.show("Node-3 accepts Ben's payment from the old owner, which commits it and tells Ben.", Append, Ack)
     bad.cut_off(NODE_2)
     bad.until(lambda: bad.lost() == ["Ben"])
-    bad.show("Node-1 gets through again, and node-3 adopts its log, which was chosen before Ben paid.", Sync)
+    bad.show("Node-1 can reach node-3 again, and node-3 adopts node-1's log, which won the election before Ben paid.", Sync)
     bad.kill(NODE_2)
     assert bad.log(NODE_1) == bad.log(NODE_3) == ["Ada"]
     bad.show("Node-2 dies with the last copy of a committed entry: Ben's payment is lost.")
@@ -167,7 +169,9 @@ def r3() -> Fragment:
         run.crash(NODE_2)
         run.start(NODE_2)
         run.until(lambda run=run: run.sent(Sync))
-        run.show("Node-2 restarts, which makes it forget how far it had committed, and is elected again, in epoch 2.", more=True)
+        run.show(
+            "Node-2 restarts with its log, but forgets which entries were committed. It is elected again, in epoch 2.", more=True
+        )
         run.show("Node-3 can't tell whether its entries after Ada are the right ones, so it must fetch them, piece by piece.", Sync)
 
     bad.until(lambda: bad.log(NODE_3) == ["Ada", "Ben"])

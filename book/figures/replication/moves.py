@@ -121,7 +121,7 @@ def r9() -> Fragment:
         run.show("Nodes 1, 2 and 3 are the voters. That list is kept in a log, which node-1 owns, and node-7 asks to join.")
         where = Label(f"Ada's order is on nodes {run.row(NODE_2).fact}.", "speech")
         run.show(
-            "From the newest list, each node works out which nodes keep an order. All four agree.",
+            "From its newest list of voters, each node works out where Ada's order is kept. All four agree.",
             labels=dict.fromkeys(run.nodes, where),
         )
         run.until(lambda run=run: any(said.message.partitions for said in run.sent(PlanReady)))
@@ -129,13 +129,13 @@ def r9() -> Fragment:
         run.show("The network splits, and leaves node-1 with only the newcomer.")
 
     bad.until(lambda: bad.voters(NODE_7) == "1, 2, 3, 7")
-    bad.show("Node-1 lets node-7 in without a vote. By their second list, Ada's order belongs on nodes 1, 2 and 7.")
+    bad.show("Node-1 adds node-7 without asking the other voters. Its new list puts Ada's order on nodes 1, 2 and 7.")
     remove_node_1(bad)
-    bad.show("The other side removes node-1, which seems dead. By their second list, the order belongs on nodes 2 and 3.")
+    bad.show("Nodes 2 and 3 remove node-1, which seems dead. Their new list puts the order on nodes 2 and 3.")
     bad.heal()
     bad.wait(30)
     assert (bad.row(NODE_1).fact, bad.row(NODE_2).fact) == ("1, 2, 7", "2, 3")
-    labels = {NODE_7: Label("sends Ada to nodes 1, 2, 7", "bad"), NODE_2: Label("sends Ada to nodes 2, 3", "bad")}
+    labels = {NODE_7: Label("Ada's order: on nodes 1, 2, 7", "bad"), NODE_2: Label("looks for it on nodes 2, 3", "bad")}
     bad.show(
         "The network heals, but neither list is newer, so the two sides disagree for good about who keeps Ada's order.",
         labels=labels,
@@ -145,10 +145,10 @@ def r9() -> Fragment:
     good.until(lambda: len(good.row(NODE_1).entries) == 2)
     good.show("Node-1 proposes to let node-7 in, but no other voter hears it, so nothing is decided.", Append)
     remove_node_1(good)
-    good.show("The others remove node-1, which they may, because they are two of the three voters.")
+    good.show("Nodes 2 and 3 remove node-1. They may do that, because they are two of the three voters.")
     good.heal()
     good.until(lambda: good.voters(NODE_1) == good.voters(NODE_7) == "2, 3")
-    agreed = {node: Label(f"sends Ada to nodes {good.row(node).fact}", "good") for node in (NODE_7, NODE_2)}
+    agreed = {node: Label(f"Ada's order: on nodes {good.row(node).fact}", "good") for node in (NODE_7, NODE_2)}
     good.show("The network heals, and all four agree on who votes, and so on who keeps Ada's order.", labels=agreed)
     return figure("R9. Who decides who votes?", bad.frames + good.frames)
 
