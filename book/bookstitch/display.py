@@ -1,4 +1,4 @@
-"""What a notebook's cell would show of a value, without a notebook.
+"""Displays a value as a notebook's cell would, but without a notebook.
 
 A value offers *forms* by mime type, through the methods of IPython's display protocol. Asking for them needs no IPython, which
 takes half a second to import, so only a value that can do nothing but display itself (`_ipython_display_`) loads it.

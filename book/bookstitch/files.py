@@ -33,7 +33,7 @@ def files(place: Path) -> Iterator[Path]:
 
 
 def copied(folder: Path, above: frozenset[Path] = frozenset()) -> Iterator[Path]:
-    """Yield all that a terminal session gets of a folder, each folder before its content. Hidden files are part of it."""
+    """Yield the paths that are copied for a terminal session, including hidden files. Each folder comes before its content."""
     above |= {folder.resolve()}  # links may form a cycle
     for path in sorted(folder.iterdir()) if folder.is_dir() else ():
         if not path.is_dir():

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 DEPENDENCIES = {"sphinx", "docutils", "myst_nb", "myst_parser", "markdown_it", "mdit_py_plugins", "yaml", "tqdm", "filelock"}
 DEPENDENCIES |= {"nbformat", "nbclient", "papermill", "jupytext", "jupyter_client", "ipykernel", "traitlets"}
-"""What `durable-book` leaves out unless it is installed with the extra `book`."""
+"""The dependencies that `durable-book` installs only with the extra `book`."""
 
 
 class BookError(Exception):

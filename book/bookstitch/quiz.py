@@ -56,7 +56,7 @@ class Answer(NamedTuple):
 
 
 class Run(NamedTuple):
-    """What a program did."""
+    """The outcome of running a program."""
 
     printed: str
     error: str  # the exception that ended it, as in "KeyError: 'a'", or an empty string

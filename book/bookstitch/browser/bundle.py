@@ -116,7 +116,7 @@ def fill(work: Path, pyodide: Path, code: dict[str, bytes], roots: list[str]) ->
 
 
 def set_aside(target: Path, sources: dict[str, dict[str, bytes]], wheels: list[Path]) -> dict[str, list[str]]:
-    """Write `on-demand/`: the wheels, and what each packed zip lacks of its sources. Returns the modules of each archive."""
+    """Write `on-demand/`: the wheels, and the sources that were left out of each zip. Returns the modules of each archive."""
     (target / "on-demand").mkdir()
     modules = {}
     for name, given in sources.items():

@@ -26,11 +26,11 @@ CODECS = ("encodings.utf_8", "encodings.ascii", "encodings.latin_1", "encodings.
 LEFT_OUT = {"_pyrepl", "doctest", "email", "ftplib", "http", "mimetypes", "multiprocessing", "pdb", "pydoc"}
 LEFT_OUT |= {"socketserver", "tarfile", "unittest", "webbrowser", "wsgiref", "xmlrpc"}
 MEMO = "bytecode"
-"""A file in the target folder, with what the last run worked out about each source file."""
+"""A file in the target folder, which caches the last run's results for each source file."""
 
 
 class Memo:
-    """Works something out only once for each content of a file. It saves only what this run has asked for."""
+    """Caches results by the content of a file. It saves only the entries that this run has used."""
 
     def __init__(self, saved: bytes = b"") -> None:
         self.old: dict[bytes, Any] = marshal.loads(saved) if saved else {}

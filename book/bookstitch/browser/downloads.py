@@ -147,7 +147,7 @@ def pack(web: Path, work: Path, locked: dict[str, Any], packages: list[str]) -> 
             command, cwd=web, env=environment, capture_output=True, text=True, timeout=FETCH_TIMEOUT_S, check=True
         )
     except subprocess.CalledProcessError as error:
-        said = error.stderr or error.stdout  # with --json, npm prints its errors where it prints its answers
+        said = error.stderr or error.stdout  # with --json, npm prints its errors to standard output
         raise BookError([f"{web.name}/package.json: npm could not fetch the browser's files:\n{said}"]) from error
     except subprocess.TimeoutExpired as error:
         raise BookError([f"{web.name}/package.json: npm took more than {FETCH_TIMEOUT_S} s"]) from error
@@ -187,7 +187,7 @@ def verify(package: str, archive: Path, integrity: str) -> None:
     algorithm, _, expected = integrity.partition("-")
     actual = base64.b64encode(hashlib.new(algorithm, archive.read_bytes()).digest()).decode()
     if actual != expected:
-        raise BookError([f"{package}: the download does not match package-lock.json; nothing was used of it"])
+        raise BookError([f"{package}: the download does not match package-lock.json, so it was not used"])
 
 
 def unpack(archive: Path, wanted: list[str], target: Path) -> None:

@@ -1,6 +1,6 @@
-"""What an editable cell needs in a browser: the notebook's earlier cells, and the files that they use.
+"""Collects the code and files that an editable cell needs in a browser: the notebook's earlier cells, and the files that they use.
 
-The files are those in the folder of notebooks that the code imports, or names in a string. No other file is published.
+A file in the folder of notebooks is published only if the code imports it, or names it in a string.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ IPYTHON = {  # Matplotlib and pandas ask any IPython that they find for these tw
 
 
 def program(settings: Settings, where: str, cells: list[Any]) -> Program:
-    """Return what a page runs for the last of these cells."""
+    """Return the program that a page runs for the last of these cells."""
     earlier = [cell for cell in cells[:-1] if cell.cell_type == "code" and not has_tag(cell, "skip-execution", "skip-in-browser")]
     code = [
         {"number": cell.metadata.get(NUMBER, 0), "code": cell.source.rstrip(), "may_raise": has_tag(cell, "raises-exception")}

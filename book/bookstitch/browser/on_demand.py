@@ -27,7 +27,7 @@ class Archives:
         self.unpacked: set[str] = set()
 
     def unpack(self, address: str, folder: Path) -> None:
-        """Fetch an archive once. Raises `ImportError` if it cannot be had; the next call tries again."""
+        """Fetch an archive once. Raises `ImportError` if the download fails; the next call tries again."""
         if address in self.unpacked:
             return
         try:
@@ -55,5 +55,5 @@ def install(modules: str, download: Callable[[str], Any]) -> None:
 
 
 def unpack(address: str, folder: Path) -> None:
-    """Fetch an archive that holds other things than modules."""
+    """Fetch an archive that holds data files instead of modules."""
     next(finder for finder in sys.meta_path if isinstance(finder, Archives)).unpack(address, folder)

@@ -59,7 +59,7 @@ def complaint(program: Program | None, failed: dict[str, Any]) -> str:
     if program is None:
         return f"the live figures and exercises cannot be imported in a browser:\n{failed['error'].strip()[-QUOTED_CHARS:]}"
     is_earlier = failed.get("number", program.cells[-1]["number"]) != program.cells[-1]["number"]
-    said = failed["error"].strip()  # a cell's exception, or the whole story if something failed around the cells
+    said = failed["error"].strip()  # a cell's exception, or the whole error if the failure was outside the cells
     error = said.partition("\n")[0][:QUOTED_CHARS] if "number" in failed else said[-QUOTED_CHARS:]
     remedies = [FOR_A_PACKAGE] * error.startswith("ModuleNotFoundError") + [FOR_A_CELL] * is_earlier
     cause = f"cell {failed['number']} raises {error}" if is_earlier else error
@@ -67,7 +67,7 @@ def complaint(program: Program | None, failed: dict[str, Any]) -> str:
 
 
 def carry_out(settings: Settings, bundle: Path, requests: list[dict[str, object]]) -> list[dict[str, Any] | None]:
-    """Return what went wrong with each request, or None. The list ends with the first request that takes Python down."""
+    """Return the error of each request, or None if it passed. The list ends with the first request that crashes Python."""
     timeout_s = START_TIMEOUT_S + settings.timeout_s * len(requests)
     pyodide = runtime.pyodide(settings) / "vendor" / "pyodide"
     with tempfile.TemporaryDirectory(prefix="bookstitch-") as work:

@@ -1,4 +1,4 @@
-"""How a directive gets a result: from the `store` if it is current, and otherwise by working it out.
+"""Gives a directive its result: from the `store` if that result is current, and otherwise by computing it.
 
 A result depends on the directive's own arguments, on its folder, on `bookstitch_sources`, and on any other file that its Python
 code is seen to use. It does not depend on the page around it, so editing prose runs nothing. The page is read again when any of
@@ -36,7 +36,7 @@ class Failed(Exception):
 
 
 def cached_call(directive: SphinxDirective, kind: str, function: str, *arguments: object, folder: Path | None = None) -> Any:
-    """Return what the function with this dotted name returns in a process of its own. Raises `Failed`.
+    """Call the function with this dotted name in a process of its own, and return its value. Raises `Failed`.
 
     The arguments and the value travel as JSON. With a ``folder``, the function gets its path as a last argument. The function's
     module should not import Sphinx, which would take half a second for each call.
@@ -50,7 +50,7 @@ def cached_call(directive: SphinxDirective, kind: str, function: str, *arguments
 
 
 def cached(directive: SphinxDirective, kind: str, inputs: object, run: Callable[[Path], object], folder: Watched | None) -> Any:
-    """Return the value of ``run``, as JSON gives it back. It is called only if there is no current result.
+    """Return the value of ``run``, after a round trip through JSON. ``run`` is called only if there is no current result.
 
     ``kind`` is a word for the build's report. ``run`` gets the path for a `file_tracer`'s log, in a temporary folder.
     """
@@ -67,7 +67,7 @@ def cached(directive: SphinxDirective, kind: str, inputs: object, run: Callable[
             value = json.loads(json.dumps(run(log)))
             hashed = {name for place in places for name in contents(build, place)}
             used = store.beyond(settings, store.traced(settings, log)[0], hashed)
-        # A file that was saved during the run leaves it open which version the value shows.
+        # If a file was saved during the run, the value may come from either version of it.
         if all(contents(build, place) == scan(build, place) for place in places):
             store.save(settings, path, value, used)
         seconds = time.monotonic() - began
@@ -99,7 +99,7 @@ def depend_on(env: Any, place: Watched) -> str:
 
 
 def stale_pages(build: Build, pages: dict[str, Page]) -> set[str]:
-    """Return the pages for which anything has changed that their directives depend on."""
+    """Return the pages that have a directive whose inputs have changed."""
     settings, folder = build.settings, store.folder(build.settings)
     # Most results share their inputs, so each is looked at only once.
     holds, digest_of = cache(partial(store.holds, settings)), cache(partial(content_digest, build))

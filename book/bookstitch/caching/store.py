@@ -72,7 +72,7 @@ def current(settings: Settings, path: Path, check: Callable[[str, str], bool] | 
 
 
 def holds(settings: Settings, name: str, mark: str) -> bool:
-    """Whether an input is as a result has recorded it."""
+    """Whether an input still matches the fingerprint that a result recorded."""
     path = settings.root / name
     if mark == WRITTEN:
         return path.exists()
@@ -97,7 +97,7 @@ def prepare(settings: Settings) -> None:
 
 
 def portable(settings: Settings, inputs: dict[Path, str]) -> dict[Path, str]:
-    """Return the inputs that another checkout can be asked for."""
+    """Return the inputs that can be checked in another checkout."""
     top = repository(settings.root) or settings.root.resolve().parent
     inside = {path: mark for path, mark in inputs.items() if path.resolve().is_relative_to(top) and mark != WRITTEN}
     inside = {path: mark for path, mark in inside.items() if not path.is_relative_to(GENERATOR)}

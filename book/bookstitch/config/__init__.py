@@ -1,1 +1,1 @@
-"""What the author has configured: the `options`, the `settings` that they add up to, and the `config_files` of each engine."""
+"""The book's configuration: its `options`, the `settings` that are built from them, and the `config_files` of each engine."""

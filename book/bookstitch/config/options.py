@@ -43,7 +43,7 @@ LEAKS = ("addresses", "paths", "pids")
 
 
 def unknown(options: Iterable[str]) -> Iterator[str]:
-    """A complaint for every unknown option, because a misspelt one would silently do nothing."""
+    """An error message for every unknown option, because a misspelt one would silently do nothing."""
     for name in options:
         if name not in DEFAULTS:
             near = difflib.get_close_matches(name, DEFAULTS, 1)
@@ -51,7 +51,7 @@ def unknown(options: Iterable[str]) -> Iterator[str]:
 
 
 def mistyped(options: Mapping[str, Any]) -> Iterator[str]:
-    """A complaint for every option with an invalid value."""
+    """An error message for every option with an invalid value."""
     for name, (words, fits) in KINDS.items():
         if name in options and not fits(options[name]):
             yield f"{name}: {options[name]!r} is not {words}"

@@ -33,7 +33,7 @@ class Excerpt(SphinxDirective):
     optional_arguments = 1
     final_argument_whitespace = True
     has_content = True
-    # Anything is accepted here and judged in `run`: Sphinx would only warn, and build the page without the figure.
+    # Anything is accepted here and checked in `run`: Sphinx would only warn, and build the page without the figure.
     option_spec: ClassVar[dict[str, Any] | None] = defaultdict(lambda: directives.unchanged, cell=directives.unchanged)
 
     def run(self) -> list[nodes.Node]:

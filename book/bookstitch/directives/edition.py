@@ -1,4 +1,4 @@
-"""Which book is this? The commit, the date and the versions of a build, as a directive.
+"""The `edition` directive, which shows the commit, the date and the package versions of a build.
 
 A page that says "captured from actual execution" must say which code was executed. In MyST:
 

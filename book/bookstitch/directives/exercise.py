@@ -62,7 +62,7 @@ class Exercise(Running):
 
 
 def start_and_solution(exercise: str, folder: Path) -> list[str]:
-    """Read what the reader is given, and a solution."""
+    """Read the starting program and the solution."""
     where = folder.joinpath(*exercise.split("."))
     return [(where / f"{name}.py").read_text("utf8") for name in ("start", "solution")]
 

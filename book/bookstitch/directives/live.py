@@ -71,9 +71,9 @@ class Running(FromCode):
         page = page_of(self.env)
         taken = self.state.document.ids
         if name in (*page.figures, *page.exercises):
-            raise ValueError(f"this page has a figure {name} already")
+            raise ValueError(f"this page already has a figure named {name}")
         if name in taken:
-            raise ValueError(f"a heading of this page goes by the name {name} already")
+            raise ValueError(f"a heading on this page already has the name {name}")
         taken[name] = self.state.document  # for the headings that follow
         others.append(name)
         return name

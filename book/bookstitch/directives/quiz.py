@@ -44,7 +44,7 @@ class Quiz(SphinxDirective):
     """The `quiz` directive. It leaves the key inside the quiz, for `CollectKeys` to move."""
 
     has_content = True
-    # Anything is accepted here and judged in `check_options`: Sphinx would only warn, and leave the answer unchecked.
+    # Anything is accepted here and checked in `check_options`: Sphinx would only warn, and leave the answer unchecked.
     option_spec: ClassVar[dict[str, Any] | None] = defaultdict(lambda: directives.unchanged, name=directives.unchanged)
 
     def run(self) -> list[nodes.Node]:

@@ -1,6 +1,6 @@
 """A terminal session in a page: commands that run while the book is built, and what they printed.
 
-A page that shows a program and its output must not show what somebody once copied there. In MyST:
+Output that is pasted into a page goes out of date, so the build runs the program instead. In MyST:
 
     ```{terminal}
     :folder: ../examples
@@ -65,7 +65,7 @@ GRACE = re.compile(r"(.+?)\s+\+(\d+(?:\.\d+)?)")
 
 
 class TerminalError(Exception):
-    """A session that did not go as its page says."""
+    """A session is malformed, or a command did not end as the page expects."""
 
 
 @dataclass
@@ -94,7 +94,7 @@ def parse(lines: list[str]) -> list[Command]:
         if not line.startswith("@"):
             commands.append(Command(line))
         elif not commands:
-            raise TerminalError(f"{word} stands before any command")
+            raise TerminalError(f"{word} must follow a command")
         elif word == "@fails" and not rest:
             commands[-1].fails = True
         elif word == "@kill" and rest:
@@ -102,7 +102,7 @@ def parse(lines: list[str]) -> list[Command]:
             commands[-1].kill_at = later[1] if later else rest
             commands[-1].grace_s = float(later[2]) if later else 0.0
         else:
-            raise TerminalError(f"{line!r} means nothing; there are `@kill TEXT`, `@kill TEXT +SECONDS` and `@fails`")
+            raise TerminalError(f"{line!r} is not understood; use `@kill TEXT`, `@kill TEXT +SECONDS` or `@fails`")
     return commands
 
 
@@ -226,7 +226,7 @@ class Reader(threading.Thread):
 
 
 def last_lines(text: str) -> str:
-    """As much of an output as a message needs."""
+    """The end of an output, for an error message."""
     lines = text.splitlines(keepends=True)
     return "".join(["[…]\n", *lines[-QUOTED_LINES:]] if len(lines) > QUOTED_LINES else lines)
 

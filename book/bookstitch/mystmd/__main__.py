@@ -34,7 +34,7 @@ class Session:
         self.pages: dict[Path, Page] = {}  # every file that MyST has read, including the notebooks
         self.build: Build | None = None  # None while `failures` keep the book from being opened
         self.failures: list[str] = []
-        self.is_judged = False  # whether the problems were told since the last page was read
+        self.is_judged = False  # whether the problems were reported since the last page was read
         self.refresh()
 
     def refresh(self) -> None:
@@ -95,7 +95,7 @@ def read(build: Build, path: Path, tree: Node) -> Page:
 
 def main() -> None:
     answers = os.fdopen(os.dup(1), "w")
-    os.dup2(2, 1)  # whatever a library prints must not pass for an answer
+    os.dup2(2, 1)  # a library's output must not be mistaken for an answer
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # an exception, so that the kernels are ended
     session = Session(Path(sys.argv[1]), os.environ.get(REPORT))
     for line in sys.stdin.buffer:

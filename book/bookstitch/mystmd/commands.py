@@ -53,10 +53,10 @@ def build(root: Path, *, strict: bool) -> int:
 
 
 def serve(root: Path, port: int) -> None:
-    """Become Jupyter Book's own preview."""
+    """Replace this process with Jupyter Book's own preview."""
     command = jupyter_book("start", *(["--port", str(port)] if port else []))
     os.chdir(root)
-    if sys.platform == "win32":  # where a process cannot become another
+    if sys.platform == "win32":  # Windows cannot replace a process
         sys.exit(subprocess.call(command, env=environment()))
     os.execve(command[0], command, environment())
 

@@ -29,7 +29,7 @@ BOX = {"margin": "1.5rem 0", "padding": "0 1rem", "border": "1px solid rgb(128 1
 
 
 class Stitcher:
-    """Changes one page, and notes in `page` what it shows and what is wrong with it."""
+    """Changes one page, and records its demos and its problems in `page`."""
 
     def __init__(self, build: Build, path: Path) -> None:
         self.build, self.settings, self.page = build, build.settings, Page()

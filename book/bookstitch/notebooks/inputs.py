@@ -5,8 +5,8 @@
 - The *inputs* are the files that one notebook was seen to use (`file_tracer`), wherever they are, and those that its code names
   as `../something`.
 
-Limits: the network and the environment are not seen. An edit made to a neighbour while notebooks run is taken for their work,
-unless the file is also an input.
+Limits: the network and the environment are not seen. An edit made to a neighbour while notebooks run is mistaken for their own
+change, unless the file is also an input.
 """
 
 from __future__ import annotations

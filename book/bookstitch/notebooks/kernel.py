@@ -1,4 +1,4 @@
-"""Which kernel runs a notebook, and how it is started and ended.
+"""Chooses the kernel for a notebook, starts it, and stops it.
 
 An ordinary Python notebook runs on the Python that builds the book. Jupyter would look `python3` up by name, and one under the
 user's home could win: another Python with other packages, while the result's key describes this one. The user's IPython profile
@@ -86,7 +86,7 @@ class BookKernel(AsyncKernelManager):
             self.running.add(self.group)
 
     async def cleanup_resources(self, restart: bool = False) -> None:  # type: ignore[override]
-        """After the kernel has gone: end what a demo left running, so that it cannot disturb the next one."""
+        """Once the kernel has exited, kill any processes that the demo left running, so that they cannot disturb the next demo."""
         await super().cleanup_resources(restart)
         if self.group and not restart:
             if sys.platform != "win32":  # there the id may be another process's by now

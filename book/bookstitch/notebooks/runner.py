@@ -111,7 +111,7 @@ def with_outputs(settings: Settings, result: Result) -> Any:
 
 
 def essence(notebook: Any) -> dict[str, Any]:
-    """Return what `with_outputs` needs of an executed notebook. Times are left out, so that the same outputs give the same file."""
+    """Return the parts of an executed notebook that `with_outputs` needs. Times are omitted, so equal outputs give equal files."""
     cells = [
         {"outputs": cell.outputs, "execution_count": cell.execution_count} for cell in notebook.cells if cell.cell_type == "code"
     ]
@@ -247,7 +247,7 @@ def cell_name(cell: Any) -> str:
 
 
 def reason(error: Exception, timeout_s: float) -> str:
-    """One line for the message: what happened, not how papermill says it."""
+    """Describe the failure in one line, without papermill's own wording."""
     kind = type(error).__name__
     if kind == "CellTimeoutError" and "IOPub" in str(error):
         return f"the cell ended, but the end of its output did not come within {OUTPUT_TIMEOUT_S} s"

@@ -1,4 +1,4 @@
-"""Run what is out of date: papermill, in parallel, with a progress bar.
+"""Runs the notebooks that are out of date with papermill, in parallel, and shows a progress bar.
 
 `results` names the file that holds each demo's result (the key is in the name, see `cache_keys`); `execute` runs the demos
 whose file is missing or whose `inputs` have changed. Only a good run leaves a result (`runner`), so an unchanged build
@@ -97,7 +97,7 @@ def execute(settings: Settings, wanted: Iterable[Result], *, forget_others: bool
 def execute_some(settings: Settings, found: Mapping[int, Result], numbers: list[int], *, force: bool) -> tuple[int, int]:
     """Execute the demos with these numbers, or all. Returns how many ran, and how many were asked for.
 
-    To ``force`` all of them also forgets the results of directives, which the next build then works out again.
+    With ``force`` and no numbers, it also deletes the results of directives, so that the next build computes them again.
     """
     if unknown := [number for number in numbers if number not in found]:
         raise BookError(f"there is no demo {number} in {settings.name(settings.notebooks)}" for number in unknown)

@@ -1,7 +1,7 @@
-"""What a book offers besides its pages, and how it gets to its readers.
+"""Publishes a book: notebook downloads, JupyterLite, the PDF, and the workflow for GitHub Pages.
 
 - `notebook_links` lets a reader download a demo as `.ipynb`, or open it in JupyterLite, Colab or Binder.
-- `jupyterlite` puts JupyterLite into the site, and `pdf` prints the site in the order of its `contents`.
+- `jupyterlite` puts JupyterLite into the site, and `pdf` prints the site in the page order that `contents` gives.
 - `extension` joins these to Sphinx.
 - `github_pages` gives a book the workflow that publishes it.
 """

@@ -42,7 +42,7 @@ def on_page(app: Sphinx, _name: str, _template: str, context: dict[str, Any], _d
 
 
 def finish(app: Sphinx) -> None:
-    """Add to a site whose pages are written. Raises `BookError`."""
+    """Add the remaining files to the site, once its pages are written. Raises `BookError`."""
     build, site = build_of(app.env), Path(app.outdir)
     (site / ".nojekyll").touch()  # without it, GitHub Pages omits each folder whose name begins with an underscore
     if app.tags.has(PREVIEW):

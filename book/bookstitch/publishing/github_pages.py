@@ -1,4 +1,4 @@
-"""Gives a book what GitHub needs to publish it: a workflow, `requirements.txt`, `.gitignore`, and bookstitch itself.
+"""Writes the files that GitHub needs to publish a book: a workflow, `requirements.txt`, `.gitignore`, and bookstitch itself.
 
 bookstitch is not on PyPI, where anybody could take its name. So the book carries a wheel of the bookstitch that is running, and
 `requirements.txt` names that file. The workflow, Binder and co-authors all get the version that the author has.
@@ -21,7 +21,7 @@ VENDORED = r"\./vendor/bookstitch-[^-]+-py3-none-any\.whl"
 
 
 def set_up(root: Path, extras: str = "") -> None:
-    """Write the wheel, and whatever else is missing. The author's own lines and workflow stay."""
+    """Write the wheel, and whatever else is missing. The author's own lines and workflow are kept."""
     for old in root.glob("vendor/bookstitch-*-py3-none-any.whl"):
         old.unlink()
     wheel = f"./vendor/{write_wheel(root / 'vendor').name}"

@@ -1,4 +1,4 @@
-"""The ways in which a reader can take a demo away: as `.ipynb`, or opened in a service that `bookstitch_launch` names."""
+"""Links that download a demo as `.ipynb`, or open it in one of the services in `bookstitch_launch`."""
 
 from __future__ import annotations
 

@@ -101,7 +101,7 @@ def jupyter_book_options(root: Path, needs_pages: bool) -> dict[str, Any]:
 
 
 def misshapen(config: dict[str, Any], defaults: dict[str, Any]) -> Iterator[str]:
-    """Yield a complaint for each option that should be a mapping or a list, as its default is, and is something else."""
+    """Yield an error message for each option whose default is a mapping or a list, but whose value has another type."""
     for key, value in config.items():
         default = defaults.get(key)
         if isinstance(default, dict) and isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""The build's events, in order: where everything meets Sphinx.
+"""Connects bookstitch to Sphinx. These are the events of a build, in order:
 
 1. `config-inited`: read the options, tell pages from notebooks (`page_discovery`), fetch the browser's files (`downloads`).
 2. `builder-inited`: execute the notebooks that are out of date, and meanwhile pack the `bundle`. A failure here ends the build.
@@ -232,12 +232,12 @@ def missing_root(app: Sphinx, settings: Settings) -> str:
 
 
 def on_purge(_app: Sphinx, env: Any, docname: str) -> None:
-    """A page is about to be read again, or has gone."""
+    """Forget the notes about a page that is about to be read again, or was deleted."""
     env.bookstitch.pop(docname, None)
 
 
 def on_merge(_app: Sphinx, env: Any, docnames: set[str], other: Any) -> None:
-    """Pages that another process read."""
+    """Merge in the notes about the pages that another process has read."""
     env.bookstitch.update({name: other.bookstitch[name] for name in docnames if name in other.bookstitch})
 
 
@@ -249,7 +249,7 @@ def on_read(app: Sphinx, _doctree: Any) -> None:
 
 @stopping()
 def on_updated(app: Sphinx, env: Any) -> list[str]:
-    """All pages are read and nothing is saved yet: the last moment to refuse (see the module's docstring)."""
+    """Stop the build if the book has problems. All pages are read, and nothing is saved yet (see the module's docstring)."""
     build = build_of(env)
     if problems := book_problems(env.bookstitch, build):
         raise BookError(problems)

@@ -41,7 +41,7 @@ def doctree_time(app: Sphinx, name: str) -> int:
 
 
 def rewritten(app: Sphinx, env: Any) -> list[str]:
-    """Return every page if something has changed that one page can show of another: a title, a label, the order of pages."""
+    """Return every page if a title, a label or the order of pages has changed, since any page may show those."""
     for name, page in env.bookstitch.items():
         page.doctree_time = doctree_time(app, name)
     targets = sorted(str(each) for domain in env.domaindata for each in env.get_domain(domain).get_objects())

@@ -1,4 +1,4 @@
-"""A path in a notebook means what it means in Jupyter, whichever page shows the notebook.
+"""Resolves the paths in a notebook as Jupyter does, whichever page shows the notebook.
 
 Sphinx resolves paths from the page. `Links` resolves them from the notebook: in links, images, attachments, directives that read a
 file, and raw HTML. The files are copied into the site, and a missing one is a warning, as on any page.
@@ -183,7 +183,7 @@ def wording(heading: nodes.Element) -> str:
 
 
 def slug(heading: str) -> str:
-    """Reduce a heading or a link to it to what the anchors of Jupyter and MyST have in common."""
+    """Normalise a heading or a link to it, so that the anchors of Jupyter and MyST compare equal."""
     return re.sub(r"\W", "", heading.casefold())
 
 

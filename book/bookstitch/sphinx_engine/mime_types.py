@@ -121,7 +121,7 @@ class Elements(NbElementRenderer):  # type: ignore[misc]
         return list(self.renderer.markdown_output(data.string, data.line or 0))
 
     def render_text_latex(self, data: MimeData) -> list[nodes.Element]:
-        """LaTeX is text with formulas in it. MyST-NB takes all of it for one formula."""
+        """LaTeX is text with formulas in it. MyST-NB treats all of it as one formula."""
         parts = list(FORMULA.finditer(data.string.strip()))
         box = nodes.container(classes=["output", "text_latex"])
         paragraph = None  # the one that takes the next words or inline formula

@@ -1,6 +1,6 @@
-"""Which files are pages, when notebooks, chapters and built sites share the book's folder.
+"""Decides which files are pages, when notebooks, chapters and built sites share the book's folder.
 
-Sphinx takes every `.md`, `.rst` and `.ipynb` for a page. Demos are parts of pages, so they are excluded, and so are the copies of
+Sphinx treats every `.md`, `.rst` and `.ipynb` as a page. Demos are parts of pages, so they are excluded, and so are the copies of
 them that builds leave behind. A folder of notebooks that holds no chapter is excluded whole, with its README and its drafts.
 """
 

@@ -1,4 +1,4 @@
-"""From an executed notebook to the nodes of a page.
+"""Turns an executed notebook into the nodes of a page.
 
 A whole notebook becomes a box with a header: number, title, and a link to its source. MyST-NB renders the cells, so cell tags
 and widgets behave as on a page of its own. The notebook's first heading becomes the title. Deeper headings become rubrics (see
@@ -124,7 +124,7 @@ def fill(box: nodes.Element, title: nodes.Element | None, links: Links, place: n
 
 
 def as_markdown(cell: Any) -> None:
-    """Rewrite a raw cell that says what it holds. MyST-NB reads only its `format`, which Jupyter does not write."""
+    """Rewrite a raw cell that declares its mime type. MyST-NB reads only its `format`, which Jupyter does not write."""
     form = cell.metadata.get("raw_mimetype")
     if form in RAW_CELLS and cell.source.strip():
         fence = max(["``", *re.findall("`+", cell.source)], key=len) + "`"
@@ -241,7 +241,7 @@ class Renderer(SphinxNbRenderer):  # type: ignore[misc]
         self.current_node.append(nodes.raw("", '<hr class="docutils">', format="html"))
 
     def render_link_unknown(self, token: SyntaxTreeNode) -> None:
-        """Offer any file that is not a page for download. MyST goes by the suffix, and takes every notebook for a page."""
+        """Offer any file that is not a page for download. MyST goes by the suffix, and treats every notebook as a page."""
         name = re.split("[#?]", str(token.attrs["href"]))[0]
         path = self.links.locate(name)
         if modified(path) and path.is_file() and not self.links.is_page(path):

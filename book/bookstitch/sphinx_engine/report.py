@@ -1,4 +1,4 @@
-"""Says where the build is, and at its end what was run, what was kept, and which parts were the slowest."""
+"""Shows the build's progress. At the end, it counts the results that were run or cached, and names the slowest."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Report:
         self.counts_pages = is_parallel and not is_quiet  # in one process, Sphinx counts them itself
         self.process = os.getpid()
         self.began: list[float] = []  # when each of the `PHASES` so far began, in monotonic seconds
-        self.work: list[Work] = []  # what was done outside any page
+        self.work: list[Work] = []  # the work that belongs to no page
         self.pages = 0  # how many pages are to be read
         self.read: Any = None  # how many have been read; the processes that read them share this counter
 

@@ -1,4 +1,4 @@
-r"""What is left on the screen after a program has printed text with terminal codes in it.
+r"""Applies the terminal codes in a program's output, and returns the text that would remain on the screen.
 
     >>> plain("10%\r100%\n\x1b[?25l\x1b[31mdone\x1b[0m\n")
     '100%\ndone\n'
@@ -116,7 +116,7 @@ def restyled(style: Style, arguments: str) -> Style:
 
 
 def runs(text: str) -> list[tuple[str, Style]]:
-    """Return what is left of a text, in pieces that each have one style."""
+    """Return the visible text, in pieces that each have one style."""
     if not CONTROL.search(text):
         return [(text, PLAIN)]
     screen = Screen()
@@ -126,12 +126,12 @@ def runs(text: str) -> list[tuple[str, Style]]:
 
 
 def plain(text: str) -> str:
-    """Return what is left of a text, without its styles."""
+    """Return the visible text, without its styles."""
     return "".join(piece for piece, _ in runs(text))
 
 
 def settled(text: str) -> str:
-    """Return what is left of a text, with no codes except those for its styles."""
+    """Return the visible text, with no codes except those for its styles."""
 
     def coded(piece: str, style: Style) -> str:
         codes = ";".join(map(str, (*sorted(style.effects), *style.colour, *style.background)))
@@ -141,7 +141,7 @@ def settled(text: str) -> str:
 
 
 def html(text: str) -> str:
-    """Return what is left of a text, as the content of a `pre` element."""
+    """Return the visible text, as the content of a `pre` element."""
     pieces = ((escape(piece), css(style)) for piece, style in runs(text))
     return "".join(f'<span style="{rules}">{piece}</span>' if rules else piece for piece, rules in pieces)
 

@@ -30,15 +30,15 @@ class Work(NamedTuple):
 
     kind: str  # such as "notebook" or "terminal-session"
     where: str  # a file, or `file:line`
-    seconds: float | None  # how long this build took to work it out; None if it was kept
+    seconds: float | None  # how long this build took to compute it; None if it was cached
 
 
 class Program(NamedTuple):
-    """What a browser runs for an editable cell."""
+    """The program that a browser runs for an editable cell."""
 
     where: str  # the notebook and the cell
     cells: list[dict[str, Any]]  # the earlier cells and then this one, as `cell_runner.run` takes them
-    files: list[Path]  # those that the cells use
+    files: list[Path]  # the files that the cells use
     digest: str  # a hash of the cells and the files
 
 
@@ -57,7 +57,7 @@ class Build:
 
 @dataclass
 class Page:
-    """What one page shows, what is wrong with it, and what may make it stale."""
+    """The notes about one page: its content, its problems, and the inputs that can make it stale."""
 
     markers: list[tuple[int, str]] = field(default_factory=list)  # number and file:line of each whole notebook
     stamps: dict[int, str] = field(default_factory=dict)  # `Result.stamp` of each demo that it shows, whole or in part
@@ -66,7 +66,7 @@ class Page:
     problems: list[str] = field(default_factory=list)
     editions: list[tuple[tuple[str, ...], str]] = field(default_factory=list)  # packages, and the text shown for them
     figures: list[str] = field(default_factory=list)  # names of live figures
-    exercises: list[str] = field(default_factory=list)  # and of exercises
+    exercises: list[str] = field(default_factory=list)  # names of exercises
     programs: list[Program] = field(default_factory=list)  # one for each editable cell
     plays: list[tuple[str, str]] = field(default_factory=list)  # file:line, and the live figure that a link there plays
     watched: dict[Watched, str] = field(default_factory=dict)  # a hash of each place's files, from when the page was read
@@ -110,7 +110,7 @@ def book_problems(pages: dict[str, Page], build: Build) -> list[str]:
     return list(dict.fromkeys(problems))  # report a fault once, even if its file is included twice
 
 
-BUILDS: WeakKeyDictionary[Any, Build] = WeakKeyDictionary()  # by environment; an attribute would be saved along with it
+BUILDS: WeakKeyDictionary[Any, Build] = WeakKeyDictionary()  # by environment; Sphinx would pickle an attribute
 
 
 def build_of(env: Any) -> Build:

@@ -1,4 +1,4 @@
-"""What a marker or a `demo` directive asks for: a whole notebook and its title, or one cell of it.
+"""Finds the content that a marker or a `demo` directive asks for: a whole notebook and its title, or one of its cells.
 
 Both engines use this module, so they accept the same requests, and refuse the others in the same words.
 """
@@ -72,7 +72,7 @@ def keep_one_cell(settings: Settings, notebook: Any, options: Mapping[str, Any],
 
 
 def cut(cells: list[Any], options: Mapping[str, Any], *, executed: bool) -> Any:
-    """Return the cell that the options ask for, trimmed to what they show of it. Raises `BadRequest`."""
+    """Return the cell that the options ask for, trimmed to the parts that they show. Raises `BadRequest`."""
     cell = find(cells, options["cell"])
     show = options.get("show", "both" if EDITABLE in options else "output")
     if show not in TAGS_TO_SHOW:

@@ -1,4 +1,4 @@
-"""What counts as a marker, and what merely looks like one.
+"""Parses demo markers, and reports comments that only look like markers.
 
 The one valid form is `<!-- @demo:num="3" -->`: one space on each side, a decimal number without leading zeros, double
 quotes. As Markdown allows, it may be indented by up to three spaces. A near miss is a fault and not a comment, because a

@@ -1,4 +1,4 @@
-"""What JupyterLab shows of a cell's outputs, and so what a page must show.
+"""Chooses the outputs of a cell that JupyterLab would show, so that a page shows the same.
 
 Outputs keep their order. A kernel cuts a stream at arbitrary moments, so pieces that follow each other are joined before their
 terminal codes are applied (`ansi`). A rich output offers several forms, or mime types, and the page shows the one that JupyterLab
