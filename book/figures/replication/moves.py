@@ -135,7 +135,7 @@ def r9() -> Fragment:
     bad.heal()
     bad.wait(30)
     assert (bad.row(NODE_1).fact, bad.row(NODE_2).fact) == ("1, 2, 7", "2, 3")
-    labels = {NODE_7: Label("Ada's order: on nodes 1, 2, 7", "bad"), NODE_2: Label("looks for it on nodes 2, 3", "bad")}
+    labels = {NODE_7: Label("Ada's order: on nodes 1, 2, 7", "bad"), NODE_2: Label("Ada's order: on nodes 2, 3", "bad")}
     bad.show(
         "The network heals, but neither list is newer, so the two sides disagree for good about who keeps Ada's order.",
         labels=labels,
