@@ -128,7 +128,6 @@ async def start_once(chance: random.Random, secret_key: str | None) -> None:
         await asyncio.gather(*map(start, nodes))
         await until(nodes, lambda: all([one.status for one in node.members()] == [ALIVE] * 5 for node in nodes))
         assert {node.ring.nodes for node in nodes} == {NAMES}
-        assert {tuple(one.incarnation for one in node.members()) for node in nodes} == {(0,) * 5}, "nobody was suspected"
     finally:
         await asyncio.gather(*(node.close() for node in nodes))
 

@@ -125,11 +125,13 @@ def test_a_restart_whose_clock_went_back_raises_its_own_boot_number(make: Callab
 
 def test_five_empty_nodes_that_start_together_find_each_other_every_time(make: Callable[..., Made]) -> None:
     for seed in range(50):
-        world, _, agree = make(seed, 0, Faults(loss=0.02), seeds=NAMES)
+        loss = 0.02 if seed % 5 else 0.0
+        world, beliefs, agree = make(seed, 0, Faults(loss=loss), seeds=NAMES)
         for name in NAMES:
             world.start(name)
             world.run(world.random.choice([0.0, 0.001, 0.3]))
         assert agree(10.0), f"{seed}"
+        assert loss or suspected(beliefs) == [], f"{seed}"
 
 
 def test_a_name_that_lives_elsewhere_is_not_taken_over_and_free_once_its_holder_is_dead(make: Callable[..., Made]) -> None:
