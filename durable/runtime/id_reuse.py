@@ -18,8 +18,9 @@ A run may end without having read a message. So a message carries its submit (`M
 carries out the oldest such submit, as if it had only just arrived. A submit is carried out again only if its message has moved up
 in its channel since the last time. So a message behind others gets its turn, and a workflow that never reads does not run for ever.
 
-A submit without a message that finds the run cleaning up waits in the same way, in the channel `_NEXT_RUN`. A cancel withdraws the
-submits that came before it (`message_acceptance.withdraw_submits`).
+A submit without a message that finds the run cleaning up waits in the same way, in the channel `_NEXT_RUN`. So does one that finds
+it handling an exception, but that submit is carried out only if the run then fails. A cancel withdraws the submits that came before
+it (`message_acceptance.withdraw_submits`).
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from msgspec.structs import replace
 from durable.client.requests import Options, Submit
 from durable.errors import JournalCorrupted, NotRegistered, ReplayError
 from durable.journal import keys
-from durable.journal.entries import EnvelopeKind, Mail, StatusRow
+from durable.journal.entries import EnvelopeKind, Mail, Status, StatusRow
 from durable.runtime import cancellation, creation, deadlines, message_acceptance, operations, purging, submits, time_index
 from durable.runtime.delivery import FROM_OUTSIDE, PostOffice, mailbox_full
 from durable.runtime.execution import Execution, child_base
@@ -41,18 +42,20 @@ from durable.runtime.mailbox import Mailbox
 from durable.runtime.state import NodeState
 from durable.runtime.write_barrier import PartitionBatch
 from durable.workflows import questions
+from durable.workflows.machine import WorkflowMachine
 from durable.workflows.replayer import replay_registered
 
 RUNS_PER_SWEEP = 64
 """Old receipts are looked for only after this many runs, because that reads all of them."""
 _NEXT_RUN = "\0next run\0"
-"""A channel that no workflow reads. It holds one message at most."""
+"""A channel that no workflow reads. It holds one message at most, whose value is `_ALWAYS` or `_if_fails`."""
+_ALWAYS = b"null"
 _OF_ONE_RUN = keys.JOURNAL, keys.ATTEMPT, keys.HEARTBEAT, keys.CRASHES
 """The tables whose keys begin with a workflow id, an incarnation and a run."""
 
 
 def must_wait(engine: NodeState, workflow_id: str, options: Options) -> bool:
-    """Whether a submit needs rows that are not durable yet: those of an end, of a purge, or for `_is_cleaning_up`."""
+    """Whether a submit needs rows that are not durable yet: those of an end, of a purge, or for `_when_to_follow`."""
     if (execution := engine.live.get(workflow_id)) is not None:
         return execution.status.finished or (execution.parking is not None and options.again and options.message is None)
     return workflow_id in engine.ownerships[keys.partition_of(workflow_id)].buried
@@ -88,11 +91,12 @@ def _join(engine: NodeState, post: PostOffice, execution: Execution, request: Su
         submit = _for_later(request, options) if options.again else b""
         if refused := post.accept(execution, request.workflow_id, *options.message, "", None, options.accepted_ms, submit):
             raise refused
-    elif options.again and _is_cleaning_up(engine, execution):
+    elif options.again and (when := _when_to_follow(engine, execution)):
         mailbox, batch = execution.open_mailbox(), engine.batch(execution)
-        if (waiting := mailbox.oldest([_NEXT_RUN])) is None or not waiting.submit:  # otherwise it joins the run that follows
+        waiting = mailbox.oldest([_NEXT_RUN])
+        if not (waiting and waiting.submit and waiting.value_json in (_ALWAYS, when)):  # otherwise it joins the run that follows
             _clear_next_run(mailbox, batch)
-            mail = Mail(_NEXT_RUN, b"null", "", execution.now_ms(), submit=_for_later(request, options))
+            mail = Mail(_NEXT_RUN, when, "", execution.now_ms(), submit=_for_later(request, options))
             message_acceptance.admit(execution, mail, batch)
 
 
@@ -105,23 +109,34 @@ def _clear_next_run(mailbox: Mailbox, batch: PartitionBatch) -> None:
         batch.writes.append(mailbox.remove(_NEXT_RUN))
 
 
-def _is_cleaning_up(engine: NodeState, execution: Execution) -> bool:
-    """Whether a run has given up its work: it is cancelled, past its deadline, or `WorkflowMachine.is_cleaning_up`."""
+def _if_fails(run: int) -> bytes:
+    return b"%d" % run
+
+
+def _when_to_follow(engine: NodeState, execution: Execution) -> bytes | None:
+    """Return the condition on which a new run follows for a submit without a message, or None if the submit joins this run.
+
+    It is `_ALWAYS` if the run has given up its work: it is cancelled, past its deadline, or `WorkflowMachine.is_cleaning_up`.
+    """
+
+    def by_code(machine: WorkflowMachine) -> bytes | None:
+        return _ALWAYS if machine.is_cleaning_up else _if_fails(execution.run) if machine.is_handling_error else None
+
     workflow_id, start = execution.workflow_id, creation.start_of(engine, execution.workflow_id)
     assert start is not None
     if execution.cancelled or 0 < deadlines.of(start) <= execution.now_ms():
-        return True
+        return _ALWAYS
     if execution.machine is not None:
-        return execution.machine.is_cleaning_up
+        return by_code(execution.machine)
     if engine.storage.has(operations.outbox_key(execution, EnvelopeKind.CANCEL, FROM_OUTSIDE)):
-        return True  # it was cancelled while its folder had no host
+        return _ALWAYS  # it was cancelled while its folder had no host
     with suppress(NotRegistered, ReplayError):
         if execution.rows != 1 and len(rows := engine.storage.rows(workflow_id, execution.incarnation, execution.run)) > 1:
             if cancellation.is_recorded(rows):
-                return True
+                return _ALWAYS
             with closing(replay_registered(start, rows, workflow_id, 0, engine.config.value_bytes_max)) as machine:
-                return machine.is_cleaning_up
-    return False
+                return by_code(machine)
+    return None
 
 
 def _start(engine: NodeState, request: Submit, options: Options) -> Execution:
@@ -148,7 +163,10 @@ def _start(engine: NodeState, request: Submit, options: Options) -> Execution:
 def start_for_unread(engine: NodeState, ended: Execution, row: StatusRow) -> None:
     """Begin another run if a message that carries its submit is unread. ``row`` is the end of the run, in the open batch."""
     mailbox, batch = ended.open_mailbox(), engine.batch(ended)
+    met = _ALWAYS, _if_fails(row.run) if row.status is Status.FAILED else None
     for arrival, mail in mailbox.with_submits():
+        if mail.channel == _NEXT_RUN and mail.value_json not in met:
+            continue
         if (first := mailbox.first(mail.channel)) == mail.waited_behind:  # its run has read nothing from that channel
             batch.writes.append(mailbox.rewrite(arrival, replace(mail, submit=b"")))
         else:
@@ -156,7 +174,7 @@ def start_for_unread(engine: NodeState, ended: Execution, row: StatusRow) -> Non
             asked = _unanswered(engine, ended.workflow_id, row) if ended.machine is None else ended.machine.questions
             _next_run(engine, msgpack.decode(mail.submit, type=Submit), row, mailbox, asked).requests.update(ended.requests)
             return
-    _clear_next_run(mailbox, batch)  # a cancel has withdrawn it
+    _clear_next_run(mailbox, batch)  # a cancel has withdrawn it, or the run has recovered
 
 
 def _unanswered(engine: NodeState, workflow_id: str, row: StatusRow) -> list[str]:

@@ -1,7 +1,8 @@
 """`Stragglers`: the bodies that still work although their attempt is over.
 
 A cancel or a timeout cannot stop a thread, and an async body may take its time to clean up. The execution goes on without them,
-and may finish. But its places in limits, and the next run under its id, wait until they have ended.
+and may finish. But its places in limits, and the next run under its id, wait until they have ended. A parent inherits the
+stragglers of an attached child on the same node.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ class Stragglers:
     def __init__(self) -> None:
         self._bodies: dict[str, set[object]] = {}
         """By workflow id."""
+        self._heirs: dict[object, set[str]] = {}
+        """The ids that have inherited each body."""
         self._then: dict[str, Callable[[], None]] = {}
         """What to call when the last straggler of an id has ended."""
 
@@ -24,7 +27,16 @@ class Stragglers:
     def add(self, workflow_id: str, body: object) -> None:
         self._bodies.setdefault(workflow_id, set()).add(body)
 
+    def inherit(self, parent_id: str, child_id: str) -> None:
+        for body in self._bodies.get(child_id, ()):
+            self.add(parent_id, body)
+            self._heirs.setdefault(body, set()).add(parent_id)
+
     def discard(self, workflow_id: str, body: object) -> None:
+        for each in (workflow_id, *sorted(self._heirs.pop(body, ()))):
+            self._remove(each, body)
+
+    def _remove(self, workflow_id: str, body: object) -> None:
         if (bodies := self._bodies.get(workflow_id)) is not None:
             bodies.discard(body)
             if not bodies:

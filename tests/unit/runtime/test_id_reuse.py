@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -332,6 +332,51 @@ async def test_a_submit_during_a_clean_up_starts_a_run_after_it(why: str, where:
         assert (await node.handle("id"), list(NOTED.values()), rows(store, keys.MAIL)) == ("next", ["next"], 0)
 
 
+@durable.workflow("reuse-tidy")
+async def tidy(ctx: Context, commit: str) -> str:
+    try:
+        await ctx.sleep(10)
+        if commit in ("broken", "mended", "continued"):
+            raise ValueError(commit)
+        if commit == "fails later":
+            await ctx.sleep(100)
+            raise ValueError(commit)
+    except ValueError:
+        if commit not in ("mended", "continued"):
+            raise
+        await ctx.sleep(100)
+        if commit == "continued":
+            ctx.continue_as_new("broken")
+    finally:
+        await asyncio.gather(ctx.sleep(100), ctx.sleep(1))
+    return commit
+
+
+@pytest.mark.parametrize(("first", "last"), [("broken", "next"), ("mended", "mended"), ("continued", None), ("fails later", None)])
+@pytest.mark.parametrize("where", ["in memory", "parked", "restarted"])
+@in_virtual_time
+async def test_a_submit_that_finds_an_exception_being_handled_runs_if_that_run_fails(first: str, last: Any, where: str) -> None:
+    node = await open_node(store := InMemoryStore.open(), park_after=1e6 if where == "in memory" else 0)
+    await node.submit(tidy, first, "id", again=True)
+    await asyncio.sleep(20)
+    for commit in ("next", "joins the next"):
+        await node.submit(tidy, commit, "id", again=True)
+    if where == "restarted":
+        await node.close()
+        node = await open_node(store)
+    async with node:
+        with nullcontext() if last else pytest.raises(durable.WorkflowFailed):
+            assert await node.handle("id") == last
+        assert rows(store, keys.MAIL) == 0
+
+
+def test_an_exception_outside_of_the_workflow_does_not_count() -> None:
+    try:
+        raise KeyError
+    except KeyError:
+        test_a_submit_that_finds_an_exception_being_handled_runs_if_that_run_fails("fails later", None, "in memory")
+
+
 @pytest.mark.parametrize("last", [None, "third"])
 @in_virtual_time
 async def test_a_cancel_withdraws_a_submit_that_waits_for_a_clean_up(last: str | None) -> None:
@@ -393,6 +438,36 @@ async def test_a_place_and_the_next_run_wait_for_the_last_body(end: str, followi
         await asyncio.sleep(300)
         assert (await handle.status()).finished and "one of its functions is still running" in caplog.text
         await (await node.submit(imports, ("acme", False, None))).result(1)
+
+
+@durable.workflow("reuse-delegate")
+async def delegate(ctx: Context, job: tuple[int, float | None]) -> float:
+    depth, timeout = job
+    return await (ctx.start(delegate, (depth - 1, timeout)) if depth else ctx.call(stubborn, True, timeout=timeout))
+
+
+@durable.workflow("reuse-delegates", limit=durable.Limit(at_once=1, key=lambda job: job[0]))
+async def delegates(ctx: Context, job: tuple[str, int, float | None]) -> float:
+    _, depth, timeout = job
+    return await (ctx.start(delegate, (depth - 1, timeout)) if depth else ctx.call(stubborn, False))
+
+
+@pytest.mark.parametrize("end", ["cancel", "timeout", "call's timeout"])
+@pytest.mark.parametrize("following", ["another id", "again"])
+@pytest.mark.parametrize("depth", [1, 2])
+@in_virtual_time
+async def test_they_wait_for_the_bodies_of_children_too(end: str, following: str, depth: int) -> None:
+    async with await open_node(park_after=0) as node:
+        began, job = asyncio.get_running_loop().time(), ("acme", depth, 1 if end == "call's timeout" else None)
+        handle = await node.submit(delegates, job, "id", timeout=1 if end == "timeout" else None)
+        await asyncio.sleep(0.5)
+        if end == "cancel":
+            await handle.cancel()
+        with pytest.raises(durable.WorkflowError):
+            await handle.result(1)
+        job = "acme" if following == "another id" else "another key", 0, None
+        handle = await node.submit(delegates, job, "id" if following == "again" else None, again=following == "again")
+        assert 100 < await handle.result(DAY) - began < 102
 
 
 # --- timeouts and labels
@@ -505,6 +580,7 @@ def test_a_schedule_that_a_client_made_outlives_it(monkeypatch: pytest.MonkeyPat
                 await node.backfill("often", start - timedelta(days=1))
             await node.schedule("often", None)
             await asyncio.sleep(DAY)
+            assert {each.name: each.declared for each in await node.schedules()} == {"often": False, "s": True}
 
     testing.run(main(), start=start)
     assert [each[5:16] for each in NOTED.values()] == ["01-01T01:00", "12-31T12:00", "01-01T01:30", "01-01T12:00"]
