@@ -58,7 +58,7 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
         one.add_argument("id", metavar="ID", help="the workflow id")
         one.set_defaults(command=command)
     versions = commands.add_parser("versions", parents=[store, as_json], help="list the versions and patches that are still needed")
-    versions.set_defaults(command=_versions, only_reads=True)
+    versions.set_defaults(command=_versions, is_immediate=True)
     exporting = commands.add_parser("export", parents=[store], help="write the journal of an execution as JSON lines")
     exporting.add_argument("id", metavar="ID", help="the workflow id")
     exporting.set_defaults(command=_export)

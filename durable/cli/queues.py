@@ -16,7 +16,7 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
         ("limits", _limits, "list the limits in use: their queues, and who holds their permits"),
         ("workers", _workers, "list the workers with their versions and labels, and the queue of each label"),
     ):
-        commands.add_parser(name, parents=[store, as_json], help=what).set_defaults(command=command, only_reads=True)
+        commands.add_parser(name, parents=[store, as_json], help=what).set_defaults(command=command, is_immediate=True)
 
 
 def _longest_wait(oldest: str | None, since_ms: int | None) -> str:

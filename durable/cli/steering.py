@@ -59,7 +59,7 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
     purging = commands.add_parser("purge", parents=[store, as_json], help="delete finished executions, and print their ids")
     what = "only those that ended more than this long ago: seconds, or 15m, 2h, 30d (default: 0)"
     purging.add_argument("--older-than", type=duration_of, default=0.0, metavar="DURATION", help=what)
-    purging.set_defaults(command=_purge)
+    purging.set_defaults(command=_purge, is_immediate=True)
 
 
 def _submit(options: argparse.Namespace) -> int:

@@ -37,12 +37,15 @@ def steer(options: argparse.Namespace, ask: Callable[[Client], Awaitable[T]]) ->
     if is_remote(options):
         return ask_remote(options, ask)
 
-    needs_host, only_reads = getattr(options, "wait", False), getattr(options, "only_reads", False)
-    return asyncio.run(_ask_folder(given_folder(options.store).resolve(), ask, needs_host=needs_host, only_reads=only_reads))
+    needs_host, is_immediate = getattr(options, "wait", False), getattr(options, "is_immediate", False)
+    return asyncio.run(_ask_folder(given_folder(options.store).resolve(), ask, needs_host=needs_host, is_immediate=is_immediate))
 
 
-async def _ask_folder(folder: Path, ask: Callable[[Client], Awaitable[T]], *, needs_host: bool, only_reads: bool = False) -> T:
-    """Ask the folder's host. If it has none, record the request in the folder."""
+async def _ask_folder(folder: Path, ask: Callable[[Client], Awaitable[T]], *, needs_host: bool, is_immediate: bool = False) -> T:
+    """Ask the folder's host. If it has none, record the request in the folder.
+
+    A request that only reads or deletes ``is_immediate``: it leaves nothing for the next host to do.
+    """
     from durable.runtime.offline import unattended
     from durable.storage.folder_lock import is_held
     from durable.storage.host_file import holders_host_file
@@ -53,7 +56,7 @@ async def _ask_folder(folder: Path, ask: Callable[[Client], Awaitable[T]], *, ne
             with contextlib.suppress(StoreLocked):  # another process was quicker
                 async with unattended(folder, encryption.given_keyring()) as client:
                     answer = await ask(client)
-                if not only_reads:
+                if not is_immediate:
                     complain(f"recorded. Nobody runs the workflows of {folder} now; they continue when a program opens it")
                 return answer
         elif (card := holders_host_file(folder)) is not None and card.port:

@@ -48,6 +48,7 @@ class Found(msgspec.Struct):
     """The last execution that was looked at, if there are older ones."""
     missing: dict[int, Any] = {}
     """Set only by the caller's own desk, so its errors never travel."""
+    waits_for_worker: dict[str, str] = {}
 
 
 class Latest(Executions):
@@ -57,6 +58,8 @@ class Latest(Executions):
         super().__init__(found.rows, found.missing)
         self.doing = found.doing
         """The operation that each open execution is waiting for, by id, if the end of its journal shows it."""
+        self.waits_for_worker = found.waits_for_worker
+        """For each of those whose latest call waits for a worker, the label that the worker must serve."""
         self.more = None if found.stopped_at is None else "{}:{}".format(*found.stopped_at)
         """Pass it as ``before=`` to look further back. None if there is nothing older to look at."""
         self.looked_until_ms = None if found.stopped_at is None else found.stopped_at[0]

@@ -30,6 +30,7 @@ from durable.client.workers import WorkerReport, combined
 from durable.errors import ClusterError, DurableError
 from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
 from durable.journal.keys import PARTITIONS
+from durable.journal.values.summaries import searchable
 from durable.workflows.call_messages import CallOrder, CallReply, Progress, WaitingCall
 
 if TYPE_CHECKING:
@@ -405,8 +406,12 @@ class Search(OfMany[Found], frozen=True, tag="search"):
             return False
         if not one.has_labels(self.labels):
             return False
+        if not self.text:
+            return True
         error = "" if one.error is None else f"{one.error.error_type}: {one.error.message}"
-        return not self.text or self.text.casefold() in f"{one.workflow_id}\n{error}\n{one.input_json}".casefold()
+        text, given = self.text.casefold(), searchable(one.input_json).casefold()
+        as_in_json = text.replace("\\", "\\\\").replace('"', '\\"')
+        return text in f"{one.workflow_id}\n{error}".casefold() or text in given or as_in_json in given
 
     def merged(self, answers: list[Found], missing: Mapping[int, DurableError]) -> Found:
         """The result is complete only as far back as every owner has looked, so older rows are left for the next page."""
@@ -418,7 +423,8 @@ class Search(OfMany[Found], frozen=True, tag="search"):
             marks, stopped_at = marks[: self.limit], marks[self.limit - 1]
         ids = {workflow_id for _, workflow_id in marks}
         doing = {each: command for found in answers for each, command in found.doing.items() if each in ids}
-        return Found([by_mark[mark] for mark in marks], doing, stopped_at, dict(missing))
+        labels = {each: label for found in answers for each, label in found.waits_for_worker.items() if each in ids}
+        return Found([by_mark[mark] for mark in marks], doing, stopped_at, dict(missing), labels)
 
 
 class Count(OfMany[Totals], frozen=True, tag="count"):

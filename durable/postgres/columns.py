@@ -27,6 +27,14 @@ from durable.storage.queries import STATUS_ROW
 
 LOAD = "select * from durable.load(%s::text[], %s)"
 EXCERPT = "select * from durable.excerpt(%s::text[], %s::bigint, %s::int)"
+TAILS = """
+    select * from durable.excerpt(%(ids)s::text[], null, %(most)s::int)
+    union all
+    select 'rows', to_json(r)::text from unnest(%(ids)s::text[]) as asked, lateral (
+        select workflow_id, durable.base64(key) as key, durable.base64(value) as value
+        from durable.rows stored where workflow_id = asked and get_byte(key, 2) = ascii('r')
+        order by stored.key desc limit %(most)s::int) r"""
+"""The heads of some executions, with the last rows of their journals and of `keys.ATTEMPT`."""
 KEYS = """
     with wanted as (
         select asked from unnest(%s::text[]) as asked

@@ -44,7 +44,7 @@ from durable.journal import forks, keys
 from durable.journal.entries import OPEN, Attempt, Envelope, Failure, Row, StatusRow, WorkflowMetadata
 from durable.ports import Entropy
 from durable.postgres import searches, surveys
-from durable.postgres.columns import EXCERPT, LOAD
+from durable.postgres.columns import LOAD, TAILS
 from durable.postgres.encryption import PROOFS
 from durable.postgres.followed_rows import FollowedRows
 from durable.postgres.id_reservations import Reservations, token_of
@@ -217,7 +217,7 @@ class PostgresDesk:
                 found.rows = [one async for one in _described(heads, ids) if request.matches(one)]
             found.rows = await asyncio.gather(*map(self._with_owner, found.rows))
             if open_ids := [one.workflow_id for one in found.rows if one.status in OPEN]:
-                tails = self._reading(await self._connection.run(EXCERPT, [open_ids, None, time_index.TAIL_ROWS]))
+                tails = self._reading(await self._connection.run(TAILS, {"ids": open_ids, "most": time_index.TAIL_ROWS}))
                 await Slices().run(time_index.add_doing(tails, found))
         return found
 

@@ -105,13 +105,15 @@ def sift(
 
 
 def add_doing(storage: NodeStorage, found: Found) -> Iterator[None]:
-    """Fill in `Found.doing`."""
+    """Fill in `Found.doing` and `Found.waits_for_worker`."""
     for one in found.rows:
         if one.status in OPEN:
             with suppress(JournalCorrupted):
                 tail = list(islice(storage.rows_from(one.workflow_id, bytes.fromhex(one.incarnation), one.run, None), TAIL_ROWS))
                 if (command := _doing([row for row, _ in tail])) is not None:
                     found.doing[one.workflow_id] = command
+                    if command.entry_type is EntryType.CALL and (label := _awaited_label(storage, one, command)):
+                        found.waits_for_worker[one.workflow_id] = label
             yield
 
 
@@ -121,6 +123,12 @@ def _doing(tail: list[Row]) -> Command | None:
     asked = [row for row in takewhile(lambda row: type(row) is Command, tail) if type(row) is Command]
     waits = [command for command in asked if command.entry_type not in INSTANT]
     return min(waits, key=lambda command: command.entry_type is EntryType.SLEEP, default=None)
+
+
+def _awaited_label(storage: NodeStorage, one: WorkflowMetadata, call: Command) -> str | None:
+    """Return the label for which this call waits, or a call that was made with it. An older wait may belong to a cancelled call."""
+    waits = islice(storage.queue_waits(one.workflow_id, bytes.fromhex(one.incarnation), one.run), TAIL_ROWS)
+    return next((wait.label for wait in waits if wait.label and wait.until is None and wait.since >= call.timestamp), None)
 
 
 def count(engine: NodeState, partition: int) -> Iterator[None]:

@@ -17,7 +17,21 @@ from typing import TYPE_CHECKING, TypeVar
 from durable.errors import JournalCorrupted, StoreCorrupted, StoreError
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, RowType, pack
-from durable.journal.entries import ENCODING, Attempt, Emitted, Envelope, Mail, Row, Start, Status, StatusRow, WorkflowMetadata
+from durable.journal.entries import (
+    ENCODING,
+    QUEUE_WAITS,
+    Attempt,
+    Emitted,
+    Envelope,
+    Mail,
+    QueueWait,
+    Row,
+    Start,
+    Status,
+    StatusRow,
+    WorkflowMetadata,
+    wait_of_row,
+)
 from durable.journal.journal import decode_rows
 from durable.ports import Reader, Snapshot, Store, Write
 from durable.storage.format import ENCRYPTED, FORMAT, FORMAT_KEY, UPGRADED_FORMAT, check_format, is_sealed
@@ -174,6 +188,14 @@ class NodeStorage:
     def attempts(self, workflow_id: str, incarnation: bytes, run: int) -> list[Attempt]:
         prefix = keys.of(keys.partition_of(workflow_id), keys.ATTEMPT, workflow_id) + incarnation + keys.number(run)
         return [_unpack(ATTEMPT_ROW, value, "an attempt", workflow_id) for _, value in self._reader.scan(prefix)]
+
+    def queue_waits(self, workflow_id: str, incarnation: bytes, run: int) -> Iterator[QueueWait]:
+        """The recorded waits of a run's calls, the latest call first. Their rows follow those of all attempts."""
+        prefix = keys.of(keys.partition_of(workflow_id), keys.ATTEMPT, workflow_id) + incarnation + keys.number(run)
+        for _, value in self._reader.scan(prefix, reverse=True):
+            if (row := _unpack(ATTEMPT_ROW, value, "an attempt", workflow_id)).sequence_number < QUEUE_WAITS:
+                return
+            yield wait_of_row(row)
 
     def heartbeat(self, workflow_id: str, incarnation: bytes, run: int, sequence_number: int) -> bytes | None:
         """The JSON of the last heartbeat of a call."""

@@ -187,6 +187,9 @@ def test_a_call_that_nobody_serves_waits_and_says_so(store, monkeypatch, caplog,
     assert any(each.levelno == logging.WARNING and "no worker serves 'tpu'" in each.getMessage() for each in caplog.records)
     assert main(["show", handle.workflow_id, "--seeds" if store.kind == "cluster" else "--store", store.address]) == 0
     assert "routed-nowhere (step 0): no worker serves 'tpu'" in capsys.readouterr().out
+    assert until(lambda: store.client.latest(text=handle.workflow_id).waits_for_worker) == {handle.workflow_id: "tpu"}
+    assert main(["latest", "--seeds" if store.kind == "cluster" else "--store", store.address]) == 0
+    assert "waits for a worker that serves tpu" in capsys.readouterr().out
     handle.pause()
     handle.resume()
     handle.terminate()
@@ -194,6 +197,7 @@ def test_a_call_that_nobody_serves_waits_and_says_so(store, monkeypatch, caplog,
     with serving(store, replace(GPU, serves=["tpu"])):
         next(handle.stream())
         assert (unserved(handle), handle.status()) == (None, Status.RUNNING)
+        until(lambda: not store.client.latest(text=handle.workflow_id).waits_for_worker)
         OPEN.add(handle.workflow_id)
         assert handle.result(60) == "'done'"
     assert BEGUN[handle.workflow_id] == 1

@@ -10,12 +10,25 @@ from typing import Any
 
 import msgspec
 
-from durable.journal.values import marks
+from durable.journal.values import datetimes, marks
 
 _NAMES_MAX = 8
 _decode = msgspec.json.Decoder(float_hook=msgspec.Raw).decode
 """Leaves each number as it was written."""
 _first_summary = re.compile(rb'\{"\\u0024durable\.type":"([\w.]+)","\\u0024durable\.summary":(\[[^\]]*\])').match
+_without_marks = re.compile(
+    r"""u0024durable\.(?: type\\*":\\*"bytes\\*",\\*"value\\*":\\*"[^"]*"      # the binary data of an array
+                        | \w+\.of                                               # the wrapper that takes a note
+                        | (?: type\\*":\\*"[^"]*" | [\w.]+\\*":\[[^\]]*\] )     # a type's name, or a note
+                          (?:,\\*"value)? )""",
+    re.VERBOSE,
+).sub
+"""The quotes are escaped where a schedule's input or the key of a mapping holds JSON as text."""
+
+
+def searchable(json: str) -> str:
+    """Return recorded JSON without the words that the encoding has added to it. The result is only text to search."""
+    return _without_marks("", json).replace(datetimes.MARK.decode(), "[") if "\\u00" in json else json
 
 
 def summarized(json: str) -> str:

@@ -149,6 +149,17 @@ def test_durations_have_units_and_are_never_negative(command: Command, orders: d
     assert "begins" not in command("show", LONG_ID)[1]
 
 
+def test_a_deletion_does_not_wait_for_a_program(store: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    with durable.open(store) as runtime:
+        for workflow_id in ("a", "b"):
+            runtime.submit(pay, (Decimal(1), 1.0), workflow_id).result()
+        runtime.submit(approval, workflow_id="c")
+    for arguments, out, waits in ((["forget", "a"], "", False), (["purge"], "b\n", False), (["pause", "c"], "", True)):
+        assert main([*arguments, "--store", str(store)]) == 0
+        said = capsys.readouterr()
+        assert (said.out, "recorded. Nobody runs" in said.err) == (out, waits)
+
+
 def test_retry_names_the_diverged_executions_and_says_when_nothing_matches(command: Command, orders: durable.Opening) -> None:
     step = "before"
 

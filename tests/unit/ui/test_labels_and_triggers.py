@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import html
 import re
 
@@ -42,3 +43,22 @@ async def test_a_button_starts_a_run_of_a_schedule(monkeypatch: pytest.MonkeyPat
         assert "started by hand" in (await page.post(html.unescape(address))).text
         [run] = await orders.list(workflow=labelled.name)
         assert run.workflow_id.startswith("a/b?/")
+
+
+@durable.function("page-render", on="gpu")
+def render() -> None:
+    pass
+
+
+@durable.workflow("page-renders")
+async def renders(ctx: durable.Context) -> None:
+    await ctx.call(render)
+
+
+@asynchronous
+async def test_the_list_says_that_a_call_waits_for_a_worker() -> None:
+    async with durable.open("memory:") as orders, browser(orders) as page, asyncio.timeout(60):
+        handle = await orders.submit(renders)
+        while not any(entry.queued for entry in await handle.journal()):
+            await asyncio.sleep(0.01)
+        assert "waits for a worker that serves <b>gpu</b>" in (await page.get("/?tab=open")).text
