@@ -35,7 +35,7 @@ SUBMIT = {
     "Batches.flush": "Hands the batch to the log. Its effects wait.",
     "RunQueue._turn": "Takes the executions that are ready, without waiting for the disk.",
     "Engine.drive": "Runs one of them until it has to wait.",
-    "Execution.begin": "Builds the machine, and then turns its commands into rows (_collect).",
+    "Execution.begin": "Builds the machine, and then turns its commands into rows (collect).",
     "WorkflowMachine.begin": "Starts the workflow's code on an event loop without I/O.",
     "Context.call": "The workflow asks for a function.",
     "WorkflowMachine.make": "Finds no such call in the journal, and so issues a command.",

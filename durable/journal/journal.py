@@ -36,10 +36,10 @@ from durable.journal.entries import (
 from durable.notebook_hooks import DisplayedList
 
 
-def decode_rows(workflow_id: str, raw: Iterable[bytes]) -> list[Row]:
-    """Rows from their bytes, in order. Raises `JournalCorrupted` naming the workflow and the row."""
-    rows: list[Row] = []
-    for index, data in enumerate(raw):
+def decode_rows(workflow_id: str, raw: Iterable[bytes], earlier: list[Row] | None = None) -> list[Row]:
+    """Rows from their bytes, in order, appended to ``earlier``. Raises `JournalCorrupted` naming the workflow and the row."""
+    rows = [] if earlier is None else earlier
+    for index, data in enumerate(raw, start=len(rows)):
         try:
             rows.append(unpack_row(data))
         except CorruptRow as error:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable
+from math import inf
 
 Timer = tuple[int, str, int, int]
 """``(fire_at_ms, workflow_id, run, sequence_number)``"""
@@ -59,10 +60,10 @@ class TimerQueue:
     def needs_extension(self, now_ms: int) -> bool:
         return now_ms >= self.window_end_ms - self.window_ms // 2
 
-    def due(self, now_ms: int) -> list[Timer]:
-        """Remove and return the timers that are due, soonest first. A timer may be returned twice, so check it before use."""
+    def due(self, now_ms: int, most: float = inf) -> list[Timer]:
+        """Remove and return up to ``most`` due timers, soonest first. A timer may be returned twice, so check it before use."""
         found: list[Timer] = []
-        while self._heap and self._heap[0][0] <= now_ms:
+        while self._heap and self._heap[0][0] <= now_ms and len(found) < most:
             timer = heapq.heappop(self._heap)
             if not found or found[-1] != timer:
                 found.append(timer)

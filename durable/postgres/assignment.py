@@ -20,6 +20,7 @@ from durable.postgres.request_queue import Serving
 from durable.postgres.row_cache import RowCache
 from durable.postgres.worker_session import Session
 from durable.runtime.engine import Engine
+from durable.runtime.time_slices import Slices
 from durable.world import monotonic_s
 
 log = logging.getLogger("durable")
@@ -150,6 +151,6 @@ class Assignment:
         }
         if ends := {partition: end_ms for partition, end_ms in ends.items() if end_ms > read[partition]}:
             bounds = [[keys.table(each, keys.TIMER) + keys.number(times[each], 8) for each in ends] for times in (read, ends)]
-            for _, key, _ in await self._connection.run(columns.RANGES, bounds):
-                engine.alarm.add(keys.parse_timer(key))
+            found = await self._connection.run(columns.RANGES, bounds)
+            await Slices().run(map(engine.alarm.add, (keys.parse_timer(key) for _, key, _ in found)))
             read.update(ends)

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, TypeVar
 
 import psycopg
@@ -87,6 +87,8 @@ class ReconnectingConnection:
         self._of_client = of_client
         self._connection: AsyncConnection | None = None
         self._turn = asyncio.Lock()
+        self._pause: asyncio.Event | None = None
+        """Present during `paused`, and set at its end."""
         self._failing_since_s: float | None = None
         self._warned_s = 0.0
         self._closed = False
@@ -146,6 +148,16 @@ class ReconnectingConnection:
         _begin, _isolation, _settings, written, *_, found = await self._insist(lambda each: _answers(each, script, arguments))
         return written, found
 
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Send no statement until the block ends. If it is entered as soon as `run` returns, no other statement comes between."""
+        pause = self._pause = asyncio.Event()
+        try:
+            yield
+        finally:
+            self._pause = None
+            pause.set()
+
     async def _insist(self, send: Callable[[AsyncConnection], Awaitable[T]]) -> T:
         began_s, tries = monotonic_s(), 0
         pause_s, deadline_s = PAUSE_MIN_S, self.database.deadline_s
@@ -176,6 +188,8 @@ class ReconnectingConnection:
         return patience_s is not None and (isinstance(error, errors.QueryCanceled) or monotonic_s() - began_s > patience_s)
 
     async def _try(self, send: Callable[[AsyncConnection], Awaitable[T]], deadline_s: float) -> T:
+        if self._pause is not None:
+            await self._pause.wait()
         connection = None
         try:
             connection = await self.open()

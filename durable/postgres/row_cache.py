@@ -12,10 +12,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Container, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Container, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from durable.errors import ClusterError
 from durable.journal import keys
@@ -29,14 +29,25 @@ from durable.storage.memory import InMemoryStore
 from durable.storage.queries import NodeStorage
 from durable.world import begin_later, monotonic_s
 
+T = TypeVar("T")
 LINGER_S = 10.0
 """How often to check whether a cached id can be dropped."""
+ROWS_AT_ONCE = 2_000
+"""How many loaded rows are decoded or stored in one turn of the event loop."""
 _NOT_KEPT = (*keys.BY_TIME, *keys.BY_SEARCH, keys.STREAM)
 """The tables that a worker never reads."""
 
 
 class NotAtHand(ClusterError):
     """The engine read an id that it had not loaded. That is a bug in this library, and "no such row" would be a wrong answer."""
+
+
+async def _in_parts(rows: list[T]) -> AsyncIterator[list[T]]:
+    """Yield `ROWS_AT_ONCE` rows at a time, and let the event loop turn between two parts."""
+    for begin in range(0, len(rows), ROWS_AT_ONCE):
+        if begin:
+            await asyncio.sleep(0)
+        yield rows[begin : begin + ROWS_AT_ONCE]
 
 
 class RowCache:
@@ -124,7 +135,17 @@ class RowCache:
                 each.result()
 
     async def _load(self, ids: list[str]) -> None:
-        writes, queued = columns.decode(await self._fetch(ids), self.cipher)
+        loaded = await self._fetch(ids)
+        with self._connection.paused():  # the rows that are not here yet would undo a later commit
+            writes, queued = columns.decode((row for row in loaded if row[0] == "requests"), self.cipher)
+            async for rows in _in_parts([row for row in loaded if row[0] != "requests"]):
+                writes += columns.decode(rows, self.cipher)[0]
+            self._admit(ids, queued)
+            async for part in _in_parts(writes):
+                self.write(part)
+
+    def _admit(self, ids: list[str], queued: dict[str, columns.Queued]) -> None:
+        """Make `write` accept the rows of these ids. They count as cached only when their load has ended."""
         now_s = monotonic_s()
         for workflow_id in ids:
             if (partition := self._partitions.get(keys.partition_of(workflow_id))) is not None:
@@ -134,7 +155,6 @@ class RowCache:
                 self.queued.discard(workflow_id)
                 if workflow_id in queued and queued[workflow_id].answer is None:
                     self.queued.add(workflow_id)
-        self.write(writes)
 
     async def bring_keys(self, ids: list[str]) -> list[Any]:
         """Load enough of these ids to purge them, and return the rows that it took."""
@@ -203,6 +223,9 @@ class RowCache:
         self._checked_s.pop(workflow_id, None)
         self._only_keys.discard(workflow_id)
         self.queued.discard(workflow_id)
+        if len(known) > ROWS_AT_ONCE:  # a long journal would take a second to delete row by row
+            self._store._delete_prefix(keys.of(keys.partition_of(workflow_id), keys.JOURNAL, workflow_id))
+            known = {key for key in known if key[2:3] != keys.JOURNAL}
         self._store.write([(key, None) for key in known])
 
 

@@ -1,6 +1,6 @@
 """`Pacer`: spreads the starts of a large ``gather`` over many turns of the event loop, in their order.
 
-The commands of all its calls become durable together. To begin a hundred thousand functions in that turn would keep heartbeats,
+The commands of many calls become durable together. To begin tens of thousands of functions in that turn would keep heartbeats,
 requests and other executions waiting for seconds. It counts and does not measure time, so a simulation repeats itself.
 """
 
@@ -12,7 +12,7 @@ from collections.abc import Callable, Hashable
 from typing import Any
 
 BURST = 1_000
-"""How many calls of one execution begin in one turn, and how many of its answers are applied."""
+"""How many calls of one execution begin in one turn, and how many of its commands or answers are recorded at a time."""
 
 
 class Pacer:

@@ -12,6 +12,9 @@ from collections.abc import Callable, Iterable
 from durable.journal.keys import partition_of
 from durable.journal.timer_queue import Timer, TimerQueue
 
+FIRED_MAX = 10_000
+"""The most timers that fire in one turn of the event loop."""
+
 
 class Alarm:
     """Calls ``fire(*timer)`` for each timer that is due, and then ``done()``.
@@ -74,7 +77,7 @@ class Alarm:
         now_ms = self._now_ms()
         if self.timers.needs_extension(now_ms):
             self._extend(now_ms)
-        for timer in self.timers.due(now_ms):
+        for timer in self.timers.due(now_ms, FIRED_MAX):
             self._fire(*_shifted(timer, self._ahead_ms(partition_of(timer[1]))))
         self._done()
         self._set()

@@ -120,6 +120,17 @@ class InMemoryStore:
                 else:
                     self._put(key, value)
 
+    def _delete_prefix(self, prefix: bytes) -> None:
+        """Delete the keys with this prefix. Only the first and the last of their pages are visited: the others go whole."""
+        low, high = key_range(prefix, None, False)
+        with self._changing:
+            index = self._opened()
+            begin, end = index.find(low) + 1, len(index.pages) if high is None else index.find(high)
+            if begin < end:
+                self._index = _Pages(index.firsts[:begin] + index.firsts[end:], index.pages[:begin] + index.pages[end:])
+            for key, _ in list(self._walk(low, high)):
+                self._delete(key)
+
     def sync(self) -> None:
         """Count the call: memory is as stable as it will get."""
         self._opened()

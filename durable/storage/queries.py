@@ -169,6 +169,16 @@ class NodeStorage:
         prefix = journal_prefix(workflow_id, incarnation, run)
         return [value for _, value in self._reader.scan(prefix)]
 
+    def raw_pages(self, workflow_id: str, incarnation: bytes, run: int, size: int) -> Iterator[list[bytes]]:
+        """Return `raw_rows` page by page. The last page may be empty. No scan of the store is open between two pages."""
+        prefix, start = journal_prefix(workflow_id, incarnation, run), None
+        while True:
+            page = list(islice(self._reader.scan(prefix, start=start), size))
+            yield [value for _, value in page]
+            if len(page) < size:
+                return
+            start = page[-1][0] + b"\0"
+
     def rows(self, workflow_id: str, incarnation: bytes, run: int) -> list[Row]:
         """The journal of a run. Raises `JournalCorrupted` naming the row that cannot be read."""
         return decode_rows(workflow_id, self.raw_rows(workflow_id, incarnation, run))

@@ -12,11 +12,12 @@ from support.postgres_servers import Schema, require, wait_for
 
 import durable
 from durable import Context, NodeConfig
+from durable.journal import keys
 
 require()
 from support import postgres_app as app
 
-from durable.postgres import row_cache, worker_session
+from durable.postgres import columns, log, row_cache, worker_session
 
 
 @pytest.mark.slow
@@ -161,3 +162,37 @@ async def test_a_draining_worker_keeps_only_the_partitions_in_which_a_function_r
         gates["film-2"].set()
         await asyncio.gather(stopping, new.handle("film-2").result(90))
     assert sorted(ran) == sorted([*gates, *others, neighbour])
+
+
+@asynchronous
+async def test_a_long_journal_is_loaded_in_parts_and_no_commit_overtakes_them(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(row_cache, "ROWS_AT_ONCE", 5)
+    async with durable.open(db.url) as worker:
+        await (await worker.submit(app.pg_steps, 20, "long")).result(90)
+    async with durable.open(db.url) as worker:
+        cache, partition, decode, sizes = worker._cache, keys.partition_of("long"), columns.decode, []
+        status = keys.of(partition, keys.STATUS, "long")
+        deleted: list[asyncio.Future[None]] = []
+
+        def slowly(rows: Any, cipher: Any) -> Any:
+            sizes.append(len(rows := list(rows)))
+            deleted[:] = deleted or [worker._log.append(partition, [(status, None)])]
+            time.sleep(0.02)  # time enough for the server to commit that
+            return decode(rows, cipher)
+
+        monkeypatch.setattr(columns, "decode", slowly)
+        await cache.bring("long")
+        await deleted[0]
+        assert max(sizes) == 5 and cache.get(status) is None
+        assert len(list(cache.scan(keys.of(partition, keys.JOURNAL, "long")))) == 41
+        cache._forget("long", cache._partitions[partition].pop("long"))
+        assert not [key for key, _ in cache._store.scan(b"") if b"long" in key]
+
+
+@asynchronous
+async def test_a_full_group_takes_no_more_batches(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log, "GROUP_ROWS", 2)
+    async with durable.open(db.url) as worker:
+        groups = {worker._log.append(keys.partition_of(name), [(keys.reusable(name), None)]) for name in "abcdef"}
+        await asyncio.gather(*groups)
+    assert len(groups) >= 3

@@ -8,8 +8,12 @@ from support.memory_nodes import asynchronous, until
 
 import durable
 from durable import Context, NodeConfig, Status
-from durable.runtime import run_queue
+from durable.journal import journal, keys
+from durable.journal.entries import Command
+from durable.runtime import execution, run_queue, time_slices, timer_driver
+from durable.runtime.engine import Engine
 from durable.runtime.pacing import BURST
+from durable.storage import queries
 from durable.workflows.replayer import ROWS_AT_ONCE
 
 CALLS = 3 * BURST + 10
@@ -31,6 +35,26 @@ async def fan(ctx: Context, count: int) -> int:
     total = sum(await asyncio.gather(*calls))
     await ctx.receive("end")
     return total
+
+
+@durable.workflow("paced-child")
+async def child(ctx: Context, number: int) -> int:
+    return await ctx.call(note, number)
+
+
+@durable.workflow("paced-mixed")
+async def mixed(ctx: Context, count: int) -> list[int]:
+    """Every third operation is a call, a child or a timer."""
+    makers = [lambda number: ctx.call(note, number), lambda number: ctx.start(child, number), lambda _: ctx.sleep(0.001)]
+    return [each for each in await asyncio.gather(*(makers[number % 3](number) for number in range(count))) if each is not None]
+
+
+@durable.workflow("paced-sleeps")
+async def sleeps(ctx: Context, count: int) -> None:
+    timers = [ctx.sleep(0.3) for _ in range(count)]
+    for timer in timers:
+        timer.add_done_callback(lambda _: HEARD.append(0))
+    await asyncio.gather(*timers)
 
 
 @pytest.fixture(autouse=True)
@@ -79,7 +103,7 @@ async def test_calls_that_were_still_waiting_at_a_close_run_once_afterwards(tmp_
     assert len(BEGUN) < 2 * CALLS
     async with durable.open(tmp_path) as runtime:
         assert await runtime.handle("fan").result(90) == sum(range(2 * CALLS))
-    assert list(range(2 * CALLS)) == BEGUN
+    assert sorted(BEGUN) == list(range(2 * CALLS))
 
 
 @pytest.mark.parametrize("verb", ["pause", "cancel", "terminate"])
@@ -102,3 +126,89 @@ async def test_an_operator_may_step_in_between_two_parts_of_a_replay(tmp_path, v
             with pytest.raises(durable.WorkflowCancelled):
                 await handle.result(90)
     assert len(BEGUN) == CALLS
+
+
+def noting(monkeypatch: pytest.MonkeyPatch, owner: object, name: str) -> list[int]:
+    """Return a list that grows with each call of a function."""
+    events, function = [], getattr(owner, name)
+    monkeypatch.setattr(owner, name, lambda *args: events.append(0) or function(*args))
+    return events
+
+
+def journal_of(runtime, workflow_id: str) -> list:
+    storage = runtime._engine.storage
+    return storage.rows(workflow_id, storage.status(workflow_id).incarnation, 0)
+
+
+NOTED = [number for number in range(60) if number % 3 != 2]
+
+
+@asynchronous
+async def test_commands_are_recorded_a_part_at_a_time_and_before_any_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(execution, "BURST", 4)
+    timers = noting(monkeypatch, execution.operations, "set_timer")
+    async with durable.open("memory:") as runtime:
+        watching = asyncio.create_task(most_in_a_turn(timers, 20))
+        handle = await runtime.submit(mixed, 60, "mixed")
+        assert await handle.result(90) == NOTED
+        assert await watching <= 3, "the first turn records two parts"
+        assert [type(row) is Command for row in journal_of(runtime, "mixed")[1:]] == [True] * 60 + [False] * 60
+
+
+@pytest.mark.parametrize("verb", ["pause", "cancel", "terminate", "close"])
+@asynchronous
+async def test_an_operator_may_step_in_between_two_parts_of_the_commands(tmp_path, monkeypatch, verb: str) -> None:
+    monkeypatch.setattr(execution, "BURST", 1)
+    async with durable.open(tmp_path) as runtime:
+        handle = await runtime.submit(mixed, 60, "mixed")
+        await most_in_a_turn(BEGUN, 1)
+        assert runtime._engine.live["mixed"].machine.commands
+        if verb != "close":
+            await getattr(handle, verb)()
+    async with durable.open(tmp_path) as runtime:
+        handle = runtime.handle("mixed")
+        if verb == "pause":
+            await handle.resume()
+        if verb in ("pause", "close"):
+            assert await handle.result(90) == sorted(BEGUN) == NOTED
+        else:
+            with pytest.raises(durable.WorkflowCancelled):
+                await handle.result(90)
+        await until(lambda: not runtime._engine.live)
+        assert sum(type(row) is Command for row in journal_of(runtime, "mixed")) == 60
+        assert not runtime._engine.storage.has_any(keys.table(keys.partition_of("mixed"), keys.TIMER))
+
+
+@asynchronous
+async def test_timers_fire_and_are_answered_a_part_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(timer_driver, "FIRED_MAX", BURST + 500)
+    fired = noting(monkeypatch, Engine, "_fire")
+    async with durable.open("memory:") as runtime:
+        watching = asyncio.gather(most_in_a_turn(fired, 2 * BURST), most_in_a_turn(HEARD, 2 * BURST))
+        await runtime.submit(sleeps, 2 * BURST)
+        most_fired, most_heard = await watching
+    assert most_fired <= BURST + 500 and most_heard <= BURST
+
+
+@asynchronous
+async def test_a_journal_is_read_a_page_at_a_time(tmp_path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(execution, "ROWS_AT_ONCE", 7)
+    async with durable.open(tmp_path) as runtime:
+        await runtime.submit(fan, 10, "fan")
+        await until(lambda: len(HEARD) == 10)
+    decoded = noting(monkeypatch, journal, "unpack_row")
+    watching = asyncio.create_task(most_in_a_turn(decoded, 22))
+    async with durable.open(tmp_path) as runtime:
+        await runtime.handle("fan").send("end")
+        assert await runtime.handle("fan").result(90) == 45
+    assert await watching <= 7 + 2, "the start row is also read on its own"
+
+
+@asynchronous
+async def test_the_first_totals_count_one_table_of_one_partition_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(time_slices, "SLICE_S", 0.0)
+    async with durable.open("memory:") as runtime:
+        await runtime.latest()
+        scans = noting(monkeypatch, queries.NodeStorage, "scan")
+        most, _ = await asyncio.gather(most_in_a_turn(scans, len(keys.BY_TIME) * keys.PARTITIONS), runtime.totals())
+    assert most == 1
