@@ -2,7 +2,7 @@
 
 An execution waits if its workflow is not registered here, or only in lower versions. It stops if the code does not match its
 journal. Either may be able to continue with the next definition of that name, from a late import or a notebook cell that is run
-again.
+again. An execution that has stopped at a value of a missing type continues when that type is registered.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import contextlib
 from collections.abc import Callable
 
 from durable.journal.entries import Status
+from durable.journal.values import registered_types
 from durable.runtime.execution import Execution
 from durable.runtime.state import NodeState
 from durable.runtime.transitions import Trigger
@@ -28,6 +29,7 @@ class LateCode:
         self._install_schedule = install_schedule
         self._waiting: dict[str, dict[str, None]] = {}
         REGISTRY.listen(self)
+        registered_types.listeners.add(self)
 
     def wait(self, execution: Execution) -> None:
         """Try this execution again when its workflow is registered."""
@@ -58,6 +60,11 @@ class LateCode:
             self._on_loop(self._try_again, item.name)
         if isinstance(item, Workflow) and item.keep_s is not None:
             self._on_loop(lambda _: self._sweep_soon(), item.name)
+
+    def type_registered(self) -> None:
+        """`durable.register_type` was called."""
+        for name in self.awaited:
+            self._on_loop(self._try_again, name)
 
     def declared(self, workflow_id: str) -> None:
         """The registry has a new or changed schedule."""

@@ -1,7 +1,8 @@
 """Decides what becomes of a message: whether it repeats an earlier one, and whether the RECEIVE that waits for it can take it.
 
 A message that does not fit is *set aside*. It becomes a failed `Attempt` of that RECEIVE, so it shows wherever the journal does,
-while the workflow's code and its replays never see it.
+while the workflow's code and its replays never see it. But a message of a registered type that this process lacks, as after a
+rollback, may fit once the code is back. It stays in the mailbox, and the execution stops as it does for any code that is wrong.
 
 A message with a key has a *receipt*: the row of its request. The receipt decides about the next message with that key:
 
@@ -23,9 +24,10 @@ from zlib import crc32
 
 from msgspec.structs import replace
 
-from durable.errors import EncodingError, JournalCorrupted
+from durable.errors import EncodingError, JournalCorrupted, ReplayError
 from durable.journal import failures, keys
 from durable.journal.entries import Attempt, Mail
+from durable.journal.values.registered_types import MissingType
 from durable.runtime import operations
 from durable.runtime.operations import Answer
 from durable.workflows import questions
@@ -103,6 +105,12 @@ def deliver(execution: Execution, mail: Mail, batch: PartitionBatch, now_ms: int
         try:
             questions.check(mail.value_json, receive.result_type)
         except Exception as error:  # decoding runs the author's validators
+            if isinstance(error.__cause__, MissingType):
+                execution.machine.divergence = ReplayError(
+                    f"a message in channel {mail.channel!r} cannot be read: {error.__cause__}. Nothing is lost: the execution goes "
+                    "on in a process that has the type."
+                )
+                return
             misfit = misfit or (number, error)
             continue
         waiting.remove(number)

@@ -334,3 +334,40 @@ def test_a_default_that_its_field_converts_is_accepted():
         colour: Colour = Colour.RED
 
     assert value_type(Item).decode(encode_value(Item())) == Item()
+
+
+class Remark(BaseModel):
+    text: str = ""
+    at: dt.datetime | None = None
+
+
+@pytest.mark.parametrize(
+    "text", ["12[3]", "09:00[]", "2026-03-28[draft]", f"{AT.isoformat()}[Europe/Zurich]", f"{AT.isoformat()}[Mars]"]
+)
+def test_text_that_looks_like_a_time_with_a_zone_stays_text_beside_one(text):
+    hint, value = tuple[dt.datetime, Remark, Remark], (AT, Remark(text=text), Remark(text=text, at=AT))
+    assert x_ray(value_type(hint).decode(value_type(hint).encode(value))) == x_ray(value)
+    assert encode_value(value, encoding=1) == earlier_release.codec().encode_value(value)
+
+
+def test_a_model_takes_the_repeated_hour_in_any_kind_of_zone():
+    class Zurich(dt.tzinfo):
+        def utcoffset(self, moment):
+            return moment and moment.replace(tzinfo=AT.tzinfo).utcoffset()
+
+    at = dt.datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=Zurich())
+    assert value_type(Remark).decode(encode_value(Remark(at=at))).at.isoformat() == "2026-10-25T02:30:00+01:00"
+
+
+def test_only_the_refusal_of_a_secret_speaks_of_secrets():
+    class Doubled(BaseModel):
+        count: Annotated[int, pydantic.AfterValidator(lambda count: 2 * count)]
+
+    class Login(BaseModel):
+        tokens: list[SecretStr]
+
+    with pytest.raises(EncodingError, match=r"Doubled\.count does not come back .* validator") as refused:
+        encode_value(Doubled(count=1))
+    assert "a secret" not in str(refused.value)
+    with pytest.raises(EncodingError, match="a secret"):
+        encode_value(Login(tokens=["a"]))

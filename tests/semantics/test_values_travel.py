@@ -13,6 +13,7 @@ import durable
 from durable import Context, Status, function, workflow
 from durable.formatting import label, outcome
 from durable.journal.entries import ENCODING
+from durable.journal.values import registered_types
 from durable.journal.values.summaries import summarized
 from durable.storage import InMemoryStore
 from durable.testing import check_replay
@@ -179,3 +180,59 @@ async def test_people_are_shown_a_summary_of_the_input_of_a_schedule() -> None:
         shown = summarized((await runtime.handle("schedule:nightly").metadata()).input_json)
     assert "<numpy.ndarray 2 int64>" in shown
     assert "u0024" not in shown
+
+
+class Voucher:
+    pass
+
+
+def register_voucher() -> None:
+    durable.register_type(Voucher, "travel.voucher", write=lambda _: None, read=lambda _: Voucher())
+
+
+@workflow("travel-redeem")
+async def redeem(ctx: Context, declared: str) -> list[str]:
+    kind: Any = {"any": Any, "voucher": Voucher, "int": int}[declared]
+    return [type(await ctx.receive("go", kind, timeout=60)).__name__ for _ in range(2)]
+
+
+async def send_and_roll_back(handle: Any, monkeypatch: pytest.MonkeyPatch, then: Any) -> None:
+    """Leave two messages for an execution, and go on as a process that has never registered `Voucher`."""
+    register_voucher()
+    await reached(handle, Status.WAITING)
+    await handle.pause()
+    await handle.send("go", Voucher())
+    await handle.send("go", then)
+    monkeypatch.delitem(registered_types._by_name, "travel.voucher")
+    monkeypatch.delitem(registered_types._by_class, Voucher)
+    await handle.resume()
+
+
+@pytest.mark.parametrize("restart", [False, True])
+@pytest.mark.parametrize(("declared", "then"), [("any", 1), ("voucher", Voucher())])
+@asynchronous
+async def test_a_message_of_a_missing_type_stays_until_that_is_registered(
+    declared: str, then: Any, restart: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store, expected = InMemoryStore(), ["Voucher", type(then).__name__]
+    async with await open_node(store) as runtime:
+        handle = await runtime.submit(redeem, declared, workflow_id="redeem")
+        await send_and_roll_back(handle, monkeypatch, then)
+        with pytest.raises(durable.ReplayError, match=r"channel 'go' cannot be read: it holds a 'travel.voucher'.*register_type"):
+            await handle.result(timeout=5)
+        if not restart:
+            register_voucher()
+            assert await handle.result(timeout=30) == expected
+    register_voucher()
+    async with await open_node(store) as runtime:
+        assert await runtime.handle("redeem").result(timeout=30) == expected
+
+
+@asynchronous
+async def test_a_message_of_a_missing_type_is_set_aside_if_it_could_never_fit(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with await open_node(InMemoryStore()) as runtime:
+        handle = await runtime.submit(redeem, "int")
+        await send_and_roll_back(handle, monkeypatch, 1)
+        await handle.send("go", 2)
+        assert await handle.result(timeout=30) == ["int", "int"]
+        assert len((await handle.journal())[0].set_aside) == 1

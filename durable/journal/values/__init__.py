@@ -6,8 +6,8 @@
 
     ValueType.decode ─► marks ─► reading ── replaces what msgspec cannot read ─► msgspec ─► value
 
-`writing` walks the value, and `reading` walks the declared type. Both hand single parts to the modules below, which never call
-back:
+`writing` walks the value, and `reading` walks the declared type. Both hand single parts to the modules below, which call
+neither:
 
 ========================= =========================================================================================================
 a part that is            goes to

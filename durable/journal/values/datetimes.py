@@ -91,6 +91,11 @@ def read(text: str) -> datetime | time | None:
     return local
 
 
+def may_be_in(value: Any) -> bool:
+    """Whether decoded JSON, which no longer shows the `MARK`, has any text like that of `form`."""
+    return re.search(rb"\d\d:\d\d:\d\d[\d:.+-]*(?:\[|\\+u005b)", msgspec.json.encode(value)) is not None
+
+
 def read_all(value: Any) -> Any:
     """Read every date and time that `form` wrote, anywhere in decoded JSON."""
     if isinstance(value, str):

@@ -1,7 +1,7 @@
 """The first encoding of values, for executions that began with it.
 
 Replay compares the encoded arguments of each operation byte for byte, so a journal keeps the encoding that it began with:
-`durable.journal.entries.Start` holds its number. This is number 0. It has two faults that `durable.journal.values.json_forms` does
+`durable.journal.entries.Start` holds its number. This is number 0. It has two faults that `durable.journal.values.writing` does
 not have: in a value that contains a set, it also sorts the keys of mappings, and it loses whatever pydantic leaves out.
 """
 

@@ -43,6 +43,7 @@ ZONES, TYPES, MODELS, CLASSES = 1, 2, 4, 8
 NOTES = MODELS | CLASSES
 _BITS = {b"type": TYPES, b"unset": MODELS, b"fields": MODELS, b"class": CLASSES}
 _names_in = re.compile(re.escape(_LOADED) + rb"(\w+)").findall
+_first_type = re.compile(re.escape(_STORED) + rb'type":"([^"]*)').search
 _unset_in = re.compile(re.escape(_STORED) + rb'unset(?:\.is)?":\[([^\]]*)').findall
 _classes_in = re.compile(re.escape(_STORED) + rb'class(?:\.is)?":\["[^":]*:([^"]*)').findall
 
@@ -60,6 +61,12 @@ def loaded(data: bytes) -> bytes:
 def are_in(data: bytes) -> bool:
     """Whether some stored JSON has marks."""
     return _BACKSLASH in data and _STORED in data
+
+
+def first_type(data: bytes) -> str | None:
+    """Return the name of the first registered type in some stored JSON."""
+    found = _first_type(data)
+    return None if found is None else found[1].decode(errors="replace")
 
 
 def found_in(data: bytes) -> int:

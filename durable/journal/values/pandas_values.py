@@ -26,8 +26,8 @@ _OFFSETS = {name: getattr(pd.offsets, name) for name in pd.offsets.__all__}
 _UNITS = ("ns", "us", "ms", "s")
 
 
-def _cell(value: Any) -> Any:
-    """A name, or an item of dtype ``object``."""
+def _cell(value: Any, where: str) -> Any:
+    """A name, or an item of dtype ``object``. ``where`` names its place in an error."""
     value = value.item() if isinstance(value, np.integer | np.floating | np.bool_ | np.str_) else value
     if value is None or type(value) in (str, int, bool, bytes):
         return value
@@ -36,12 +36,12 @@ def _cell(value: Any) -> Any:
     if type(value) in (float, Decimal, date):
         return {type(value).__name__: str(value)}
     if type(value) is pd.Timestamp:
-        return {"timestamp": _column(pd.Series([value]))}
+        return {"timestamp": _column(pd.Series([value]), where)}
     if type(value) is dict:
-        return {"dict": [[_cell(key), _cell(item)] for key, item in value.items()]}
+        return {"dict": [[_cell(key, where), _cell(item, where)] for key, item in value.items()]}
     if type(value) in (tuple, list):
-        return {type(value).__name__: [_cell(item) for item in value]}
-    raise TypeError(f"a {type(value).__qualname__} as a name, or among items of dtype object, would not come back")
+        return {type(value).__name__: [_cell(item, where) for item in value]}
+    raise TypeError(f"{where} holds a {type(value).__qualname__}, which would not come back there; convert it to text or numbers")
 
 
 def _read_cell(written: Any) -> Any:
@@ -57,9 +57,9 @@ def _read_cell(written: Any) -> Any:
     return _MISSING[inner] if kind == "missing" else _FROM_TEXT[kind](inner)
 
 
-def _zone(zone: Any) -> str | int | None:
-    if zone is None or str(zone) == "UTC":
-        return zone and "UTC"
+def _zone(zone: Any) -> str | int:
+    if str(zone) == "UTC" and not zone.utcoffset(None):
+        return "UTC"
     if name := (zone.key if isinstance(zone, ZoneInfo) else getattr(zone, "zone", None)):  # the latter is of pytz
         return str(name)
     if (offset := zone.utcoffset(None)) is None:
@@ -76,13 +76,13 @@ def _times(times: Any) -> Any:
     return times
 
 
-def _column(values: Any) -> dict[str, Any]:
+def _column(values: Any, where: str) -> dict[str, Any]:
     """Write the items of a series or of a flat index."""
     dtype, array = values.dtype, values.array
     if isinstance(dtype, pd.CategoricalDtype):
-        return {"categories": _index(dtype.categories), "ordered": bool(dtype.ordered), "codes": array.codes.astype("<i4")}
+        return {"categories": _index(dtype.categories, where), "ordered": bool(dtype.ordered), "codes": array.codes.astype("<i4")}
     if isinstance(dtype, pd.IntervalDtype):
-        return {"left": _column(array.left), "right": _column(array.right), "closed": array.closed}
+        return {"left": _column(array.left, where), "right": _column(array.right, where), "closed": array.closed}
     if isinstance(dtype, pd.StringDtype):
         return {"text": array.to_numpy(object, na_value=None).tolist(), marks.AS: [dtype.storage, str(dtype.na_value)]}
     if type(array) in _MASKED.values():
@@ -90,7 +90,7 @@ def _column(values: Any) -> dict[str, Any]:
     if isinstance(dtype, pd.DatetimeTZDtype):
         return {"times": _times(array.tz_convert(None).to_numpy()), "zone": _zone(dtype.tz), marks.AS: [dtype.unit]}
     if not isinstance(dtype, np.dtype):
-        raise TypeError(f"the dtype {dtype} of {values.name!r} would not come back; convert it with astype")
+        raise TypeError(f"{where} has the dtype {dtype}, which would not come back; convert it with astype")
     items = values.to_numpy()
     if dtype.kind in "mM":
         return {"times": _times(items), "zone": None, marks.AS: [array.unit]}
@@ -100,7 +100,7 @@ def _column(values: Any) -> dict[str, Any]:
     blanks = {str(each) for each in items[missing]} or {"None"}
     if len(blanks) == 1 and blanks <= _MISSING.keys() and set(map(type, items[~missing])) <= {str}:
         return {"text": np.where(missing, np.array(None), items).tolist(), marks.AS: ["object", blanks.pop()]}
-    return {"cells": [_cell(item) for item in items]}
+    return {"cells": [_cell(item, where) for item in items]}
 
 
 def _read_column(written: dict[str, Any]) -> Any:
@@ -127,17 +127,17 @@ def _read_column(written: dict[str, Any]) -> Any:
     return np.fromiter(map(_read_cell, written["cells"]), object, len(written["cells"]))
 
 
-def _index(index: Any) -> dict[str, Any]:
+def _index(index: Any, where: str = "an index") -> dict[str, Any]:
     if isinstance(index, pd.MultiIndex):
-        return {"levels": [_index(index.get_level_values(level)) for level in range(index.nlevels)]}
-    name = _cell(index.name)
+        return _levels(index)
+    name = _cell(index.name, f"the name of {where}")
     if index.dtype == np.dtype("int64"):  # which operations give a `RangeIndex` depends on the version
         first, step = (int(index[0]) if len(index) else 0), (int(index[1]) - int(index[0]) if len(index) > 1 else 1)
         is_range = isinstance(index, pd.RangeIndex)
         stop = first + step * len(index)
         if is_range or index.empty or (step and int(index[-1]) + step == stop and (np.diff(index) == step).all()):
             return {"name": name, "range": [first, stop, step], marks.AS: ["range" if is_range else "int64"]}
-    written = {"name": name, "items": _column(index)}
+    written = {"name": name, "items": _column(index, where)}
     if (freq := getattr(index, "freq", None)) is not None:  # by its class, because "H" has become "h", and "M" has become "ME"
         settings = {key: each for key, each in freq.kwds.items() if each != timedelta(0)}  # a business day has an offset of 0
         is_simple = all(type(each) in (int, type(None)) for each in settings.values())
@@ -149,7 +149,7 @@ def _index(index: Any) -> dict[str, Any]:
 
 def _read_index(written: dict[str, Any]) -> Any:
     if "levels" in written:
-        return pd.MultiIndex.from_arrays([_read_index(level) for level in written["levels"]])
+        return _read_levels(written)
     name = _read_cell(written["name"])
     if "range" in written:
         index = pd.RangeIndex(*written["range"], name=name)
@@ -163,6 +163,37 @@ def _read_index(written: dict[str, Any]) -> Any:
     return index
 
 
+def _levels(index: Any) -> dict[str, Any]:
+    """Write a `MultiIndex` as one flat index for each level.
+
+    That alone would lose the dtype of a level with a missing label, and the order of a level, which decides that of ``unstack``.
+    So the note has a word for each level, such as ``int64:3 0``: that dtype, and the first row of each label. Either may be empty.
+    """
+    levels, note = [], []
+    for at, (level, codes) in enumerate(zip(index.levels, index.codes, strict=True)):
+        labels, dtype = index.get_level_values(at), ""
+        if level.dtype.kind in "biu" and labels.dtype != level.dtype:  # floats would round large integers
+            labels, dtype = level.astype(object).take(codes, fill_value=np.nan), level.dtype.name
+        used, rows = np.unique(codes, return_index=True)
+        is_sorted = isinstance(level, pd.CategoricalIndex) or level.take(used[used >= 0]).is_monotonic_increasing
+        levels.append(_index(labels))
+        note.append(f"{dtype}:" + ("" if is_sorted else " ".join(map(str, rows[used >= 0]))))
+    return {"levels": levels} if set(note) == {":"} else {"levels": levels, marks.AS: note}
+
+
+def _read_levels(written: dict[str, Any]) -> Any:
+    index = pd.MultiIndex.from_arrays([_read_index(level) for level in written["levels"]])
+    levels, codes = list(index.levels), list(index.codes)
+    for at, word in enumerate(written.get(marks.AS, ())):
+        dtype, _, rows = word.partition(":")
+        if dtype:
+            levels[at] = levels[at].astype(dtype)
+        if rows:
+            order = codes[at][[int(row) for row in rows.split()]]
+            levels[at], codes[at] = levels[at].take(order), pd.Index(order).get_indexer(codes[at])
+    return pd.MultiIndex(levels, codes, names=index.names)
+
+
 def _axis(value: Any) -> dict[str, Any]:
     if value.attrs or not value.flags.allows_duplicate_labels:
         raise TypeError("its attrs and flags would not come back; clear them")
@@ -170,7 +201,7 @@ def _axis(value: Any) -> dict[str, Any]:
 
 
 def _write_series(series: Any) -> Any:
-    return {"name": _cell(series.name), "index": _axis(series), "items": _column(series)}
+    return {"name": _cell(series.name, "its name"), "index": _axis(series), "items": _column(series, "it")}
 
 
 def _read_series(written: Any) -> Any:
@@ -179,7 +210,8 @@ def _read_series(written: Any) -> Any:
 
 
 def _write_frame(frame: Any) -> Any:
-    return {"columns": _index(frame.columns), "index": _axis(frame), "items": [_column(each) for _, each in frame.items()]}
+    items = [_column(each, f"its column {name!r}") for name, each in frame.items()]
+    return {"columns": _index(frame.columns), "index": _axis(frame), "items": items}
 
 
 def _read_frame(written: Any) -> Any:

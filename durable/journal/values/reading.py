@@ -60,8 +60,10 @@ _OF_ANY: dict[Any, Any] = {
     **{kind: kind[Any] for kind in (list, set, frozenset, abc.Collection, abc.Sequence, abc.MutableSequence, abc.Set)},
 }
 """What each collection means if it is declared without parameters."""
-_TIMES_OF_PANDAS = {"pandas.Timestamp": datetime, "pandas.Timedelta": timedelta}
-"""Each is written as this base, and can be made from it."""
+_WRITTEN_AS: dict[str, Any] = {"pandas.Timestamp": datetime, "pandas.Timedelta": timedelta, "numpy.timedelta64": timedelta | int}
+"""Each is written as this type, and can be made from it."""
+_FAMILIES_OF_NUMPY = {f"numpy.{name}" for name in ("number", "integer", "signedinteger", "inexact", "floating")}
+"""Abstract types, such as the one that ``mean`` declares. Their values come back with 64 bits."""
 
 
 class _Part(type):
@@ -81,6 +83,8 @@ def read_part(wanted: Any, value: Any) -> Any:
         return registered_types.read(value)
     if wanted is object:  # as good as Any
         return value
+    if (hook := registered_types.hook_of(class_of(wanted))) is not None:
+        raise TypeError(f"expected a {hook.name}, got a plain {type(value).__name__}")
     raise TypeError(f"cannot make a {getattr(wanted, '__qualname__', wanted)} from JSON")
 
 
@@ -255,8 +259,10 @@ def _reader(hint: Any, found: int) -> Callable[[Any], Any] | None:
     if is_text(kind) or kind is os.PathLike:
         return functools.partial(_read_text, kind)
     if is_of_pydantic(kind):
-        return functools.partial(read_pydantic, hint, found)
-    plain = plain_of(kind) or _TIMES_OF_PANDAS.get(short_name(kind))
+        return functools.partial(_read_model, hint, found)
+    if short_name(kind) in _FAMILIES_OF_NUMPY:
+        return functools.partial(_read_number, kind)
+    plain = _WRITTEN_AS.get(short_name(kind)) or plain_of(kind)
     return None if plain is None else functools.partial(_read_subclass, kind, plain, found & ZONES if plain is datetime else 0)
 
 
@@ -316,6 +322,16 @@ def _read_subclass(kind: Any, plain: Any, found: int, value: Any) -> Any:
     return kind(read(plain, value, found))
 
 
+def _read_number(family: Any, value: Any) -> Any:
+    import numpy as np
+
+    if type(value) is int and issubclass(np.int64, family):
+        return np.int64(value) if value < 2**63 else np.uint64(value)
+    if type(value) not in (int, float) or not issubclass(np.float64, family):
+        raise TypeError(f"expected a {short_name(family)}, got a {type(value).__name__}")
+    return np.float64(value)
+
+
 def _read_key(hint: Any, found: int, text: str) -> Any:
     try:
         return read(hint, text, found)
@@ -366,7 +382,19 @@ def _read_record(hint: Any, found: int, value: Any) -> Any:
     hint = subclasses.named(hint, lineage) if lineage else hint
     if not marks.found_in(data := encode(value)) & CLASSES:
         return decoder(hint, found & ~CLASSES)(data)
-    return read_pydantic(hint, found, value) if is_model(hint) else _read_object(hint, found, value)
+    return _read_model(hint, found, value) if is_model(hint) else _read_object(hint, found, value)
+
+
+def _read_model(kind: Any, found: int, value: Any) -> Any:
+    """Like `read_pydantic`, for a part of a value. Its zones may all be in other parts, and ``"12[3]"`` in this one only text."""
+    if not (found & ZONES and datetimes.may_be_in(value)):
+        return read_pydantic(kind, found & ~ZONES, value)
+    try:
+        return read_pydantic(kind, found, value)
+    except ValueError:
+        with suppress(ValueError):
+            return read_pydantic(kind, found & ~ZONES, value)
+        raise
 
 
 def read_pydantic(kind: Any, found: int, value: Any) -> Any:

@@ -7,6 +7,7 @@ where no type is declared. A name in a journal never causes an import, except fo
 from __future__ import annotations
 
 import math
+import weakref
 from collections.abc import Callable
 from importlib import import_module
 from typing import Any, NamedTuple, TypeVar
@@ -42,8 +43,15 @@ class Hook(NamedTuple):
     """Returns what people are shown instead of a value."""
 
 
+class MissingType(LookupError):
+    """A recorded value has a type that this process lacks. It is no `ValueError`, so no reader takes it for a value that does not
+    fit, and tries another form."""
+
+
 _by_class: dict[type, Hook] = {}
 _by_name: dict[str, Hook] = {}
+listeners: weakref.WeakSet[Any] = weakref.WeakSet()
+"""One for each node in this process. `durable.register_type` calls their ``type_registered``."""
 
 
 def add(hook: Hook) -> None:
@@ -105,7 +113,8 @@ def form(value: Any) -> Any:
 
 
 def read(value: Any) -> Any:
-    """Return decoded JSON with the values that `form` wrote in their places. Raises `ValueError` if one cannot be made."""
+    """Return decoded JSON with the values that `form` wrote in their places. Raises `MissingType`, or `ValueError` if a hook
+    cannot make its value."""
     kind = type(value)
     if kind is list:
         return value if set(map(type, value)) <= _AS_THEY_ARE else [read(item) for item in value]
@@ -115,12 +124,19 @@ def read(value: Any) -> Any:
         return {key: read(item) for key, item in value.items()}
     if name == _BYTES:
         return msgspec.convert(value.get("value"), bytes)
-    if name not in _by_name and name in _BUILT_IN:
-        _import(name)
-    if (hook := _by_name.get(name)) is None:
-        raise ValueError(f"it holds a {name!r}, and this process has not called durable.register_type for that name")
-    parts = read(value.get("value"))
+    hook, parts = _named(name), read(value.get("value"))
     try:
         return hook.read(parts)
     except Exception as error:  # it runs the author's code
         raise ValueError(f"a {name} cannot be read: {error!r}") from error
+
+
+def _named(name: str) -> Hook:
+    if name not in _by_name and name in _BUILT_IN:
+        try:
+            _import(name)
+        except TypeError as error:
+            raise MissingType(str(error)) from error
+    if name not in _by_name:
+        raise MissingType(f"it holds a {name!r}, and this process has not called durable.register_type for that name")
+    return _by_name[name]

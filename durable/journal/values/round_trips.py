@@ -107,7 +107,9 @@ def _is_same(value: Any, back: Any) -> bool:
     """Compare two values that have no parts."""
     kind = type(value)
     if isinstance(value, datetime | time):
-        return bool(value == back) and datetimes.zone_of(value) == datetimes.zone_of(back)
+        if not isinstance(back, datetime | time) or datetimes.zone_of(value) != datetimes.zone_of(back):
+            return False
+        return value.replace(tzinfo=None) == back.replace(tzinfo=None)  # across zones, a time in a repeated hour equals no other
     if kind not in WHOLE and registered_types.hook_of(kind) is not None:
         with suppress(TypeError):  # pydantic may have been told how to write what the hook refuses
             return kind is type(back) and bool(registered_types.form(value) == registered_types.form(back))
@@ -139,15 +141,21 @@ def _hides_something(value: Any) -> bool:
     kind = type(value)
     if hasattr(value, "get_secret_value") or (kind not in WHOLE and registered_types.hook_of(kind) is not None):
         return True
+    if is_model(kind) and any(field.exclude for field in kind.__pydantic_fields__.values()):
+        return True
+    return holds_nan(value) or any(map(_hides_something, _parts(value)))
+
+
+def holds_secret(value: Any) -> bool:
+    return hasattr(value, "get_secret_value") or any(map(holds_secret, _parts(value)))
+
+
+def _parts(value: Any) -> abc.Iterable[Any]:
     if isinstance(value, _COLLECTIONS):
-        parts: Any = value.values() if isinstance(value, dict) else value
-    elif is_model(kind):
-        if any(field.exclude for field in kind.__pydantic_fields__.values()):
-            return True
-        parts = [*(getattr(value, name, None) for name in kind.__pydantic_fields__), value.__pydantic_extra__]
-    else:
-        parts = [getattr(value, field.name, None) for field in fields(kind) or ()]
-    return holds_nan(value) or any(map(_hides_something, parts))
+        return value.values() if isinstance(value, dict) else value
+    if is_model(kind := type(value)):
+        return [*(getattr(value, name, None) for name in kind.__pydantic_fields__), value.__pydantic_extra__]
+    return [getattr(value, field.name, None) for field in fields(kind) or ()]
 
 
 def _says_nothing(hint: Any) -> bool:

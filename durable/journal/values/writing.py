@@ -176,6 +176,8 @@ class Writer:
         item = value.item()
         if self._has_marks and value.dtype.kind in "mM" and not isinstance(item, date | timedelta):
             raise TypeError(f"a {value.dtype} would not come back as a time; convert it to microseconds, or put it into an array")
+        if self._has_marks and type(item) is type(value):
+            raise TypeError(f"a {type(value).__name__} has more digits than would come back; convert it to 64 bits")
         if self._has_marks and type(item) is float and not math.isfinite(item):
             raise TypeError("it is not a finite number, and JSON has no other")
         return self.form(item, hint)
@@ -301,6 +303,8 @@ class Writer:
             if (lost := self._difference(value, back)) is None:
                 return msgspec.Raw(data)
             problem = problem if way is None else f"{kind.__qualname__}{lost} does not come back from its JSON unchanged"
+        if self._has_marks and not round_trips.holds_secret(value):  # a run of encoding 1 may have recorded the other text
+            raise TypeError(f"{problem}. Look for a validator that changes or refuses it, or for a private attribute that was set")
         raise TypeError(f"{problem}. If it is a secret, which pydantic masks, pass its name, and read it in the function")
 
     def _by_plan(self, value: Any) -> bytes | None:

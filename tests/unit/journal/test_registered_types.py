@@ -165,6 +165,61 @@ def test_a_frame_of_pandas_comes_back(frame):
     assert encode_value(made) == encode_value(frame)
 
 
+@pytest.mark.parametrize("index", [
+    pd.concat({"z": SMALL, "a": SMALL, "m": SMALL}).index[::-1],
+    SMALL.iloc[::-1].assign(k=["b", None, "a"]).groupby(["k", "j"], sort=False).sum().index,
+    pd.MultiIndex([["z", "a"], [1, 2**62 + 1]], [[1, -1, 0], [1, 0, -1]]),
+    pd.MultiIndex.from_arrays([pd.Categorical(["a", "b"], ["c", "b", "a"]), [True, None]]),
+])  # fmt: skip
+def test_the_levels_of_an_index_keep_their_order_and_dtype(index):
+    series = pd.Series(range(len(index)), index)
+    made = back(series)
+    assert [(list(each), each.dtype) for each in made.index.levels] == [(list(each), each.dtype) for each in index.levels]
+    pd.testing.assert_frame_equal(made.unstack(0), series.unstack(0))
+    assert encode_value(made) == encode_value(series)
+
+
+def test_replay_does_not_compare_the_order_of_levels():
+    series = pd.concat({"z": SMALL.v, "a": SMALL.v})
+    assert marks.are_same(encode_value(series), encode_value(series.set_axis(pd.MultiIndex.from_tuples(list(series.index)))))
+
+
+def test_a_zone_is_not_judged_by_its_label():
+    series = pd.Series(TIMES.tz_localize(dt.timezone(dt.timedelta(hours=1), "UTC")))
+    assert back(series)[0].isoformat() == series[0].isoformat()
+
+
+@pytest.mark.parametrize(("value", "told"), [
+    (SMALL.assign(who=dt.time(9)), "column 'who' holds a time, which .* convert it"),
+    (SMALL.set_index(pd.period_range("2026", periods=3)), r"an index has the dtype period\[D\], which .* convert it"),
+    (pd.Series([1], dtype="Sparse[int]"), "it has the dtype Sparse"),
+    (SMALL.v.rename(dt.time(9)), "its name holds a time"),
+    (np.longdouble(1), "a longdouble has more digits"),
+])  # fmt: skip
+def test_a_refusal_names_the_part_and_the_cause(value, told):
+    if isinstance(value, np.longdouble) and type(value.item()) is float:
+        pytest.skip("a longdouble is a float on this processor")
+    with pytest.raises(EncodingError, match=told):
+        encode_value(value)
+
+
+@pytest.mark.parametrize(("value", "hint", "told"), [
+    (GRID, list[float], "It holds a numpy.ndarray"), ({"a": SMALL}, dict[str, int], "It holds a pandas.DataFrame"),
+    ([1.0], np.ndarray, "expected a numpy.ndarray, got a plain list"), (990, Money, "expected a test.money, got a plain int"),
+])  # fmt: skip
+def test_a_value_of_another_type_is_named(value, hint, told):
+    with pytest.raises(EncodingError, match=told):
+        back(value, hint)
+
+
+@pytest.mark.parametrize(("value", "hint"), [
+    (np.float64(0.1), np.floating), (np.float64(0.1), np.floating[Any]), (np.int64(7), np.integer), (np.int64(7), np.number),
+    (np.float32(0.1), np.float32), (np.timedelta64(5, "us"), np.timedelta64), (np.datetime64("2026-01-01"), np.datetime64),
+])  # fmt: skip
+def test_a_scalar_of_numpy_comes_back_where_it_is_declared(value, hint):
+    assert repr(back(value, hint)) == repr(value)
+
+
 @pytest.mark.parametrize("series", COLUMNS)
 def test_a_series_of_pandas_comes_back(series):
     pd.testing.assert_series_equal(back(series.rename("x"), pd.Series), series.rename("x"), check_exact=True)
