@@ -310,6 +310,7 @@ def seen(times: int) -> Cached:
         (Any, {(1, 2): 3}, "no type is declared"),
         (dict[int | str, int], {1: 2}, "would come back as text"),
         (dict[Any, int], {1: 2, "1": 3}, "the same text"),
+        (list[dict[Any, int]], [{"a": 1}] * 40 + [{1: 2, "1": 3}], "the same text"),
         (collections.Counter, collections.Counter([1]), r"Counter\[int\]"),
         (collections.defaultdict[str, int], collections.defaultdict(list), "default_factory"),
         (collections.deque[int], collections.deque([1], maxlen=2), "maxlen"),

@@ -149,6 +149,31 @@ async def test_a_large_argument_is_stored_once_and_still_compared(monkeypatch: p
         replay(many, replace(recorded.start, encoding=ENCODING + 1), recorded.rows, "many")
 
 
+@workflow("travel-long-name")
+async def long_name(ctx: Context) -> None:
+    await ctx.call(greet, Name(first="x" * 100_000, **OTHER_FIELDS))
+
+
+@function("travel-greet")
+async def greet(name: Name) -> None:
+    pass
+
+
+OTHER_FIELDS: dict[str, str] = {}
+
+
+@asynchronous
+async def test_a_replay_ignores_the_notes_of_a_large_argument(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with await open_node() as runtime:
+        await (await runtime.submit(long_name, workflow_id="long"))
+        export = await runtime.export("long")
+    monkeypatch.setitem(OTHER_FIELDS, "last", "")  # the default, but now it counts as set
+    assert check_replay(long_name, export).status is Status.COMPLETED
+    monkeypatch.setitem(OTHER_FIELDS, "last", "y")
+    with pytest.raises(durable.NonDeterminismError, match="an argument changed"):
+        check_replay(long_name, export)
+
+
 class Author(Name):
     pass
 

@@ -282,3 +282,26 @@ async def test_the_cancel_of_an_execution_that_has_only_waited_needs_no_code() -
         await handle.cancel()
         await asyncio.sleep(10)
         assert await handle.status() is Status.CANCELLED
+
+
+@in_virtual_time
+async def test_the_cancel_of_a_later_run_waits_for_the_code_although_that_run_has_only_waited() -> None:
+    async def order(ctx: Context, is_charged: bool = False) -> None:
+        if not is_charged:
+            await ctx.call(do, "charge")
+            ctx.continue_as_new(True)
+        try:
+            await ctx.receive("go")
+        except asyncio.CancelledError:
+            await ctx.call(do, "refund")
+            raise
+
+    async with await open_node(park_after=0) as runtime:
+        handle = await runtime.submit(durable.workflow(ORDER)(order))
+        await asyncio.sleep(10)
+        withdraw(ORDER)
+        await handle.cancel()
+        await asyncio.sleep(10)
+        durable.workflow(ORDER)(order)
+        await asyncio.sleep(10)
+        assert (await handle.status(), DONE) == (Status.CANCELLED, ["charge", "refund"])

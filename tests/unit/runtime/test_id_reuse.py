@@ -248,6 +248,14 @@ async def test_keys_are_forgotten_after_a_week() -> None:
 
 
 @in_virtual_time
+async def test_a_new_key_without_again_does_not_run_a_finished_id() -> None:
+    async with await open_node() as node:
+        for key in ("first", "second"):
+            assert await (await node.submit(naps, 1, "id", key=key)) == 1
+        assert len(NOTED) == 1
+
+
+@in_virtual_time
 async def test_what_is_refused_starts_nothing() -> None:
     async with await open_node() as node:
         await (await node.submit(parent, workflow_id="parent"))
@@ -533,6 +541,42 @@ async def test_a_new_run_has_its_own_timeout_and_follows_one_that_timed_out() ->
         handle = await node.submit(naps, DAY, "id", again=True, timeout=3)
         await node.submit(naps, 7, "id", again=True, send=("poke", None))
         assert await handle == 7
+
+
+@in_virtual_time
+async def test_a_retry_before_a_delayed_start_counts_its_timeout_from_that_start() -> None:
+    async with await open_node() as node:
+        handle = await node.submit(naps, 60, delay=100, timeout=20)
+        await handle.cancel()
+        await asyncio.sleep(1)
+        await handle.retry()
+        assert await timed_out_after(handle) == 120
+
+
+@in_virtual_time
+async def test_a_run_that_follows_another_has_the_timeout_and_the_labels_of_its_submit() -> None:
+    async with await open_node() as node:
+        await node.submit(naps, 1, "id", again=True)
+        handle = await node.submit(naps, 60, "id", again=True, send=("poke", None), timeout=5, labels={"a": "b"})
+        assert await timed_out_after(handle) == 5
+        assert (await handle.metadata()).labels == {"a": "b"}
+
+
+@durable.workflow("reuse-echoes-a-timeout")
+async def echoes_a_timeout(ctx: Context) -> None:
+    with suppress(asyncio.CancelledError):
+        await ctx.receive("go")
+    await ctx.call(note, "cleaned up")
+    raise TimeoutError("the execution timed out: its timeout is 5 s")
+
+
+@in_virtual_time
+async def test_an_error_that_only_reads_like_a_timeout_is_retried_as_a_failure() -> None:
+    async with await open_node() as node:
+        handle = await node.submit(echoes_a_timeout, timeout=5)
+        await timed_out_after(handle)
+        await handle.retry()  # a real timeout would be refused, because of the clean-up
+        assert (await timed_out_after(handle), len(NOTED)) == (5, 1)
 
 
 @durable.workflow("reuse-limited", limit=durable.Limit(at_once=1))

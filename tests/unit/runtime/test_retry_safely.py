@@ -4,12 +4,25 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
-from support.memory_nodes import in_virtual_time, open_node, own_schedules
+from support.memory_nodes import held, in_virtual_time, open_node, own_schedules
 from support.steering_workflows import OUTSIDE, failed, family, fresh_outside, step, steps
 
-from durable import Context, Limit, Status, TryAgain, WorkflowError, WorkflowFailed, function, schedule, workflow
+from durable import (
+    Context,
+    Limit,
+    Status,
+    TryAgain,
+    Unreachable,
+    ValueTooLarge,
+    WorkflowError,
+    WorkflowFailed,
+    function,
+    schedule,
+    workflow,
+)
 
 pytestmark = pytest.mark.usefixtures(fresh_outside.__name__)
 
@@ -118,6 +131,32 @@ async def test_a_child_that_a_failure_has_cancelled_is_kept_as_long_as_that_fail
         assert await handle == [["ship"], ["went"]]
 
 
+@in_virtual_time
+async def test_retention_keeps_a_child_whose_result_a_terminated_parent_never_got() -> None:
+    async with await open_node(keep=100) as node:
+        handle = await node.submit(family, [["wait"]], "f")
+        await asyncio.sleep(1)
+        await handle.pause()
+        await node.handle("f/0").send("go", "went")
+        await asyncio.sleep(60)
+        await handle.terminate()
+        await asyncio.sleep(70)
+        await handle.retry()
+        assert await handle == [["went"]]
+
+
+@in_virtual_time
+async def test_retention_keeps_a_child_while_its_parent_cannot_be_asked(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with await open_node(keep=100) as node:
+        monkeypatch.setattr(node._engine.retention, "_look", AsyncMock(side_effect=Unreachable("its owner is down")))
+        await (await node.submit(family, [["pack"]], "f"))
+        await asyncio.sleep(130)
+        assert [each.workflow_id for each in await node.list()] == ["f/0"]
+        monkeypatch.undo()
+        await asyncio.sleep(30)
+        assert not await node.list()
+
+
 @workflow("safely-waits-for-objections")
 async def waits_for_objections(ctx: Context) -> Any:
     done, delivery = ctx.start(steps, ["pack"], "packing"), ctx.start(family, [["ship"]], "delivery")
@@ -164,3 +203,36 @@ async def test_a_retry_keeps_what_other_branches_did_after_the_failure_but_not_a
         OUTSIDE.broken.add("ship")
         with pytest.raises(WorkflowError, match="fork it at the step that failed"):
             await (await failed(node, branches, True)).retry()
+
+
+@workflow("safely-escalates")
+async def escalates(ctx: Context) -> str:
+    try:
+        return await ctx.call(step, "ship")
+    except ConnectionError:
+        await ctx.receive("decision")
+        raise
+
+
+@in_virtual_time
+async def test_a_retry_that_would_forget_a_received_message_is_refused() -> None:
+    async with await open_node() as node:
+        handle = await node.submit(escalates)
+        await handle.send("decision", "give up")
+        with pytest.raises(WorkflowFailed):
+            await handle
+        with pytest.raises(WorkflowError, match=r"did more after the failure \(decision\)"):
+            await handle.retry()
+
+
+@in_virtual_time
+async def test_a_retry_that_does_not_fit_into_one_batch_is_refused_and_can_begin_again() -> None:
+    async with await open_node(log=(log := held())) as node:
+        handle = await failed(node, payroll, names := ["ship"])
+        log.batch_bytes_max = 500  # less than the failure, which becomes a failed attempt
+        OUTSIDE.broken.clear()
+        with pytest.raises(ValueTooLarge, match="Retry it from the start"):
+            await handle.retry()
+        assert await handle.status() is Status.FAILED
+        await handle.retry(from_start=True)
+        assert await handle == names

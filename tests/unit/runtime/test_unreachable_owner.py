@@ -128,6 +128,26 @@ async def test_a_call_that_runs_elsewhere_when_its_owner_closes_runs_again_under
     assert len(began) == 2
 
 
+@function("unreachable-scarce", on="gpu", limit=durable.Limit(at_once=1))
+async def scarce(hold_off_s: int) -> None:
+    began.append(round(asyncio.get_running_loop().time()))
+    if hold_off_s and len(began) == 1:
+        raise durable.TryAgain(hold_off_s)
+
+
+@pytest.mark.parametrize("verb", ["cancel", "pause"])
+@in_virtual_time
+async def test_a_call_that_is_withdrawn_while_it_waits_for_a_server_frees_its_place(verb):
+    async with await open_node() as runtime:
+        first, second = [await runtime.submit(routed, ("scarce", 0)) for _ in range(2)]
+        await asyncio.sleep(10)
+        await getattr(first, verb)()
+        server = serve(runtime, Line(runtime))
+        await second.result(60)
+        await server.close()
+    assert len(began) == 1
+
+
 @workflow("unreachable-report")
 async def report(ctx) -> None:
     pass
