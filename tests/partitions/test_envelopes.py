@@ -9,10 +9,19 @@ import pytest
 from support.shared_store_nodes import SharedStoreCluster
 
 from durable import Context, Status, workflow
-from durable.errors import MailRefused, NotOwner, Overloaded, StoreClosed, Unanswered, WorkflowAlreadyExists
+from durable.errors import (
+    MailRefused,
+    NoQuorum,
+    NotOwner,
+    Overloaded,
+    StoreClosed,
+    Unanswered,
+    WorkflowAlreadyExists,
+    WorkflowNotFound,
+)
 from durable.journal import failures, keys
 from durable.journal.entries import Address, Envelope, EnvelopeKind
-from durable.runtime import remote_delivery
+from durable.runtime import purging, remote_delivery
 from durable.runtime.purging import FORGOTTEN_MS
 from durable.storage.queries import TOMBSTONE_MS, journal_prefix
 from durable.testing import run
@@ -229,6 +238,58 @@ def test_a_busy_or_closing_receiver_causes_a_retry_and_no_alarm(error: type[Exce
 
     run(main())
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
+
+
+def test_an_envelope_waits_as_long_as_a_partition_without_a_quorum_asks_for() -> None:
+    async def main() -> None:
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        cluster.move(THERE, "b")
+        carry, tried_s = cluster.carry, []
+
+        async def without_quorum(envelope: Envelope) -> Any:
+            tried_s.append(asyncio.get_running_loop().time())
+            if len(tried_s) == 1:
+                raise NoQuorum(THERE, 1, 2, retry_after_s=1.5)
+            return await carry(envelope)
+
+        cluster.carry = without_quorum  # type: ignore[method-assign]
+        await cluster.nodes["b"].desk.submit("letters-takes", 1, b"3", RECEIVER)
+        await cluster.nodes["a"].desk.submit("letters-sends", 1, b"3", SENDER)
+        await all_arrived(cluster)
+        assert tried_s[1] - tried_s[0] == pytest.approx(1.5)
+
+    run(main())
+
+
+@workflow("letters-awaits")
+async def awaits(ctx: Context) -> Any:
+    try:
+        return await ctx.result_of(RECEIVER)
+    except WorkflowNotFound as error:
+        return str(error)
+
+
+@pytest.mark.parametrize(("meanwhile", "told"), [("is purged", "has finished and was purged"), ("moves", "[]")])
+def test_a_waiter_gets_an_answer_whatever_becomes_of_the_execution_while_its_request_is_written(meanwhile: str, told: str) -> None:
+    async def main() -> None:
+        cluster = SharedStoreCluster()
+        cluster.give("a")
+        node = cluster.nodes["a"]
+        await node.desk.submit("letters-takes", 1, b"0", RECEIVER)
+        row = await node.desk.outcome(RECEIVER, 60.0)
+        cluster.hold(RECEIVER)
+        if meanwhile == "is purged":
+            list(purging.bury(node.engine, RECEIVER, row, "r1"))
+        await node.desk.submit("letters-awaits", 1, b"null", SENDER)
+        await asyncio.sleep(1)
+        if meanwhile == "moves":
+            cluster.move(THERE, "b", committed=1)
+        node.log.let(THERE)
+        assert told in (await node.desk.outcome(SENDER, 60.0)).output_json.decode()
+        await cluster.close()
+
+    run(main())
 
 
 def test_envelopes_that_nobody_answers_do_not_hold_up_the_others(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,6 +2,7 @@
 
 import logging
 from contextlib import suppress
+from types import ModuleType
 
 import pytest
 from support import postgres_servers
@@ -84,6 +85,20 @@ def test_a_faked_transaction_runs_anywhere(bank):
     bank[0].body = fake
     with durable.open("memory:") as runtime:
         assert runtime.submit(bank[1], 30).result(PATIENCE_S) == -30
+
+
+def test_a_transaction_is_found_through_a_module_and_a_name_without_a_value_is_passed_over(bank):
+    ledger = ModuleType("ledger")
+    ledger.debit = bank[0]
+
+    @durable.workflow("peers-pays-by-module")
+    async def pays(ctx: Context) -> None:
+        await ctx.call(defined_later)
+        await ctx.call(ledger.debit, 30)
+
+    with durable.open("memory:") as runtime, pytest.raises(NotAllowedHere, match=r"nothing was started.*peers-debit"):
+        runtime.submit(pays)
+    defined_later = bank[0]
 
 
 def test_only_calls_that_are_certain_count():

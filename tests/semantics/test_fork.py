@@ -126,6 +126,21 @@ async def test_a_fork_with_a_send_in_flight_sends_it_itself() -> None:
 
 
 @asynchronous
+async def test_a_fork_with_a_cancel_in_flight_sends_it_itself() -> None:
+    @workflow("fork-stops")
+    async def stops(ctx: Context) -> None:
+        await asyncio.gather(ctx.cancel("f4-box"), ctx.sleep(0))
+
+    async with await open_node() as runtime:
+        box = await runtime.submit(collect, 1, workflow_id="f4-box")
+        await (origin := await runtime.submit(stops))
+        await box.retry()
+        await (await origin.fork(at=1))
+        with pytest.raises(WorkflowCancelled):
+            await box
+
+
+@asynchronous
 async def test_cancelling_a_fork_leaves_its_origins_child_alone() -> None:
     @workflow("fork-child")
     async def child(ctx: Context) -> str:

@@ -15,6 +15,7 @@ from itertools import count
 from pathlib import Path
 from types import FrameType
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from support import skip_marks
@@ -38,6 +39,7 @@ from durable import (
     workflow,
 )
 from durable.client.base import Client
+from durable.runtime import background_thread
 from durable.storage import InMemoryStore
 from durable.storage.log import LocalLog
 
@@ -567,3 +569,41 @@ def test_a_signal_that_another_thread_receives_interrupts_a_caller() -> None:
                 print("interrupted")
     """
     assert output_of(program) == "interrupted\n"
+
+
+def test_an_opening_fails_if_no_thread_can_be_started(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(background_thread._thread, "start_new_thread", Mock(side_effect=RuntimeError("can't start new thread")))
+    with pytest.raises(RuntimeError, match="can't start new thread"):
+        durable.open("memory:").start()
+
+
+def test_a_browser_is_told_to_use_the_async_client(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(background_thread, "IN_BROWSER", True)
+    with pytest.raises(NotAllowedHere, match="a browser has no threads"):
+        durable.open("memory:").start()
+
+
+def test_a_store_that_cannot_be_closed_tells_the_caller_or_else_the_log(caplog: pytest.LogCaptureFixture) -> None:
+    runtime = durable.open("memory:").start()
+    thread = runtime._thread
+    thread.runtime._engine.storage.store.close = Mock(side_effect=durable.StoreError("the disk is gone"))
+    with pytest.raises(durable.StoreError, match="the disk is gone"):
+        runtime.close()
+    thread.end_with_process()
+    assert "the store could not be closed" in caplog.text
+
+
+def test_an_interrupt_that_ends_the_event_loop_does_not_leave_a_caller_waiting(caplog: pytest.LogCaptureFixture) -> None:
+    async def interrupt(_: object) -> None:
+        asyncio.get_running_loop().call_soon(Mock(side_effect=KeyboardInterrupt))
+        await asyncio.Future()
+
+    with durable.open("memory:") as runtime, pytest.raises(StoreClosed, match="what was accepted continues"):
+        runtime._thread.wait(interrupt)
+    assert "the runtime stops: KeyboardInterrupt" in caplog.text
+
+
+def test_ctrl_c_before_a_lock_is_taken_is_not_replaced_by_another_error() -> None:
+    lock = Mock(wraps=threading.RLock(), acquire=Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt):
+        background_thread.under_lock(lock, pytest.fail)

@@ -1,14 +1,19 @@
 """What a store gets from a client before it is upgraded, and how a folder records that it is."""
 
+import asyncio
+
 import msgspec
 import pytest
 from pydantic import BaseModel
+from support.memory_nodes import asynchronous, in_virtual_time, open_node, own_schedules
 
+import durable
 from durable import EncodingError
 from durable.client.downgrades import downgraded, is_affected
 from durable.client.requests import Declare, Options, Post, SendMessage, Submit
 from durable.journal.codec import encode_value
 from durable.journal.entries import Address, Envelope, EnvelopeKind
+from durable.runtime.offline import unattended
 from durable.storage import open_store
 from durable.storage.queries import NodeStorage
 
@@ -59,3 +64,37 @@ def test_a_folder_stays_upgraded_when_it_is_sealed_and_its_key_is_retired(tmp_pa
         assert NodeStorage.make(store, Keyring({2: b"b" * 32})).encoding == 2
     finally:
         store.close()
+
+
+@durable.workflow("downgrades-edit")
+async def edit(ctx, change: Change) -> list[str]:
+    return sorted(change.model_fields_set)
+
+
+@asynchronous
+async def test_a_folder_that_an_earlier_release_may_host_next_gets_no_notes(tmp_path):
+    open_store(tmp_path).close()
+    async with unattended(tmp_path) as client:
+        await client.submit(edit, Change(), "a")
+    async with durable.open(tmp_path) as runtime:
+        assert (await runtime.handle("a"), await (await runtime.submit(edit, Change()))) == (["name"], [])
+
+
+@asynchronous
+async def test_a_host_of_an_earlier_release_gets_no_notes(tmp_path):
+    async with durable.open(tmp_path) as host:
+        card = msgspec.structs.replace(host.host, encoding=1)
+        host._backing.card = lambda: card
+        async with durable.connect(tmp_path) as guest:
+            assert await (await guest.submit(edit, Change())) == ["name"]
+
+
+@in_virtual_time
+async def test_a_schedule_that_is_declared_before_the_upgrade_has_no_notes(monkeypatch):
+    own_schedules(monkeypatch)
+    monkeypatch.setattr(NodeStorage, "upgrade", lambda _: None)  # as in a cluster that still has a node of an earlier release
+    durable.schedule("s", edit, Change(), every=60)
+    async with await open_node() as runtime:
+        await asyncio.sleep(61)
+        [run] = await runtime.list(workflow=edit.name)
+        assert await runtime.handle(run.workflow_id) == ["name"]

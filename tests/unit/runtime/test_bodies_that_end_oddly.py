@@ -3,12 +3,18 @@
 import asyncio
 import sys
 import threading
+from subprocess import CalledProcessError
+from unittest.mock import Mock
 
 import pytest
-from support.memory_nodes import asynchronous, open_node, until
+from support.memory_nodes import asynchronous, held, in_virtual_time, open_node, until
 
-from durable import EncodingError, RetryPolicy, Status, current_call, function, workflow
-from durable.runtime.executors import processes
+from durable import EncodingError, InMemoryStore, RetryPolicy, Status, current_call, function, workflow
+from durable.journal import keys
+from durable.os_compat import STOPPED_CODES
+from durable.runtime.executors import django, processes
+from durable.runtime.executors.emit_channel import WINDOW_BYTES
+from durable.runtime.executors.exit_detection import LIVES_ON_S
 
 ONCE = RetryPolicy(max_attempts=1)
 
@@ -110,3 +116,112 @@ async def test_a_thread_with_a_loop_of_its_own_can_await_an_emit():
 
     async with await open_node() as runtime:
         assert [item.value async for item in (await runtime.submit(calling, "own-loop")).stream()] == ["hello"]
+
+
+@in_virtual_time
+async def test_no_timeout_replaces_a_failure_that_is_held_back_because_the_program_may_be_ending():
+    @function("oddly-stopped-tool", retry=ONCE, timeout=LIVES_ON_S / 2, heartbeat_timeout=LIVES_ON_S / 2)
+    async def stopped_tool() -> None:
+        await asyncio.sleep(0.1)
+        raise CalledProcessError(min(STOPPED_CODES), "convert")
+
+    assert (await outcome_of("stopped-tool")).startswith("CalledProcessError")
+    assert asyncio.get_running_loop().time() >= LIVES_ON_S
+
+
+@in_virtual_time
+async def test_a_failure_that_is_held_back_is_not_recorded_while_the_node_drains():
+    attempts = []
+
+    @function("oddly-stopped-once", once=True)
+    async def stopped_once() -> None:
+        attempts.append(1)
+        raise CalledProcessError(min(STOPPED_CODES), "convert")
+
+    @function("oddly-draining")
+    async def draining() -> None:
+        await asyncio.sleep(5)
+
+    async with await open_node(store := InMemoryStore.open(), drain=10) as runtime:
+        for name in ("stopped-once", "draining"):
+            await runtime.submit(calling, name, name)
+        await asyncio.sleep(LIVES_ON_S / 2)
+    async with await open_node(store) as runtime:
+        assert (await runtime.handle("stopped-once")).startswith("OutcomeUnknown")
+    assert attempts == [1]
+
+
+@in_virtual_time
+async def test_a_predicate_that_raises_the_error_again_ends_the_call_with_that_error():
+    def raises_again(error):
+        raise error
+
+    @function("oddly-judged", retry=RetryPolicy(retry_if=raises_again))
+    async def judged() -> None:
+        raise OSError("declined") from KeyError("card")
+
+    async with await open_node() as runtime:
+        handle = await runtime.submit(calling, "judged")
+        assert await handle == "OSError: declined"
+        assert (await handle.journal())[0].error.cause.qualname == "KeyError"
+
+
+@in_virtual_time
+async def test_a_body_that_the_store_holds_back_does_not_count_as_silent():
+    @function("oddly-held-back", retry=ONCE, heartbeat_timeout=2)
+    async def held_back() -> int:
+        log.hold()
+        asyncio.get_running_loop().call_later(60, log.release)
+        await current_call().emit("x" * WINDOW_BYTES)
+        return round(asyncio.get_running_loop().time())
+
+    async with await open_node(log=(log := held())) as runtime:
+        assert await (await runtime.submit(calling, "held-back")) == "60"
+
+
+@asynchronous
+async def test_a_call_that_is_cancelled_while_it_waits_for_a_thread_never_begins():
+    may_end, begun = threading.Event(), []
+
+    @function("oddly-queued")
+    def queued() -> None:
+        begun.append(current_call().workflow_id)
+        may_end.wait()
+
+    async with await open_node(max_threads=1) as runtime:
+        handles = [await runtime.submit(calling, "queued", name) for name in "abc"]
+        await until(lambda: len(runtime._engine.calls.under_way()) == 3)
+        await handles[1].cancel()
+        may_end.set()
+        await handles[2]
+    assert sorted(begun) == ["a", "c"]
+
+
+@asynchronous
+async def test_what_a_thread_has_reported_just_before_its_run_was_terminated_is_dropped():
+    began, may_report, has_reported = threading.Event(), threading.Event(), threading.Event()
+
+    @function("oddly-overtaken")
+    def overtaken() -> None:
+        began.set()
+        may_report.wait()
+        current_call().heartbeat("too late")
+        current_call().emit("too late")
+        has_reported.set()
+
+    async with await open_node(store := InMemoryStore.open()) as runtime:
+        handle = await runtime.submit(calling, "overtaken")
+        await until(began.is_set)
+        may_report.set()
+        has_reported.wait()  # this blocks the event loop, so both reports wait in its queue
+        await handle.terminate()
+        assert [item async for item in handle.stream()] == []
+    assert not [key for key, _ in store.scan(b"") if key[2:3] == keys.HEARTBEAT]
+
+
+@asynchronous
+async def test_a_connection_of_django_that_cannot_be_closed_does_not_fail_the_call(monkeypatch, caplog):
+    broken = Mock(**{"close_if_unusable_or_obsolete.side_effect": OSError("the socket is gone")})
+    monkeypatch.setattr(django, "_connections", lambda: Mock(all=lambda initialized_only: [broken]))
+    assert await outcome_of("in-a-thread") == "1"
+    assert "a connection of Django could not be closed: OSError('the socket is gone')" in caplog.text

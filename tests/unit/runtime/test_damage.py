@@ -1,6 +1,7 @@
 """A damaged row, or a bug in the library, stops one execution. A store that fails stops the node, and every caller is told."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 from support.memory_nodes import held, in_virtual_time, open_node
@@ -19,6 +20,7 @@ from durable import (
 )
 from durable.journal import keys
 from durable.runtime.execution import Execution
+from durable.runtime.executors.runner import FunctionRunner
 
 DAMAGED, SOUND = "damaged", "sound"
 
@@ -99,6 +101,24 @@ async def test_an_execution_with_an_unreadable_journal_can_be_terminated(caplog)
 
 
 @in_virtual_time
+async def test_a_list_by_status_leaves_out_an_unreadable_execution(caplog):
+    store = await store_with(working, 0)
+    damage(store, keys.STATUS)
+    async with await open_node(store) as runtime:
+        assert [each.workflow_id for each in await runtime.list(status="COMPLETED")] == [SOUND]
+    assert "'damaged'" in caplog.text
+
+
+@in_virtual_time
+async def test_the_cancel_of_an_execution_with_an_unreadable_journal_does_not_wait_for_a_clean_up():
+    store = await store_with(waiting)
+    damage(store, keys.JOURNAL, index=1)
+    async with await open_node(store) as runtime:
+        await runtime.handle(DAMAGED).cancel()
+        assert await runtime.handle(DAMAGED).status() is Status.CANCELLED
+
+
+@in_virtual_time
 async def test_an_id_with_an_unreadable_journal_can_run_again():
     store = await store_with(working, 0)
     damage(store, keys.JOURNAL, index=1)
@@ -161,6 +181,36 @@ async def test_a_log_that_fails_with_any_error_closes_the_runtime():
         assert submitted.exception() is not None
         with pytest.raises(StoreClosed, match="the runtime stopped: MemoryError"):
             await runtime.submit(waiting)
+
+
+@pytest.mark.parametrize(("owner", "method"), [(Execution, "step"), (FunctionRunner, "_run_task"), (FunctionRunner, "_encode")])
+def test_ctrl_c_in_the_library_ends_the_program_and_fails_no_execution(owner, method, monkeypatch):
+    store = InMemoryStore.open()
+
+    async def main():
+        async with await open_node(store) as runtime:
+            return await (await runtime.submit(working, 0, SOUND)).result(60)
+
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr(owner, method, Mock(side_effect=KeyboardInterrupt))
+        asyncio.run(main())
+    assert not [key for key, _ in store.scan(b"") if key[2:3] == keys.ATTEMPT]
+    assert asyncio.run(main()) == "done"
+
+
+@in_virtual_time
+async def test_a_list_that_waits_for_a_write_hears_that_the_log_has_failed():
+    log = held()
+    async with await open_node(log=log) as runtime:
+        log.hold()
+        submitted = asyncio.ensure_future(runtime.submit(waiting))
+        await asyncio.sleep(1)
+        listed = asyncio.ensure_future(runtime.list())
+        await asyncio.sleep(1)
+        log._queue.popleft()[1].set_exception(StoreError("the disk is gone"))
+        for request in (submitted, listed):
+            with pytest.raises(StoreError, match="the disk is gone"):
+                await request
 
 
 @in_virtual_time

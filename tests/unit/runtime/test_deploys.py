@@ -212,6 +212,48 @@ async def test_unchanged_code_passes_the_replay_check_however_the_execution_ende
             check_replay(None, await node.export(timed_out.workflow_id))
 
 
+@in_virtual_time
+async def test_a_worker_says_that_it_lacks_a_workflow_of_which_it_has_only_a_lower_version() -> None:
+    deploy(1)
+    async with await open_node() as node:
+        await node._desk.ask(Submit(ORDER, 2, b"null", "new"))
+        await asyncio.sleep(1)
+        assert [worker.lacks for worker in await node.workers()] == [[ORDER]]
+        await node.handle("new").terminate()
+        assert [worker.lacks for worker in await node.workers()] == [[]]
+
+
+@in_virtual_time
+async def test_an_execution_whose_input_no_longer_gives_its_limit_a_key_waits_for_the_code() -> None:
+    def define(hint: Any) -> None:
+        async def order(ctx: Context, customer: Any) -> Any:
+            return customer
+
+        order.__annotations__["customer"] = hint
+        durable.workflow(ORDER, limit=durable.Limit(at_once=1, key=str))(order)
+
+    define(int)
+    async with await open_node() as node:
+        await node._desk.ask(Submit(ORDER, 1, b'"acme"', "order"))  # from a client that has the earlier code
+        await asyncio.sleep(1)
+        stopped = await node.handle("order").metadata()
+        assert stopped.status is Status.DIVERGED and "cannot be read any more" in stopped.error.message
+        define(str)
+        await asyncio.sleep(1)
+        assert await node.handle("order") == "acme"
+
+
+@in_virtual_time
+async def test_register_refuses_an_unknown_name_and_adds_a_definition() -> None:
+    async with await open_node() as node:
+        with pytest.raises(durable.NotRegistered, match=ORDER):
+            node.register(ORDER)
+        deploy(1)
+        withdraw(ORDER)
+        node.register(DEFINED[1])
+        assert (await (await node.submit(ORDER)).metadata()).version == 1
+
+
 # --- schedules
 
 
@@ -267,6 +309,28 @@ async def test_a_declaration_that_is_overruled_is_logged(caplog: pytest.LogCaptu
             await node._desk.ask(Declare("schedule:s", plan_json, False))
     said = [line.split(",")[0] for line in caplog.messages]
     assert said == [f"another process declares 'schedule:s' {how}" for how in ("differently", "as ended")]
+
+
+@in_virtual_time
+async def test_a_schedule_leaves_another_workflow_that_has_its_id_alone(caplog: pytest.LogCaptureFixture) -> None:
+    deploy(1)
+    async with await open_node() as node:
+        await node._desk.ask(Submit(ORDER, 1, b"null", "schedule:s"))
+        durable.schedule("s", ORDER, every=HOUR)
+        assert "'schedule:s' cannot be updated: 'schedule:s' is an execution of workflow 'deploys-order'" in caplog.text
+        durable.schedule("s", None)
+        await asyncio.sleep(2 * HOUR)
+        assert [(one.workflow, one.status) for one in await node.list()] == [(ORDER, Status.WAITING)]
+
+
+@in_virtual_time
+async def test_a_declaration_under_the_id_of_another_schedule_is_refused() -> None:
+    deploy(1)
+    durable.schedule("s", ORDER, every=HOUR)
+    async with await open_node(declare_schedules=False) as node:
+        with pytest.raises(durable.WorkflowError, match="'schedule:other' is not the id of the schedule 's'"):
+            await node._desk.ask(Declare("schedule:other", encode_value(REGISTRY.schedules["schedule:s"]), True))
+        assert not await node.list()
 
 
 @in_virtual_time

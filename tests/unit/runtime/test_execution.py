@@ -14,6 +14,7 @@ async def test_an_execution_has_the_same_containers_whether_or_not_it_was_folded
     async with await open_node() as node:
         plain, folded = (kind("order-1", row, node._engine) for kind in (Execution, Folded))
         folded.due.append(b"timer")
+        assert not hasattr(folded, "inboxx")
         folded.unfold()
     assert type(folded) is Execution
     assert folded.due == [b"timer"]

@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.memory_nodes import asynchronous, open_node, until
+from support.memory_nodes import asynchronous, held, open_node, turns, until
 
 import durable
 from durable import Context, Keyring, NodeConfig, NodeRuntime, NodeStorage, Status
 from durable.cli import main
 from durable.client.requests import Purge
 from durable.journal import keys
-from durable.runtime import purging, time_slices
+from durable.runtime import local_desk, purging, time_slices
 from durable.sim.trials.journal_invariants import misindexed
 from durable.storage import InMemoryStore, compaction, open_store
 from durable.storage.diskstore import DiskStore
@@ -149,6 +149,40 @@ async def test_the_index_is_mended_under_load_after_an_earlier_release_has_writt
     assert NodeStorage(store).is_searchable(0) and not misindexed(store.scan(b""))
 
 
+def as_the_first_release_left_it(store: InMemoryStore) -> None:
+    rows = list(store.scan(b""))
+    store.write([(key, None) for key, _ in rows if key < keys.NODE and key[2:3] in (*keys.BY_SEARCH, *keys.BY_TIME)])
+    store.write([(key, value[-8:]) for key, value in rows if key[2:] == keys.CLOCK])
+
+
+@asynchronous
+async def test_a_purge_that_passes_over_many_executions_builds_the_index_that_spares_the_next_one() -> None:
+    async with await opened(store := CountingStore()) as runtime:
+        await fill(runtime, IDS[: 4 * purging.KEPT_MAX])
+    as_the_first_release_left_it(store)
+    async with await opened(store) as runtime:
+        await runtime.submit(report, workflow_id=IDS[-1])
+        await runtime._desk.ask(Purge([0], 3_600, "first"))
+        before = store.rows_read
+        await runtime._desk.ask(Purge([0], 3_600, "second"))
+        assert store.rows_read - before < purging.KEPT_MAX
+    assert not misindexed(store.scan(b""))
+
+
+@asynchronous
+async def test_a_purge_waits_for_the_log_when_many_rows_are_under_way(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with await open_node(log=(log := held())) as runtime:
+        await fill(runtime, IDS[:30])
+        monkeypatch.setattr(time_slices, "SLICE_S", 0.0)
+        monkeypatch.setattr(local_desk, "ROWS_UNDER_WAY_MAX", 20)
+        log.hold()
+        purged = asyncio.ensure_future(runtime._desk.ask(Purge([0], 0, "all")))
+        await turns(500)
+        assert 0 < len(runtime._engine.ownerships[0].buried) < 10
+        log.release()
+        assert await purged == sorted(IDS[:30])
+
+
 @asynchronous
 async def test_an_encrypted_folder_holds_no_trace_of_labels_or_workflows(tmp_path: Path) -> None:
     digests = keys.label(0, "shop", "main")[4:], keys.group(0, "COMPLETED", order.name)[6:]
@@ -202,6 +236,16 @@ async def test_a_large_purge_compacts_the_folder_off_the_event_loop(engine: str,
         await asyncio.to_thread(runtime._engine.storage.store.compactor.finish, whole=True)
         assert await (await runtime.submit(order)) is None
     assert compaction.size_of(tmp_path) < before / 4 and threads and threading.get_ident() not in threads
+
+
+@asynchronous
+async def test_a_close_waits_for_the_compaction_off_the_event_loop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    threads, finish = [], compaction.Compactor.finish
+    monkeypatch.setattr(compaction.Compactor, "finish", lambda self: (threads.append(threading.get_ident()), finish(self)))
+    monkeypatch.setattr(compaction, "DELAY_S", 3_600)
+    async with durable.open(tmp_path) as runtime:
+        (compactor := runtime._engine.storage.store.compactor).add_garbage(compaction.GARBAGE_BYTES_MIN)
+    assert threads[0] != threading.get_ident() and not compactor.is_busy
 
 
 def test_the_commands_give_the_disk_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Any) -> None:

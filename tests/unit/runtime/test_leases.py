@@ -10,7 +10,7 @@ import pytest
 import durable
 from durable import Context, NodeConfig, RetryPolicy, current_call
 from durable.journal.entries import Address
-from durable.runtime.routing.leases import LostClaim, LostLeases
+from durable.runtime.routing.leases import CALLS_MAX, DOUBLINGS_MAX, LostClaim, LostLeases
 from durable.runtime.routing.server import CallServer
 from durable.testing import run
 from durable.workflows.call_messages import CallOrder
@@ -105,6 +105,19 @@ def test_a_server_whose_late_report_never_comes_gets_the_call_again():
     lost, address = LostLeases(), Address("a", b"", 0, 0)
     lost.add("token", LostClaim(CallOrder("", "", b"", address, 1, 0, b""), "server", 10, 1, 0))
     assert [lost.turns_away(address, server) for server in ("other", "server", "server")] == [False, True, False]
+
+
+def test_only_the_latest_lost_claims_are_remembered():
+    def lose(token, workflow_id):
+        lost.add(token, LostClaim(CallOrder("", "", b"", Address(workflow_id, b"", 0, 0), 1, 0, b""), "server", 10, 1, 0))
+
+    lost = LostLeases()
+    for number in range(CALLS_MAX + 1):
+        lose(f"call {number}", str(number))
+    assert (lost.take("call 0"), lost.take("call 1").order.address.workflow_id) == (None, "1")
+    for number in range(DOUBLINGS_MAX + 1):
+        lose(f"loss {number}", "1")
+    assert (lost.take("loss 0"), lost.take("loss 1").server) == (None, "server")
 
 
 def test_the_lease_can_be_raised_on_either_side():

@@ -4,13 +4,13 @@ import asyncio
 from itertools import pairwise
 
 import pytest
-from support.memory_nodes import asynchronous, until
+from support.memory_nodes import asynchronous, in_virtual_time, open_node, until
 
 import durable
 from durable import Context, NodeConfig, Status
 from durable.journal import journal, keys
 from durable.journal.entries import Command
-from durable.runtime import execution, run_queue, time_slices, timer_driver
+from durable.runtime import calls, execution, pacing, run_queue, time_slices, timer_driver
 from durable.runtime.engine import Engine
 from durable.runtime.pacing import BURST
 from durable.storage import queries
@@ -212,3 +212,18 @@ async def test_the_first_totals_count_one_table_of_one_partition_at_a_time(monke
         scans = noting(monkeypatch, queries.NodeStorage, "scan")
         most, _ = await asyncio.gather(most_in_a_turn(scans, len(keys.BY_TIME) * keys.PARTITIONS), runtime.totals())
     assert most == 1
+
+
+@in_virtual_time
+async def test_once_calls_that_a_close_finds_in_the_backlog_run_after_the_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (calls, pacing):
+        monkeypatch.setattr(module, "BURST", 2)
+    async with await open_node(store := durable.InMemoryStore.open(), drain=1) as runtime:
+        await runtime.submit(fan, 40, "fan")
+        while not BEGUN:
+            await asyncio.sleep(0)
+    assert len(BEGUN) < 40
+    async with await open_node(store) as runtime:
+        await runtime.handle("fan").send("end")
+        assert await runtime.handle("fan") == sum(range(40))
+    assert sorted(BEGUN) == list(range(40))

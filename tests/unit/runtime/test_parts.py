@@ -16,6 +16,7 @@ from support.memory_nodes import HeldLog, asynchronous, in_virtual_time, open_no
 from durable import Context, NodeConfig, NodeStorage, workflow
 from durable.errors import ClusterError, StoreFull, ValueTooLarge
 from durable.journal.entries import Address, Envelope, EnvelopeKind, Failure, Mail, Status
+from durable.runtime.executors.stuck_queue_warning import STILL_S, StallWarning
 from durable.runtime.executors.threads import ThreadPool
 from durable.runtime.mailbox import Mailbox, sender_row_key
 from durable.runtime.other_executions import failure_of
@@ -336,3 +337,14 @@ async def test_a_long_mailbox_is_not_read_again_whenever_its_execution_wakes(mon
             await handle.send("events", n)
         assert await handle == list(range(120))
     assert not read
+
+
+@in_virtual_time
+async def test_a_queue_that_moves_and_then_stands_still_is_reported_once(caplog: pytest.LogCaptureFixture) -> None:
+    warning = StallWarning(lambda: 5, "{} wait".format)
+    warning.added()
+    warning.took()
+    await asyncio.sleep(1.5 * STILL_S)
+    assert caplog.messages == []
+    await asyncio.sleep(10 * STILL_S)
+    assert caplog.messages == ["5 wait"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import cycle
 
 import pytest
 from msgspec.structs import replace
@@ -15,6 +16,7 @@ from durable.journal import keys
 from durable.journal.entries import Address, Envelope, EnvelopeKind
 from durable.runtime.mailbox import KEPT_FROM
 from durable.runtime.routing.server import CallServer
+from durable.runtime.time_slices import Slices
 from durable.storage.log import LocalLog
 from durable.storage.syncer import Syncer
 
@@ -95,6 +97,26 @@ async def test_an_envelope_that_arrives_again_is_received_once() -> None:
         for envelope in (letter(1, b'"a"'), letter(1, b'"a"'), letter(2, b'"b"')):
             assert await node._desk.post(envelope) is None
         assert await handle == ["a", "b"]
+
+
+@in_virtual_time
+async def test_an_envelope_that_arrives_again_while_the_end_of_its_receiver_is_not_durable_is_acknowledged() -> None:
+    def letter(number: int) -> Envelope:
+        return Envelope(
+            EnvelopeKind.SEND, Address("writer", b"12345678", 0, number), "letters", number, "letters", body_json=b'"a"'
+        )
+
+    async with await open_node(log=(log := held())) as node:
+        handle = await node.submit(letters, workflow_id="letters")
+        log.hold()
+        first = [asyncio.create_task(node._desk.post(letter(number))) for number in (1, 2)]
+        await asyncio.sleep(1)
+        node._engine.post._receiving.clear()  # as if they had come from a sender on this node
+        again, late = (asyncio.create_task(node._desk.post(letter(number))) for number in (2, 3))
+        await asyncio.sleep(1)
+        log.release()
+        assert (await asyncio.gather(*first, again), await handle) == ([None] * 3, ["a", "a"])
+        assert "has finished" in (await late).message
 
 
 @in_virtual_time
@@ -283,3 +305,41 @@ async def test_a_long_mailbox_is_read_afresh_after_another_node_has_owned_it() -
         await send(first, ["end"])
         await first.handle("backlog").send("go")
         assert await first.handle("backlog").result(60) == KEPT_FROM + 3
+
+
+@in_virtual_time
+async def test_envelopes_that_take_many_slices_of_time_arrive_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    @workflow("across-writer")
+    async def writer(ctx: Context) -> None:
+        await asyncio.gather(*(ctx.send("reader", "numbers", number) for number in range(10)))
+
+    @workflow("across-reader")
+    async def reader(ctx: Context) -> list[int]:
+        return [await ctx.receive("numbers", int) for _ in range(10)]
+
+    async with await open_node() as node:
+        handle = await node.submit(reader, workflow_id="reader")
+        every_other_time = cycle([False, True])
+        monkeypatch.setattr(Slices, "used_up", property(lambda _: next(every_other_time)))
+        await (await node.submit(writer))
+        assert await handle == list(range(10))
+
+
+@in_virtual_time
+async def test_the_mailbox_that_was_kept_longest_makes_room_and_is_read_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    @workflow("across-hoard")
+    async def hoard(ctx: Context) -> list[int]:
+        await ctx.receive("go")
+        return [await ctx.receive("numbers", int) for _ in range(KEPT_FROM)]
+
+    monkeypatch.setattr("durable.runtime.mailbox.KEPT_MAX", KEPT_FROM)
+    async with await open_node(park_after=0) as node:
+        handles = [await node.submit(hoard, workflow_id=name) for name in ("old", "new")]
+        for handle in handles:
+            for number in range(KEPT_FROM):
+                await handle.send("numbers", number)
+            await asyncio.sleep(10)
+        assert list(node._engine.mailboxes._kept) == ["new"]
+        for handle in handles:
+            await handle.send("go")
+            assert await handle == list(range(KEPT_FROM))

@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
@@ -21,7 +21,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support import skip_marks
 from support.child_processes import output_of
-from support.memory_nodes import PATIENCE_S, asynchronous, reached
+from support.memory_nodes import PATIENCE_S, asynchronous, reached, until
 
 import durable
 from durable import (
@@ -41,10 +41,13 @@ from durable import (
 from durable.cli import main
 from durable.client.requests import Submit
 from durable.errors import Unreachable
+from durable.net.rpc.frames import CARD
 from durable.net.transports.encryption import HELLO_BYTES, Rejected
 from durable.net.transports.local_auth import LocalAuth
 from durable.net.transports.local_listener import LocalListener
 from durable.runtime.config import NodeConfig
+from durable.runtime.sharing import rendezvous
+from durable.runtime.sharing.role import FolderRole
 from durable.storage import open_store
 from durable.storage.host_file import HOST, Surroundings, read_host_file
 from durable.workflows.registry import REGISTRY
@@ -285,6 +288,56 @@ async def test_a_program_that_may_not_listen_has_its_folder_for_itself(tmp_path:
         assert not (tmp_path / HOST).exists()
 
 
+@asynchronous
+async def test_a_wait_without_a_timeout_ends_when_no_host_comes_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("durable.runtime.sharing.guest.SLICE_S", 0.01)
+    async with durable.open(tmp_path) as host, durable.connect(tmp_path) as guest:
+        handle = await guest.submit(doubling, 1)
+        await host.close()
+        guest._backing.patience_s = 0.01
+        with pytest.raises(Unreachable, match="nobody runs the workflows of"):
+            await handle.result()
+    assert repr(guest) == f"<durable {tmp_path}: closed>"
+
+
+@asynchronous
+async def test_a_guest_that_may_not_host_hears_that_the_disk_has_failed(tmp_path: Path) -> None:
+    async with durable.open(tmp_path) as host, durable.connect(tmp_path) as guest:
+        host._engine.fail(StoreError("the disk is gone"))
+        with pytest.raises(StoreError, match="the disk is gone"):
+            await guest.list()
+
+
+@asynchronous
+async def test_a_link_whose_card_cannot_be_read_is_closed_and_its_guest_comes_back(tmp_path: Path) -> None:
+    async with durable.open(tmp_path), durable.connect(tmp_path) as guest:
+        link = guest._backing.guest._link
+        link.send(CARD + b"\xc1")
+        await until(lambda: link.closed)
+        assert await guest.list() == []
+
+
+@asynchronous
+async def test_a_guest_of_an_earlier_release_is_not_offered_the_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with durable.open(tmp_path) as host:
+        card = FolderRole.card
+        monkeypatch.setattr(FolderRole, "card", lambda role: card(role) if role is host._backing else role._describe())
+        async with durable.open(tmp_path, host=True) as earlier:
+            assert [(each.encoding, each.may_host) for each in host.guests()] == [(1, False)]
+            assert repr(earlier.host) == f"<HostCard {host.host}>"
+
+
+@asynchronous
+async def test_a_user_who_may_not_read_the_host_file_is_told_so(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with durable.open(tmp_path):
+        for name in ("holders_host_file", "read_host_file"):
+            monkeypatch.setattr(rendezvous, name, Mock(side_effect=PermissionError))
+        with pytest.raises(Unreachable, match="only users who may write to that folder"):
+            await durable.connect(tmp_path, patience=0.05)
+    with pytest.raises(Unreachable, match=r"nobody runs the workflows of .* or `durable serve`\.$"):
+        await durable.connect(tmp_path, patience=0.05)
+
+
 # --- changing roles
 
 
@@ -342,6 +395,43 @@ async def test_a_process_that_is_told_to_host_takes_over_and_waits_go_on(tmp_pat
             assert sorted(guest.may_host for guest in served.guests()) == [False, True, True]
         assert await (await asker.submit(repeating, 2)) == "xx"
         assert len(web.guests()) == 1
+
+
+@asynchronous
+async def test_an_heir_that_cannot_open_the_folder_says_so_once_and_keeps_trying(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    errors = [StoreError("the disk is full")] * 3
+
+    def failing(name: str) -> Any:
+        if errors:
+            raise errors.pop()
+        return open_store(name)
+
+    async with durable.open(tmp_path) as first, durable.open(tmp_path) as second:
+        monkeypatch.setattr("durable.runtime.sharing.role.RETRY_S", 0.001)
+        monkeypatch.setattr(rendezvous, "open_store", failing)
+        await first.close()
+        assert await (await second.submit(repeating, 2)) == "xx"
+    assert not errors and caplog.text.count(f"this process cannot take over {tmp_path}: the disk is full") == 1
+
+
+@asynchronous
+async def test_a_host_whose_store_fails_as_it_hands_over_goes_on_as_a_guest(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with durable.open(tmp_path) as first:
+        store = first._engine.storage.store
+
+        def close() -> None:
+            type(store).close(store)
+            raise StoreError("the disk is gone")
+
+        monkeypatch.setattr(store, "close", close)
+        async with durable.open(tmp_path, host=True) as second:
+            assert await (await first.submit(repeating, 2)) == "xx"
+            assert first.host.id == second.host.id
+    assert "the store could not be closed: the disk is gone" in caplog.text
 
 
 def test_a_cell_that_is_told_to_host_can_run_again_and_be_closed(tmp_path: Path) -> None:

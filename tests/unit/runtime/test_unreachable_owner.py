@@ -8,6 +8,7 @@ from support.memory_nodes import in_virtual_time, open_node, own_schedules
 import durable
 from durable import NodeConfig, StoreClosed, Unreachable, WorkflowFailed, current_call, function, workflow
 from durable.client.requests import Declare
+from durable.runtime.routing import dispatcher
 from durable.runtime.routing.server import CallServer
 from durable.runtime.schedule_registration import Declarer
 
@@ -144,6 +145,92 @@ async def test_a_call_that_is_withdrawn_while_it_waits_for_a_server_frees_its_pl
         await getattr(first, verb)()
         server = serve(runtime, Line(runtime))
         await second.result(60)
+        await server.close()
+    assert len(began) == 1
+
+
+@in_virtual_time
+async def test_try_again_on_a_server_holds_back_the_other_calls_of_its_limit():
+    async with await open_node() as runtime:
+        server = serve(runtime, Line(runtime))
+        for handle in [await runtime.submit(routed, ("scarce", 100)) for _ in range(2)]:
+            await handle.result(600)
+        await server.close()
+    assert began[1] - began[0] >= 100
+
+
+@in_virtual_time
+async def test_more_calls_than_the_board_takes_are_all_unserved_and_later_all_served(monkeypatch):
+    monkeypatch.setattr(dispatcher, "OFFERED_MAX", 2)
+    async with await open_node() as runtime:
+        handles = [await runtime.submit(routed, ("render", 1))]
+        await asyncio.sleep(10)
+        handles += [await runtime.submit(routed, ("render", 1)) for _ in range(4)]
+        await asyncio.sleep(0.1)  # the later calls need no time to learn that nobody serves them
+        assert [await handle.status() for handle in handles] == [durable.Status.WAITING] * 5
+        server = serve(runtime, Line(runtime))
+        await asyncio.gather(*(handle.result(60) for handle in handles))
+        await server.close()
+    assert len(began) == 5
+
+
+@in_virtual_time
+async def test_a_call_that_loses_its_server_between_two_attempts_counts_on():
+    @function("unreachable-flaky", on="gpu", retry=durable.RetryPolicy(max_attempts=3, initial_delay=30))
+    async def flaky(_: int) -> None:
+        attempts.append(current_call().attempt)
+        if len(attempts) == 1:
+            raise OSError("not yet")
+
+    attempts = []
+    async with await open_node() as runtime:
+        handle = await runtime.submit(routed, ("flaky", 0))
+        for _ in range(2):
+            server = serve(runtime, Line(runtime))
+            await asyncio.sleep(10)
+            await server.close()
+            await asyncio.sleep(100)
+        await handle.result(1)
+    assert attempts == [1, 2]
+
+
+@in_virtual_time
+async def test_an_owner_refuses_a_result_that_only_its_server_allows():
+    @function("unreachable-wordy", on="gpu")
+    async def wordy(length: int) -> str:
+        return "x" * length
+
+    async with await open_node(value_bytes_max=10_000) as runtime:
+        server = serve(runtime, Line(runtime))
+        with pytest.raises(WorkflowFailed, match=r"larger than value_bytes_max \(10,000\)"):
+            await (await runtime.submit(routed, ("wordy", 20_000))).result(60)
+        await server.close()
+
+
+@in_virtual_time
+async def test_an_owner_that_holds_its_calls_gives_none_to_a_server():
+    async with await open_node() as runtime:
+        handle = await runtime.submit(routed, ("render", 1))
+        await asyncio.sleep(1)
+        runtime._engine.calls.hold()  # as before it hands its folder over
+        server = serve(runtime, Line(runtime))
+        await asyncio.sleep(10)
+        assert not began
+        runtime._engine.calls.release()
+        await handle.result(60)
+        await server.close()
+
+
+@in_virtual_time
+async def test_a_server_that_was_cut_off_goes_on_with_a_call_that_has_emitted_nothing():
+    async with await open_node() as runtime:
+        server = serve(runtime, line := Line(runtime))
+        handle = await runtime.submit(routed, ("render", 60))
+        await asyncio.sleep(5)
+        line.error = DOWN
+        await asyncio.sleep(30)
+        line.error = None
+        await handle.result(600)
         await server.close()
     assert len(began) == 1
 
