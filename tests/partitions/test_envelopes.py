@@ -214,7 +214,7 @@ def test_an_envelope_that_waits_for_long_waits_once() -> None:
     run(main())
 
 
-@pytest.mark.parametrize("error", [Overloaded, StoreClosed])
+@pytest.mark.parametrize("error", [Overloaded, StoreClosed, TimeoutError])
 def test_a_busy_or_closing_receiver_causes_a_retry_and_no_alarm(error: type[Exception], caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         cluster = SharedStoreCluster()

@@ -353,3 +353,24 @@ def test_a_partition_is_busy_from_the_step_that_calls_a_function_until_its_resul
         await cluster.close()
 
     run(main())
+
+
+@workflow("ownerships-pair")
+async def pair(ctx: Context) -> None:
+    await asyncio.gather(ctx.call(slow, 1), ctx.call(slow, 1_000))
+
+
+def test_a_node_that_closes_during_a_hand_over_records_the_answers_that_it_has() -> None:
+    async def main() -> None:
+        cluster, node, partition = cluster_of("h1")
+        await node.desk.submit("ownerships-pair", 1, b"null", "h1")
+        node.engine.scheduler.close()  # the first answer stays in the inbox
+        await asyncio.sleep(2)
+        node.engine.calls.leaving.add(partition)
+        await node.engine.close()
+        cluster.move(partition, "b")
+        assert (await cluster.desk.outcome("h1", 2_000.0)).status is Status.COMPLETED
+        assert BEGAN == [1, 1, 2], "only the call that was running begins again"
+        await cluster.close()
+
+    run(main())

@@ -98,3 +98,12 @@ async def test_a_schedule_that_is_declared_before_the_upgrade_has_no_notes(monke
         await asyncio.sleep(61)
         [run] = await runtime.list(workflow=edit.name)
         assert await runtime.handle(run.workflow_id) == ["name"]
+
+
+@in_virtual_time
+async def test_an_unreadable_input_is_not_taken_for_that_of_an_execution_from_before_the_upgrade(monkeypatch):
+    monkeypatch.setattr(NodeStorage, "upgrade", lambda _: None)
+    async with await open_node() as runtime:
+        await runtime._desk.ask(Submit(edit.name, 1, OLD, "a"))
+        with pytest.raises(durable.WorkflowAlreadyExists, match="another input"):
+            await runtime._desk.ask(Submit(edit.name, 1, b"[]", "a"))

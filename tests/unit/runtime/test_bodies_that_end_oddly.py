@@ -9,12 +9,13 @@ from unittest.mock import Mock
 import pytest
 from support.memory_nodes import asynchronous, held, in_virtual_time, open_node, until
 
-from durable import EncodingError, InMemoryStore, RetryPolicy, Status, current_call, function, workflow
+from durable import EncodingError, InMemoryStore, NodeConfig, RetryPolicy, Status, current_call, function, workflow
 from durable.journal import keys
 from durable.os_compat import STOPPED_CODES
 from durable.runtime.executors import django, processes
 from durable.runtime.executors.emit_channel import WINDOW_BYTES
 from durable.runtime.executors.exit_detection import LIVES_ON_S
+from durable.runtime.routing.server import CallServer
 
 ONCE = RetryPolicy(max_attempts=1)
 
@@ -225,3 +226,26 @@ async def test_a_connection_of_django_that_cannot_be_closed_does_not_fail_the_ca
     monkeypatch.setattr(django, "_connections", lambda: Mock(all=lambda initialized_only: [broken]))
     assert await outcome_of("in-a-thread") == "1"
     assert "a connection of Django could not be closed: OSError('the socket is gone')" in caplog.text
+
+
+@function("oddly-in-a-servers-process", executor="process", on="gpu", retry=RetryPolicy(retry_if=lambda error: not error.is_final))
+def in_a_servers_process() -> None:
+    error = OSError("the card is broken")
+    error.is_final = lambda: "this cannot leave the process"
+    raise error
+
+
+@pytest.mark.slow
+@asynchronous
+async def test_a_server_passes_on_what_its_process_has_decided_about_a_retry():
+    async with await open_node() as runtime:
+        server = CallServer(runtime._desk, NodeConfig(serves=["gpu"]), runtime._entropy)
+        assert await (await runtime.submit(calling, "in-a-servers-process")) == "OSError: the card is broken"
+        await server.close()
+
+
+def test_only_the_broken_connections_of_async_functions_are_closed(monkeypatch):
+    connections = [Mock(errors_occurred=is_broken) for is_broken in (False, True)]
+    monkeypatch.setattr(django, "_connections", lambda: Mock(all=lambda initialized_only: connections))
+    django.recycle_connections(only_failed=True)
+    assert [each.close_if_unusable_or_obsolete.called for each in connections] == [False, True]

@@ -183,8 +183,10 @@ async def test_a_log_that_fails_with_any_error_closes_the_runtime():
             await runtime.submit(waiting)
 
 
-@pytest.mark.parametrize(("owner", "method"), [(Execution, "step"), (FunctionRunner, "_run_task"), (FunctionRunner, "_encode")])
-def test_ctrl_c_in_the_library_ends_the_program_and_fails_no_execution(owner, method, monkeypatch):
+@pytest.mark.parametrize(
+    ("owner", "method"), [(Execution, "step"), (FunctionRunner, "_run_task"), (work, "body"), (FunctionRunner, "_encode")]
+)
+def test_ctrl_c_during_a_step_ends_the_program_and_fails_no_execution(owner, method, monkeypatch):
     store = InMemoryStore.open()
 
     async def main():

@@ -12,7 +12,7 @@ from support.releases import withdraw
 
 import durable
 from durable import Context, Status
-from durable.client.requests import Declare, Submit
+from durable.client.requests import Declare, Options, Submit
 from durable.journal.codec import encode_value
 from durable.storage import InMemoryStore
 from durable.testing import check_replay
@@ -252,6 +252,19 @@ async def test_register_refuses_an_unknown_name_and_adds_a_definition() -> None:
         withdraw(ORDER)
         node.register(DEFINED[1])
         assert (await (await node.submit(ORDER)).metadata()).version == 1
+
+
+@in_virtual_time
+async def test_a_submit_with_again_joins_an_execution_whose_code_is_missing() -> None:
+    deploy(1)
+    async with await open_node(park_after=0) as node:
+        handle = await node.submit(ORDER, workflow_id="order", again=True)
+        await asyncio.sleep(10)
+        deploy()
+        await node._desk.ask(Submit(ORDER, 1, b"null", "order", options=Options(again=True, key="second")))
+        deploy(1)
+        await handle.send("go")
+        assert (await handle.result(60), DONE) == (1, ["charge"])
 
 
 # --- schedules

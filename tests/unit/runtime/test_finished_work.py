@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.memory_nodes import asynchronous, held, open_node, turns, until
+from support.memory_nodes import asynchronous, held, open_node, reached, turns, until
 
 import durable
 from durable import Context, Keyring, NodeConfig, NodeRuntime, NodeStorage, Status
 from durable.cli import main
-from durable.client.requests import Purge
+from durable.client.requests import Purge, Submit
 from durable.journal import keys
 from durable.runtime import local_desk, purging, time_slices
 from durable.sim.trials.journal_invariants import misindexed
@@ -160,13 +160,24 @@ async def test_a_purge_that_passes_over_many_executions_builds_the_index_that_sp
     async with await opened(store := CountingStore()) as runtime:
         await fill(runtime, IDS[: 4 * purging.KEPT_MAX])
     as_the_first_release_left_it(store)
-    async with await opened(store) as runtime:
-        await runtime.submit(report, workflow_id=IDS[-1])
+    async with await open_node(store) as runtime:
+        await runtime.submit(report, workflow_id=IDS[-1])  # it stays in memory
         await runtime._desk.ask(Purge([0], 3_600, "first"))
         before = store.rows_read
         await runtime._desk.ask(Purge([0], 3_600, "second"))
         assert store.rows_read - before < purging.KEPT_MAX
     assert not misindexed(store.scan(b""))
+
+
+@asynchronous
+async def test_versions_count_a_diverged_execution_in_a_store_without_the_index() -> None:
+    async with await opened(store := InMemoryStore()) as runtime:
+        await runtime._desk.ask(Submit(order.name, 1, b'"no bool"', "stopped"))
+        await reached(runtime.handle("stopped"), Status.DIVERGED)
+    as_the_first_release_left_it(store)
+    async with await opened(store) as runtime:
+        await until(lambda: not runtime._engine.live)
+        assert [(each.workflow, each.oldest) for each in await runtime._desk.versions(None)] == [(order.name, "stopped")]
 
 
 @asynchronous

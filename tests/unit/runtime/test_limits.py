@@ -384,3 +384,14 @@ async def test_many_calls_at_a_rate_are_not_replayed_for_every_window(together: 
     async with await open_node(park_after=park_after) as node:
         await (await node.submit(newsletter))
     assert len(replays) <= 3  # only while its journal is short
+
+
+@in_virtual_time
+async def test_a_rate_that_is_raised_in_a_running_process_wakes_the_waiting_calls_earlier() -> None:
+    async with await open_node() as node:
+        Service(limit=Limit("raised", per_minute=1))
+        await submit(node, 2)
+        await asyncio.sleep(0.5)
+        service = Service(limit=Limit("raised", per_second=1))
+        await asyncio.gather(*await submit(node, 3))
+    assert service.times == [1, 2]

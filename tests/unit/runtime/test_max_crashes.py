@@ -13,7 +13,7 @@ import pytest
 from support import skip_marks
 from support.memory_nodes import HeldLog, in_virtual_time, open_node
 
-from durable import Context, NodeConfig, current_call, function, workflow
+from durable import Context, NodeConfig, StoreError, current_call, function, workflow
 from durable.journal import keys
 from durable.storage import InMemoryStore
 
@@ -111,6 +111,16 @@ async def test_each_suspect_has_its_window_to_itself_and_a_bystander_survives_th
     for life in range(3):
         store = await live(store, 1, newcomer=life == 2, max_crashes=4)
     assert await finish(store, 4, max_crashes=4) == [[1, 5], [1, 15], [1, 25], [1, 35]]
+
+
+@in_virtual_time
+async def test_a_node_whose_store_has_failed_writes_nothing_when_it_gives_up_its_watched_calls() -> None:
+    store = await live(InMemoryStore.open(), 1, max_crashes=3)
+    async with await open_node(store, max_crashes=3) as node:
+        await asyncio.sleep(1)
+        before = list(store.scan(b""))
+        node._engine.fail(StoreError("the disk is gone"))
+    assert list(store.scan(b"")) == before and sum(key[2:3] == keys.CRASHES for key, _ in before) == 3
 
 
 def test_fewer_than_three_crashes_prove_nothing() -> None:

@@ -245,6 +245,27 @@ async def test_a_cancel_that_waits_behind_the_last_message_of_a_run_ends_the_nex
 
 
 @in_virtual_time
+async def test_a_function_does_not_begin_while_a_cancel_waits_for_its_turn() -> None:
+    begun = []
+
+    @function("across-unwanted")
+    async def unwanted() -> None:
+        begun.append(1)
+
+    @workflow("across-hasty")
+    async def hasty(ctx: Context) -> None:
+        await ctx.call(unwanted)
+
+    async with await open_node(log=(log := held())) as node:
+        log.hold()
+        submitted = asyncio.create_task(node.submit(hasty, workflow_id="hasty"))
+        await asyncio.sleep(0.1)
+        log.release()  # the node hears of that in the next turn, before the code hears of the cancel
+        await node.handle("hasty").cancel()
+        assert (await (await submitted).status(), begun) == (Status.CANCELLED, [])
+
+
+@in_virtual_time
 async def test_results_that_arrive_out_of_order_are_applied_in_the_order_in_which_they_happened() -> None:
     @workflow("across-race")
     async def race(ctx: Context) -> list[str]:

@@ -13,6 +13,7 @@ from support.steering_workflows import OUTSIDE, failed, family, fresh_outside, s
 from durable import (
     Context,
     Limit,
+    MailRefused,
     Status,
     TryAgain,
     Unreachable,
@@ -236,3 +237,35 @@ async def test_a_retry_that_does_not_fit_into_one_batch_is_refused_and_can_begin
         assert await handle.status() is Status.FAILED
         await handle.retry(from_start=True)
         assert await handle == names
+
+
+@in_virtual_time
+async def test_a_retry_waits_until_the_end_that_overtook_it_is_durable() -> None:
+    async with await open_node(log=(log := held())) as node:
+        handle = await node.submit(steps, ["wait"])
+        await asyncio.sleep(1)
+        log.hold()
+        requests = []
+        for request in (handle.send("another channel"), handle.retry(), handle.terminate()):
+            requests.append(asyncio.create_task(request))
+            await asyncio.sleep(0.1)
+        while log.waiting:  # the retry goes on, and finds an end that is only in memory
+            log.step()
+            await asyncio.sleep(0.1)
+        log.release()
+        await asyncio.gather(*requests)
+        await handle.send("go", "went")
+        assert await handle.result(60) == ["went"]
+
+
+@in_virtual_time
+async def test_a_message_that_is_repeated_for_a_run_from_the_start_is_refused_once_that_has_ended() -> None:
+    async with await open_node() as node:
+        handle = await node.submit(steps, ["wait", "wait"])
+        await handle.send("go", "went", key="first")
+        await asyncio.sleep(1)
+        await handle.terminate()
+        await handle.retry(from_start=True)
+        await handle.terminate()
+        with pytest.raises(MailRefused, match="has finished"):
+            await handle.send("go", "went", key="first")

@@ -48,6 +48,7 @@ from durable.net.transports.local_listener import LocalListener
 from durable.runtime.config import NodeConfig
 from durable.runtime.sharing import rendezvous
 from durable.runtime.sharing.role import FolderRole
+from durable.runtime.worker import Worker
 from durable.storage import open_store
 from durable.storage.host_file import HOST, Surroundings, read_host_file
 from durable.workflows.registry import REGISTRY
@@ -312,6 +313,8 @@ async def test_a_guest_that_may_not_host_hears_that_the_disk_has_failed(tmp_path
 async def test_a_link_whose_card_cannot_be_read_is_closed_and_its_guest_comes_back(tmp_path: Path) -> None:
     async with durable.open(tmp_path), durable.connect(tmp_path) as guest:
         link = guest._backing.guest._link
+        link.send(b"\xff is a kind of frame that a later release may send")
+        assert await guest.list() == [] and not link.closed
         link.send(CARD + b"\xc1")
         await until(lambda: link.closed)
         assert await guest.list() == []
@@ -336,6 +339,30 @@ async def test_a_user_who_may_not_read_the_host_file_is_told_so(tmp_path: Path, 
             await durable.connect(tmp_path, patience=0.05)
     with pytest.raises(Unreachable, match=r"nobody runs the workflows of .* or `durable serve`\.$"):
         await durable.connect(tmp_path, patience=0.05)
+
+
+@asynchronous
+async def test_an_opening_that_fails_says_why_and_leaves_the_folder_free(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch, pytest.raises(StoreError, match="the disk is full"):
+        errors = [StoreLocked("its host is leaving"), StoreError("the disk is full")]
+        patch.setattr(rendezvous, "open_store", Mock(side_effect=errors))
+        await durable.open(tmp_path)
+    with monkeypatch.context() as patch, pytest.raises(MemoryError):
+        patch.setattr(Worker, "start", AsyncMock(side_effect=MemoryError))
+        await durable.open(tmp_path)
+    open_store(tmp_path).close()
+
+
+@asynchronous
+async def test_a_workflow_that_the_host_has_imported_since_the_guest_came_is_accepted(tmp_path: Path) -> None:
+    async with durable.open(tmp_path), durable.connect(tmp_path) as guest:
+
+        @workflow("sharing-imported-late")
+        async def late(ctx: Context) -> str:
+            return "found"
+
+        await guest._desk.ask(Submit(late.name, None, b"null", "one"))  # as from a guest without the code
+        assert await guest.handle("one") == "found"
 
 
 # --- changing roles

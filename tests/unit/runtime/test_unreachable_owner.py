@@ -235,6 +235,37 @@ async def test_a_server_that_was_cut_off_goes_on_with_a_call_that_has_emitted_no
     assert len(began) == 1
 
 
+@in_virtual_time
+async def test_a_server_that_comes_back_while_its_owner_holds_its_calls_begins_again():
+    async with await open_node() as runtime:
+        server = serve(runtime, line := Line(runtime))
+        handle = await runtime.submit(routed, ("render", 60))
+        await asyncio.sleep(5)
+        line.error = DOWN
+        await asyncio.sleep(30)
+        runtime._engine.calls.hold()
+        line.error = None
+        await asyncio.sleep(10)
+        runtime._engine.calls.release()
+        await handle.result(600)
+        await server.close()
+    assert len(began) == 2 and began[1] >= 45
+
+
+@in_virtual_time
+async def test_the_next_run_waits_for_a_cancelled_call_on_a_silent_server_until_its_lease_ends():
+    async with await open_node(call_lease=20) as runtime:
+        silent = serve(runtime, line := Line(runtime))
+        handle = await runtime.submit(routed, ("render", 600), "film")
+        await asyncio.sleep(5)
+        line.error = DOWN
+        await handle.terminate()
+        server = serve(runtime, Line(runtime))
+        await (await runtime.submit(routed, ("render", 1), "film", again=True)).result(60)
+        await asyncio.gather(server.close(), silent.close())
+    assert 20 <= began[0] <= 30
+
+
 @workflow("unreachable-report")
 async def report(ctx) -> None:
     pass
@@ -268,6 +299,19 @@ async def test_a_declaration_is_sent_until_it_arrives(declared, caplog):
     assert [each.getMessage() for each in caplog.records] == [
         "the store still lacks the declarations of 'schedule:hourly': the line is down"
     ]
+
+
+@in_virtual_time
+async def test_a_declaration_that_changes_on_its_way_is_sent_again(declared):
+    async def ask(request):
+        heard.append(request.plan_json is None)
+        if len(heard) == 1:
+            durable.schedule("hourly", None)
+            await asyncio.sleep(1)
+
+    heard = []
+    await Declarer(ask, lambda: None).close(10)
+    assert heard == [False, True]
 
 
 @pytest.mark.parametrize("error", [DOWN, StoreClosed("it is closed")])

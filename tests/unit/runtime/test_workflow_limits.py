@@ -200,6 +200,17 @@ async def test_a_deploy_may_change_the_limit(before: int | None, after: int | No
     assert [at for _, at in first.begun + second.begun] == times
 
 
+@in_virtual_time
+async def test_a_limit_that_is_defined_again_in_a_running_process_applies_to_later_executions() -> None:
+    async with await open_node() as node:
+        Imports(Limit("redefined", at_once=1))
+        await node.submit("queued-import", 0)
+        await asyncio.sleep(1)
+        imports = Imports(Limit("redefined", at_once=2))
+        await (await node.submit("queued-import", 1))
+    assert imports.begun == [(1, 1)]
+
+
 @pytest.mark.parametrize(("verb", "stopped", "order"), [("terminate", 0, [0, 1, 2]), ("pause", 1, [0, 2]), ("cancel", 1, [0, 2])])
 @in_virtual_time
 async def test_a_request_to_a_folder_without_a_host_frees_the_place(
