@@ -219,11 +219,11 @@ async def test_once_calls_that_a_close_finds_in_the_backlog_run_after_the_restar
     for module in (calls, pacing):
         monkeypatch.setattr(module, "BURST", 2)
     async with await open_node(store := durable.InMemoryStore.open(), drain=1) as runtime:
-        await runtime.submit(fan, 40, "fan")
+        await runtime.submit(fan, 200, "fan")
         while not BEGUN:
             await asyncio.sleep(0)
-    assert len(BEGUN) < 40
+    assert len(BEGUN) < 200
     async with await open_node(store) as runtime:
         await runtime.handle("fan").send("end")
-        assert await runtime.handle("fan") == sum(range(40))
-    assert sorted(BEGUN) == list(range(40))
+        assert await runtime.handle("fan") == sum(range(200))
+    assert sorted(BEGUN) == list(range(200))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from itertools import cycle
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
@@ -246,23 +247,22 @@ async def test_a_cancel_that_waits_behind_the_last_message_of_a_run_ends_the_nex
 
 @in_virtual_time
 async def test_a_function_does_not_begin_while_a_cancel_waits_for_its_turn() -> None:
-    begun = []
-
     @function("across-unwanted")
     async def unwanted() -> None:
-        begun.append(1)
+        pass
 
     @workflow("across-hasty")
     async def hasty(ctx: Context) -> None:
         await ctx.call(unwanted)
 
     async with await open_node(log=(log := held())) as node:
+        node._engine.runner.start = start = Mock(wraps=node._engine.runner.start)  # a body in a thread could not be stopped
         log.hold()
         submitted = asyncio.create_task(node.submit(hasty, workflow_id="hasty"))
         await asyncio.sleep(0.1)
         log.release()  # the node hears of that in the next turn, before the code hears of the cancel
         await node.handle("hasty").cancel()
-        assert (await (await submitted).status(), begun) == (Status.CANCELLED, [])
+        assert (await (await submitted).status(), start.called) == (Status.CANCELLED, False)
 
 
 @in_virtual_time

@@ -249,9 +249,10 @@ async def test_a_retry_waits_until_the_end_that_overtook_it_is_durable() -> None
         for request in (handle.send("another channel"), handle.retry(), handle.terminate()):
             requests.append(asyncio.create_task(request))
             await asyncio.sleep(0.1)
-        while log.waiting:  # the retry goes on, and finds an end that is only in memory
+        for _ in range(log.waiting - 1):  # the retry goes on, and finds an end that is only in memory
             log.step()
-            await asyncio.sleep(0.1)
+        await asyncio.sleep(0.1)
+        assert log.waiting and node._engine.live[handle.workflow_id].status is Status.CANCELLED
         log.release()
         await asyncio.gather(*requests)
         await handle.send("go", "went")
