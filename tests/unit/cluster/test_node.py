@@ -12,9 +12,11 @@ from typing import Any
 
 import pytest
 
+import durable
 from durable.cluster import ClusterConfig, ClusterNode, MemberStatus, NodeAddress, ask_node
 from durable.cluster import events as events_module
 from durable.cluster import node as node_module
+from durable.cluster.admin import Dismissal, dismiss
 from durable.cluster.membership.member import Claim, Member, NodeId
 from durable.cluster.membership.messages import Packet, Ping, encode
 from durable.errors import ClusterError, JoinRejected, NameTaken, NotSecured, ProtocolError, Unreachable
@@ -23,6 +25,7 @@ from durable.net.transports.encryption import Sealed, Secrets
 from durable.net.transports.sockets import SocketTransport
 from durable.storage.memory import InMemoryStore
 from durable.storage.queries import NodeStorage
+from durable.workflows.registry import REGISTRY
 from durable.world import SystemEntropy
 
 SECRET = "a-secret-of-the-tests-1"
@@ -76,6 +79,38 @@ def test_a_node_whose_only_seed_is_itself_by_another_name_waits_for_nobody(stora
         await node.close()
 
     within(body)
+
+
+def test_a_node_without_a_storage_refuses_a_voters_work_and_leaves_when_told() -> None:
+    async def body() -> None:
+        node = ClusterNode(config("a"))
+        assert node.owner("order-94") is None
+        async with node, ClusterNode(config("operator")) as operator:
+            assert node.owner("order-94") == "a"
+            with pytest.raises(ClusterError, match="has no storage, and can found nothing"):
+                await node.bootstrap()
+            address = await node.start()
+            with pytest.raises(ClusterError, match="keeps no journals: ask a voter"):
+                await dismiss(operator._transport, address, Dismissal("durable", NodeId("b"), is_dead=True))
+            await dismiss(operator._transport, address, Dismissal("durable", NodeId("a"), is_dead=False))
+            await node.closed()
+            await node.join(seeds=[await operator.start()])
+            assert statuses(operator) == {"operator": ALIVE}, "a node that has left does not come back"
+
+    within(body)
+
+
+def test_a_node_that_only_serves_functions_is_a_witness(monkeypatch: pytest.MonkeyPatch) -> None:
+    @durable.workflow("node-order")
+    async def order(ctx: durable.Context) -> None:
+        pass
+
+    def is_witness(*workflows: Any) -> bool:
+        storage, serving = NodeStorage.make(InMemoryStore.open()), durable.NodeConfig(serves=["gpu"])
+        return ClusterNode(config("a"), storage, node_config=serving, workflows=workflows).config.witness
+
+    monkeypatch.setattr(REGISTRY, "workflows", {})
+    assert (is_witness(), is_witness(order)) == (True, False)
 
 
 def test_nodes_join_see_each_other_and_leave() -> None:

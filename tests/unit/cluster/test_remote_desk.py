@@ -14,6 +14,7 @@ from durable import Context, workflow
 from durable.address import NodeAddress
 from durable.client.base import Client
 from durable.client.listing import Executions
+from durable.cluster import request_retries
 from durable.cluster.membership.member import NodeId
 from durable.cluster.remote_desk import RemoteDesk, RemoteExecutor
 from durable.cluster.routing.partitions import PartitionRing
@@ -25,6 +26,7 @@ from durable.errors import (
     OutcomeUnknown,
     Overloaded,
     StoreClosed,
+    TooManyClients,
     Unanswered,
     WorkflowAlreadyExists,
     WorkflowCancelled,
@@ -282,6 +284,24 @@ async def test_what_may_have_been_recorded_ends_as_unknown_with_the_id() -> None
 @asynchronous
 async def test_overloaded_is_no_refusal_once_an_earlier_try_may_have_been_recorded() -> None:
     assert await end_of(raising(UNKNOWN, Overloaded("full"), None), submits) is None
+
+
+@asynchronous
+async def test_a_client_that_no_node_has_room_for_is_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def full(*_: object) -> None:
+        raise TooManyClients("too many clients")
+
+    monkeypatch.setattr("durable.net.rpc.peers.Peers.link", full)
+    assert isinstance(await end_of(raising(None), submits), TooManyClients)
+
+
+@asynchronous
+async def test_only_the_latest_silent_nodes_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(request_retries, "DOUBTS_MAX", 2)
+    doubts = request_retries.Doubts()
+    for name in "abac":
+        doubts.silent(NodeId(name))
+    assert [name for name in "abc" if doubts.about(NodeId(name))] == ["a", "c"]
 
 
 @asynchronous

@@ -22,6 +22,7 @@ from durable.cluster.replication.disk_rows import (
 from durable.cluster.replication.effects import SendSnapshot
 from durable.cluster.replication.messages import ZERO, Epoch, SnapshotPiece
 from durable.cluster.snapshots import SnapshotSender
+from durable.errors import StoreError
 from durable.storage.memory import InMemoryStore
 
 A, B = NodeId("a"), NodeId("b")
@@ -133,6 +134,27 @@ def test_the_sender_pauses_when_its_time_is_up_however_many_ask(monkeypatch: pyt
     with_sender(link, body)
     assert max(after - before for before, after in pairwise(counts)) == 1
     assert [row for piece in link.queue if piece.partition == 7 for row in piece.rows] == ROWS
+
+
+def test_a_disk_that_fails_in_a_snapshot_ends_all_transfers_and_none_looks_whole(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    link, closed = SlowLink(room=0), []
+
+    def unreadable(*_: object) -> None:
+        raise StoreError("a bad block")
+
+    async def body(sender: SnapshotSender, store: InMemoryStore) -> None:
+        sender.send(order())
+        sender.send(order(8))
+        monkeypatch.setattr(snapshots.Sending, "taken", unreadable)
+        monkeypatch.setattr(snapshots.Sending, "close", lambda sending: closed.append(sending.piece.partition))
+        link.room = 3
+        await link.drain(lambda: "no snapshots are sent any more: a bad block" in caplog.text and not link.queue)
+        assert sorted(closed) == [7, 8]
+
+    with_sender(link, body)
+    assert [(piece.partition, piece.more) for piece in link.arrived] == [(7, True)]
 
 
 def test_what_is_read_late_is_not_given_under_the_name_of_a_generation_that_was_left() -> None:

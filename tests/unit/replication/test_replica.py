@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -33,6 +34,7 @@ from durable.cluster.replication.messages import (
     Sync,
     VoterSetNews,
 )
+from durable.errors import NotOwner
 
 A, B, C, D = (NodeId(name) for name in "abcd")
 TUNING = ReplicationTuning(partitions=1, virtual_nodes_per_node=3, tail_entries=2)
@@ -43,8 +45,8 @@ VOTER_SET_1 = VoterSet(1, b"cluster", MEMBERS, (), TUNING.settings)
 class Alone:
     """Node ``a`` with what it is sent by hand; it owns nothing, and hears of no time."""
 
-    def __init__(self) -> None:
-        self.core = Replication(A, MEMBERS[A], tuning=TUNING, random=Random(1))
+    def __init__(self, tuning: ReplicationTuning = TUNING) -> None:
+        self.core = Replication(A, MEMBERS[A], tuning=tuning, random=Random(1))
         for node, store in {**MEMBERS, D: b"disk-d"}.items():
             self.core.receive(0.0, node, Hello(store, b"cluster" if node != D else b"", 1, True))
             self.core.seen(0.0, node, True)
@@ -120,6 +122,19 @@ def test_r3_entries_of_an_epoch_that_was_not_adopted_are_not_appended() -> None:
     node = Alone()
     assert node.told(B, Append(0, 1, (1, B), 0, [entry(b"x")], 0)) == [Behind(0, 1, (1, B))]
     assert node.replica.log.last == 0
+
+
+def test_r3_entries_of_a_later_generation_are_not_appended() -> None:
+    node = Alone()
+    node.follow((1, B))
+    assert node.told(B, Append(0, 2, (1, B), 0, [entry(b"x")], 0)) == [Behind(0, 2, (1, B))]
+    assert node.replica.log.last == 0
+
+
+def test_r3_a_replica_that_is_fetching_a_log_does_not_ask_for_another() -> None:
+    node = Alone()
+    assert node.told(B, Sync(0, 1, (1, B), MEMBERS, 3, 0)) == [Fetch(0, 1, (1, B), 1)]
+    assert node.told(B, Append(0, 1, (1, B), 3, [entry(b"4")], 0)) == []
 
 
 def test_r3_a_log_without_anything_to_fetch_is_adopted_at_once_and_then_appended_to() -> None:
@@ -238,6 +253,39 @@ def test_pieces_of_a_snapshot_that_are_missing_or_of_another_are_not_mixed() -> 
     assert node.replica.applied == 0
     node.told(B, SnapshotPiece(0, 1, (1, B), 5, 1, False, []))
     assert node.replica.applied == 5
+
+
+def test_a_log_that_is_too_large_to_stage_is_not_adopted() -> None:
+    node = Alone(replace(TUNING, snapshot_bytes_max=100))
+    node.told(B, Sync(0, 1, (1, B), MEMBERS, 1, 0))
+    assert node.told(B, Piece(0, 1, (1, B), 1, [entry(b"x" * 100)], 0)) == []
+    assert (node.replica.log_epoch, node.replica.transfer, node.core.dropped["transfer too large"]) == (ZERO, None, 1)
+
+
+def test_r7_a_distrusted_disk_neither_takes_entries_nor_gives_its_log() -> None:
+    node = Alone()
+    node.follow((1, B), b"1")
+    node.core.distrust(0.0, "an fsync has failed")
+    assert node.told(B, Append(0, 1, (1, B), 1, [entry(b"2")], 0)) == [] and node.replica.log.last == 1
+    node = Alone()
+    node.follow((1, B), b"1")
+    node.told(C, Prepare(0, 1, (2, C)))
+    node.core.distrust(0.0, "an fsync has failed")
+    assert node.told(C, Fetch(0, 1, (2, C), 1)) == []
+
+
+def test_a_candidate_counts_only_the_promises_of_members() -> None:
+    node = Alone()
+    node.follow((3, B))
+    node.told(B, HandOver(0, 1, (3, B)))
+    promise = Promise(0, 1, (4, A), (3, B), 0, 0)
+    node.core.synced(0.0, max(effect.mark for effect in node.effects if isinstance(effect, Persist)))  # its own promise
+    node.told(D, promise)
+    assert node.replica.owner is None
+    node.told(C, promise)
+    assert node.replica.owner.epoch == (4, A)
+    with pytest.raises(NotOwner):  # no majority has its log yet
+        node.core.confirm(0.0, 0)
 
 
 def test_r8_a_base_is_fetched_from_who_knows_the_closing_entry_and_reported_when_it_is_written() -> None:
