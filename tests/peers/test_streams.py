@@ -171,10 +171,14 @@ def test_positions_count_on_after_a_purge(store):
         (handle := store.client.submit(stream_of, (on_loop.name, count), "chat", again=True)).result(60)
         return handle
 
+    async def read(client):
+        async with asyncio.timeout(10):  # a reader that looks for the purged values would wait for ever
+            return [item async for item in client.handle("chat").stream()]
+
     for count in (2, 0):
         answer(count).forget()
     handle = answer(3)
-    assert marks(handle.stream(after=2)) == marks(handle.stream()) == [(3 + n, n, 1, False) for n in range(3)]
+    assert marks(store.run(read)) == marks(handle.stream(after=2)) == [(3 + n, n, 1, False) for n in range(3)]
     with pytest.raises(durable.WorkflowError, match=r"values 2 to 2 .* were purged"):
         list(handle.stream(after=1))
 

@@ -75,6 +75,7 @@ def shop(shared: Shop) -> Shop:
         ("writes", None, ["a"], []),
         ("fails", "KeyError", [], []),
         ("nests", None, ["a", "d"], []),
+        ("commits_inside_atomic", "TransactionManagementError", [], []),
         ("swallows", "NotAllowedHere", [], []),
         ("hooks", None, ["a"], ["sees 1, in a transaction: False"]),
         ("conflicts", 1, ["a"], ["ran", "ran", "hook"]),

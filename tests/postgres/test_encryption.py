@@ -14,7 +14,9 @@ import durable
 import durable.postgres
 from durable import Keyring, NodeConfig, Status, StoreError
 from durable.cli import main
-from durable.postgres import sealing
+from durable.postgres import schema, sealing
+from durable.postgres.database import Database
+from durable.postgres.encryption import MARK
 from durable.postgres.transactions import _Attempt
 
 pytestmark = pytest.mark.slow
@@ -244,11 +246,35 @@ def test_a_process_with_keys_encrypts_again_after_a_restore_to_before_the_first_
         pass
 
 
-def test_a_changed_value_stops_only_its_own_execution(db: Schema) -> None:
+def test_a_client_from_before_a_seal_says_that_it_lacks_the_key(db: Schema, environment) -> None:
+    with durable.connect(db.url) as keyless:
+        handle = keyless.submit(order, SECRET, "order-1", labels={"shop": "main"})
+        with worker(db, None):
+            assert handle.ask("card", "?", timeout=60) == "?"
+        sealing.seal_all(Database(db.url, OLD))
+        with pytest.raises(StoreError, match="key 1, which this process lacks"):
+            handle.journal()
+        with pytest.raises(StoreError, match="is encrypted"):
+            keyless.list(labels={"shop": "main"})
+        environment(1)
+        assert [one.workflow_id for one in keyless.list(labels={"shop": "main"})] == ["order-1"]
+
+
+def test_a_seal_rewrites_the_results_of_transactions(db: Schema) -> None:
+    db.sql("insert into durable.outputs (key, output) values ('step', %s)", result := f'"{SECRET}"')
+    for keyring in (OLD, BOTH):
+        sealing.seal_all(Database(db.url, keyring))
+        assert not is_readable(db)
+    schema.check_keys(database := Database(db.url, NEW))
+    assert database.cipher.open_json("step", db.one("select output::text from durable.outputs")) == result.encode()
+
+
+@pytest.mark.parametrize("change", ["30, get_byte(rest, 30) # 1", f"{len(MARK)}, 9"], ids=["content", "number of the key"])
+def test_a_changed_value_stops_only_its_own_execution(db: Schema, change: str) -> None:
     with worker(db, OLD) as orders:
         begin(orders, "changed")
         begin(orders, "whole")
-    db.sql("update durable.journal set rest = set_byte(rest, 30, get_byte(rest, 30) # 1) where workflow_id = 'changed' and n = 1")
+    db.sql(f"update durable.journal set rest = set_byte(rest, {change}) where workflow_id = 'changed' and n = 1")
     with worker(db, OLD) as orders:
         finish(orders, "whole")
         with pytest.raises(durable.JournalCorrupted):

@@ -19,7 +19,7 @@ from durable.runtime import purging
 
 require()
 from durable import postgres
-from durable.postgres import schema, sealing
+from durable.postgres import label_rows, schema, sealing
 from durable.postgres.database import Database
 from durable.postgres.reconnecting import ReconnectingConnection
 
@@ -151,8 +151,64 @@ async def test_tombstones_are_not_read_by_every_sweep_and_still_expire(db: Schem
             assert {key[2:3] for key in db.rows()} == {keys.CLOCK, *left}
 
 
+@pytest.mark.parametrize("version", [2, schema.VERSION])
+@asynchronous
+async def test_a_sweep_goes_by_a_workflows_own_keep(monkeypatch: pytest.MonkeyPatch, version: int) -> None:
+    with monkeypatch.context() as earlier:
+        earlier.setattr(schema, "VERSION", version)
+        db = Schema()
+    async with durable.open(db.url) as worker:
+        await (await worker.submit(order, "", "brief"))
+        await (await worker.submit(report, workflow_id="lasting", send=("go", None)))
+        await worker.submit(report, workflow_id="open")
+    async with durable.open(db.url) as worker:  # it has only the rows that the purge finds
+        assert await worker._desk.ask(Purge(None, 30 * 86_400, "sweep", None, {order.name: 0})) == ["brief"]
+        assert [one.oldest for one in await worker.versions()] == ["open"]
+
+
+@asynchronous
+async def test_a_purge_that_is_answered_in_part_names_the_rest(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("durable.postgres.sql_desk.PURGED_AT_ONCE", 1)
+    first, last = sorted("ab", key=keys.partition_of)
+    async with durable.open(db.url), durable.connect(db.url) as client:
+        await asyncio.gather(*[await client.submit(order, "", each) for each in (first, last)])
+        ask = client._desk._ask
+
+        async def silent_for_the_last(request: Purge, partition: int) -> Any:
+            if partition == keys.partition_of(last):
+                raise TimeoutError
+            return await ask(request, partition)
+
+        with monkeypatch.context() as outage:
+            outage.setattr(client._desk, "_ask", silent_for_the_last)
+            purged = await client.purge()
+            assert (purged, list(purged.missing)) == ([first], [keys.partition_of(last)])
+            outage.setattr("durable.postgres.sql_desk.PURGED_AT_ONCE", 2)
+            with pytest.raises(durable.OutcomeUnknown, match=purged.request_id):
+                await client.purge(request_id=purged.request_id)
+        assert await client.purge(request_id=purged.request_id) == [first, last]
+
+
+@asynchronous
+async def test_a_purge_whose_partition_is_lost_halfway_is_finished_by_the_next_owner(db: Schema, caplog: Any) -> None:
+    async with durable.open(db.url) as worker, durable.connect(db.url) as client:
+        await (await worker.submit(order, "", "done"))
+        bring_keys = worker._cache.bring_keys
+
+        async def then_lose_the_session(ids: list[str]) -> Any:
+            worker._cache.bring_keys = bring_keys
+            found = await bring_keys(ids)
+            worker._log.end(worker._log.session, durable.ClusterError("as planned"))
+            return found
+
+        worker._cache.bring_keys = then_lose_the_session
+        assert await client.purge() == ["done"]
+    assert "as planned" in caplog.text and not db.sql("select from durable.journal")
+
+
 @asynchronous
 async def test_an_upgrade_indexes_the_labels_that_an_earlier_release_has_written(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(label_rows, "PAGE_ROWS", 1)
     with monkeypatch.context() as earlier:
         earlier.setattr(schema, "VERSION", 2)
         db = Schema()
@@ -194,4 +250,6 @@ def test_compact_gives_the_disk_back_once_the_workers_have_stopped(db: Schema, c
         db.sql("delete from durable.journal; delete from durable.executions")
         assert main(["compact", "--store", db.url]) == 1 and "has workers" in capsys.readouterr().err
     before = db.one(size)
+    db.sql(f"create role {db.name} login in role pg_read_all_data")
+    assert main(["compact", "--store", db.url.replace("app@", f"{db.name}@")]) == 1 and "only the owner" in capsys.readouterr().err
     assert main(["compact", "--store", db.url]) == 0 and db.one(size) < before / 4

@@ -21,6 +21,8 @@ from support import postgres_app as app
 from durable import postgres
 from durable.postgres import move, query_batching, schema
 from durable.postgres.database import Database
+from durable.postgres.reconnecting import ReconnectingConnection
+from durable.postgres.row_cache import NotAtHand
 
 
 @pytest.mark.parametrize(
@@ -60,6 +62,42 @@ def test_a_job_that_gets_no_answer_is_unreachable(db: Schema):
 
 
 @asynchronous
+async def test_a_connection_whose_first_statement_gets_no_answer_is_given_up(db: Schema, monkeypatch):
+    """That is how a pooler behaves when it has no server."""
+    monkeypatch.setenv("PGCONNECT_TIMEOUT", "1")
+    monkeypatch.setattr("durable.postgres.database._PROCESS", "select 1 from pg_sleep(5)")
+    database = Database(db.url)
+    for error in await asyncio.gather(database.connect(), asyncio.to_thread(database.connect_blocking), return_exceptions=True):
+        assert isinstance(error, durable.Unreachable) and "no answer within 1 s" in str(error)
+
+
+@asynchronous
+async def test_a_connection_that_is_lost_before_it_has_its_settings_is_not_used(db: Schema):
+    connection = ReconnectingConnection(Database(db.url))
+    settings, connection._for_session = connection._for_session, "select pg_terminate_backend(pg_backend_pid())"
+    with pytest.raises(durable.Unreachable, match="terminating connection"):
+        await connection.open()
+    assert not await connection.claim(1, "channel")
+    connection._for_session = settings
+    assert await connection.run("select current_setting('durable_library.schema')::int") == [(schema.VERSION,)]
+    await connection.close()
+
+
+@asynchronous
+async def test_a_statement_is_sent_again_whatever_error_has_ended_its_connection(db: Schema):
+    connection = ReconnectingConnection(Database(db.url))
+
+    async def send(wire):
+        if connection.connections == 1:  # psycopg does not count this timeout as an OperationalError
+            await wire.execute("set idle_in_transaction_session_timeout = 1; begin")
+            await until(lambda: not db.sql("select from pg_stat_activity where pid = %s", wire.info.backend_pid))
+        return await (await wire.execute("select 7")).fetchall()
+
+    assert (await connection._insist(send), connection.connections) == ([(7,)], 2)
+    await connection.close()
+
+
+@asynchronous
 async def test_a_connection_that_was_not_awaited_is_named(db: Schema):
     connecting = psycopg.AsyncConnection.connect(db.server.url)
     with pytest.raises(TypeError, match="has to be awaited first"):
@@ -86,7 +124,7 @@ async def test_a_read_that_the_database_does_not_answer_is_unreachable(db: Schem
 
 
 @asynchronous
-async def test_a_worker_whose_writes_are_refused_accepts_nothing_new(db: Schema, caplog):
+async def test_a_worker_accepts_nothing_new_for_as_long_as_its_writes_are_refused(db: Schema, caplog):
     db.sql("""
         create function durable.refuse() returns trigger language plpgsql as $$ begin raise insufficient_privilege; end $$;
         create trigger refuse before insert on durable.journal for each row when (new.kind = 'd')
@@ -98,6 +136,7 @@ async def test_a_worker_whose_writes_are_refused_accepts_nothing_new(db: Schema,
             worker._log.check(0)
         db.sql("drop trigger refuse on durable.journal")
         assert await handle == 0
+        assert await (await worker.submit(app.pg_echo, "mended")) == "mended"
 
 
 @asynchronous
@@ -111,6 +150,39 @@ async def test_a_worker_whose_partitions_were_taken_by_hand_registers_again(db: 
             await until(lambda: "the database no longer lists it" in caplog.text)
         await handle.send("mail", "end")
         assert await handle == []
+
+
+@asynchronous
+async def test_a_worker_whose_session_ends_while_it_loads_partitions_does_not_run_them(db: Schema):
+    async with durable.open(db.url) as worker:
+        handle = await worker.submit(app.pg_collects, workflow_id="mail")
+        load, adopt, sessions = worker._cache.adopt, worker._engine.adopt, set()
+
+        def end_session() -> None:
+            worker._log.end(worker._log.session, durable.ClusterError("as planned"))
+
+        async def load_and_end(partitions) -> None:
+            worker._cache.adopt = load
+            await load(partitions)
+            end_session()
+
+        worker._cache.adopt = load_and_end
+        worker._engine.adopt = lambda *arguments: (sessions.add(worker._log.session), adopt(*arguments))
+        end_session()
+        await handle.send("mail", "end")
+        assert await handle == [] and sessions == {worker._log.session}
+
+
+@asynchronous
+async def test_a_worker_that_is_refused_its_partitions_says_why_and_registers_again(db: Schema, caplog):
+    async with durable.open(db.url) as worker:
+        db.sql("""
+            alter table durable.partitions add constraint refuse check (session is null) not valid;
+            delete from durable.workers""")
+        await until(lambda: "registers again in 1 s" in caplog.text)
+        assert 'violates check constraint "refuse"' in caplog.text
+        db.sql("alter table durable.partitions drop constraint refuse")
+        assert await (await worker.submit(app.pg_echo, 1)) == 1
 
 
 @pytest.mark.parametrize(
@@ -128,9 +200,24 @@ def test_a_row_that_was_edited_by_hand_stops_only_its_execution(db: Schema, edit
             worker.handle("edited").journal()
 
 
+def test_an_execution_whose_start_is_damaged_is_logged_and_the_others_are_counted(db: Schema, caplog):
+    with durable.open(db.url) as worker:
+        for name in ("edited", "sound"):
+            worker.submit(app.pg_collects, workflow_id=name)
+    db.sql("update durable.journal set rest = 'x' where kind = 's' and workflow_id = 'edited'")
+    with durable.connect(db.url) as client:
+        assert [(one.executions, one.oldest) for one in client.versions()] == [(1, "sound")]
+    assert "'edited' is not counted" in caplog.text
+
+
 @durable.workflow("mishaps-calling")
 async def calling(ctx, name: str):
     return await ctx.call(name)
+
+
+@durable.workflow("mishaps-awaiting")
+async def awaits(ctx, workflow_id: str):
+    return await ctx.result_of(workflow_id)
 
 
 @pytest.mark.parametrize("is_async", [False, True])
@@ -200,9 +287,11 @@ async def test_a_background_job_that_fails_starts_again_after_growing_pauses(cap
     await asyncio.sleep(60)
     assert [each - times[0] for each in times] == [0, 1, 3]
     assert caplog.text.count("a background task failed") == 2
+    waiting = background.promise()
     await background.close()
-    with pytest.raises(durable.StoreClosed):
-        await background.promise()
+    for promise in (waiting, background.promise()):
+        with pytest.raises(durable.StoreClosed):
+            await promise
 
 
 @in_virtual_time
@@ -252,6 +341,8 @@ async def test_a_worker_keeps_the_rows_of_an_execution_whose_envelope_is_not_del
         await until(lambda: "sender" not in worker._engine.live and not worker._cache.is_cached("bystander"))
         worker._cache.sweep(worker._engine.live)
         assert worker._cache.is_cached("sender")
+        with pytest.raises(NotAtHand):  # a forgotten row must not pass for a missing one
+            worker._engine.storage.status("bystander")
         may_carry.set()
         await sender
         await receiver.send("mail", "end")
@@ -259,11 +350,31 @@ async def test_a_worker_keeps_the_rows_of_an_execution_whose_envelope_is_not_del
 
 
 @asynchronous
-async def test_a_worker_that_was_out_of_touch_judges_nobody_for_one_lease(db: Schema):
+async def test_the_next_worker_delivers_what_a_finished_execution_has_sent(db: Schema, monkeypatch):
+    monkeypatch.setattr("durable.postgres.row_cache.LINGER_S", 0)
+    async with durable.open(db.url, durable.NodeConfig(park_after=0, drain=0)) as worker:
+        child = await worker.submit(app.pg_collects, workflow_id="child")
+        await worker.submit(awaits, "child", "parent")
+        await until(lambda: not worker._cache.is_cached("parent") and not worker._cache.is_cached("child"))
+        worker._engine.post._carrier._try = lambda *_: asyncio.Event().wait()
+        await child.send("mail", "end")
+        await child
+    assert db.one("select status from durable.executions where workflow_id = 'parent'") != "COMPLETED"
+    async with durable.open(db.url) as worker:
+        assert await worker.handle("parent").result(20) == []
+
+
+@pytest.mark.parametrize("why", ["reconnected", "stalled"])
+@asynchronous
+async def test_a_worker_that_was_out_of_touch_judges_nobody_for_one_lease(db: Schema, why: str):
     async with durable.open(f"{db.url}&lease=3600") as worker:
         session = worker._session
         async with worker._for_session._turn:
             rival = db.register(owner=False)
             [(renewed_at,)] = db.sql("select to_json(renewed_at) from durable.workers where session = %s", rival)
-            worker._for_session.connections += 1  # it has had to connect again, as the rival may be doing now
+            if why == "reconnected":  # as the rival may be doing now
+                worker._for_session.connections += 1
+            else:  # the database has answered nobody for a lease
+                connections, beaten_s = session._contact
+                session._contact = connections, beaten_s - 3600
         assert await session._judge([(rival, renewed_at, 0, True, False, False)]) == set()

@@ -22,10 +22,14 @@ import durable
 from durable import Context
 from durable.cli import main
 from durable.journal import keys
+from durable.journal.codec import pack
 from durable.storage import open_read_only, open_store
 
 require()
 from support import postgres_app as app
+
+from durable.postgres import move
+from durable.postgres.database import Database
 
 RELEASED = Path(__file__).parents[1] / "released"
 BIG = "x" * 1_500_000
@@ -234,6 +238,33 @@ def test_a_folder_or_a_schema_in_use_is_refused(folder: Path, db: Schema, capsys
     finish_orders(str(folder))
 
 
+def test_a_move_whose_rows_a_failover_has_lost_stops_and_can_be_run_again(folder: Path, db: Schema) -> None:
+    def lose_the_last_commit(*_: int) -> None:
+        db.sql("delete from durable.journal; delete from durable.executions; delete from durable.rows")
+        db.sql("""update durable.outputs set output = output::jsonb || '{"copied": 0, "last_key": ""}'""")
+
+    other = shutil.copytree(folder, folder.with_name("other.db"))
+    with pytest.raises(durable.StoreError, match="has changed during the move"):
+        move.move(folder, Database(db.url), progress=lose_the_last_commit)
+    with pytest.raises(durable.StoreError, match="holds a part of another move"):
+        move.move(other, Database(db.url), progress=print)
+    assert main(["move", str(folder), db.url]) == 0
+    assert moved_rows(db) == rows_of(other)
+
+
+def test_a_folder_that_could_not_be_marked_goes_only_where_it_was_going(
+    folder: Path, db: Schema, target: Schema, capsys: pytest.CaptureFixture[str]
+) -> None:
+    rows, mark = rows_of(folder), folder / move.MOVED
+    with pytest.raises(durable.StoreError, match="marking it as moved"):
+        move.move(folder, Database(db.url), progress=lambda *_: mark.mkdir())
+    mark.rmdir()
+    assert main(["move", str(folder), target.url]) == 1 and "does not hold that move" in capsys.readouterr().err
+    assert not target.sql("select from pg_namespace where nspname = %s", target.name)
+    assert main(["move", str(folder), db.url]) == 0
+    assert moved_rows(db) == rows
+
+
 CONTINUES = """
     import asyncio, json, sys
     import check, durable
@@ -277,9 +308,11 @@ def test_the_clock_and_the_purges_of_the_first_release_move_too(target: Schema, 
     folder, later_ms = unpacked("v1", "year", tmp_path) / "shop.db", 4_000_000_000_000
     with closing(open_store(folder)) as store:
         store.write([(keys.NODE + b"clock", keys.number(later_ms, 8))])
+        in_one_row = keys.table(keys.partition_of("gone"), keys.PURGE)
+        store.write([(in_one_row + b"winter", pack((later_ms, ["gone"]))), (in_one_row + b"damaged", b"\xc1")])
     assert main(["move", str(folder), target.url]) == 0
     purges = target.sql("select workflow_id from durable.rows where get_byte(key, 2) = ascii('p') order by 1")
-    assert purges == [("early",), ("purged/1",), ("purged/2",)]
+    assert purges == [("early",), ("gone",), ("purged/1",), ("purged/2",)]
     with durable.open(target.url) as worker:
         handle = worker.submit(app.pg_steps, 1)
         assert handle.result(90) == 0 and handle.metadata().created_at >= later_ms

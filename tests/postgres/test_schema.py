@@ -60,6 +60,15 @@ async def test_version_1_works_until_its_owner_upgrades_it_under_running_workers
         assert await (await worker.submit(app.pg_echo, 1)) == 1
 
 
+def test_a_value_of_the_new_encoding_is_refused_until_the_schema_is_upgraded(old: Schema) -> None:
+    numpy = pytest.importorskip("numpy")
+    with durable.connect(old.url) as client:
+        with pytest.raises(durable.EncodingError, match="Nothing was recorded"):
+            client.submit(app.pg_echo, numpy.arange(3), "array")
+        postgres.migrate(old.url)
+        assert client.submit(app.pg_echo, numpy.arange(3), "array").status() is durable.Status.PENDING
+
+
 def test_a_folder_is_not_moved_into_version_1(old: Schema, tmp_path: Path, capsys: Any) -> None:
     durable.open(tmp_path).start().close()
     assert main(["move", str(tmp_path), old.url]) == 1 and "durable migrate" in capsys.readouterr().err

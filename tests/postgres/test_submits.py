@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -9,6 +10,7 @@ from unittest.mock import patch
 
 import pytest
 from support.deployments import deployed
+from support.memory_nodes import asynchronous
 from support.postgres_servers import Schema, wait_for
 
 import durable
@@ -88,6 +90,22 @@ def test_a_name_that_no_worker_has_is_refused_unless_the_caller_insists(db: Sche
         assert [client.handle(name).result(90) for name in "abcd"] == list("abcd")
 
 
+def test_no_name_is_refused_while_a_live_worker_has_announced_nothing(db: Schema) -> None:
+    db.sql("update durable.workers set workflows = '{another}' where session = %s", db.register())
+    with durable.connect(db.url) as client:
+        with pytest.raises(durable.NotRegistered, match="they have: another"):
+            client.submit("submits-unheard-of")
+        db.register(owner=False)  # as a worker of an earlier release does
+        postgres.submit(db.server.connection, "submits-unheard-of", workflow_id="id", check_name=True, schema=db.name)
+        assert client.handle("id").status() is Status.PENDING
+
+
+def test_a_submit_that_waits_for_a_worker_counts_among_the_versions_in_use(db: Schema) -> None:
+    with durable.connect(db.url) as client:
+        client.submit(pay, 100, "invoice")
+        assert [(one.workflow, one.executions, one.oldest) for one in client.versions()] == [(pay.name, 1, "invoice")]
+
+
 @pytest.mark.parametrize("keywords", [{}, {"send": ("in", 1)}])
 @pytest.mark.parametrize(("first_ends", "cents", "paid"), [("commit", 999, None), ("commit", 100, 100), ("rollback", 999, 999)])
 def test_two_open_transactions_do_not_both_get_one_id(db: Schema, first_ends: str, cents: int, paid: int, keywords: dict) -> None:
@@ -123,6 +141,16 @@ def test_a_run_that_waits_for_a_worker_has_the_stream_of_the_one_before(db: Sche
         assert (next(stream).value, handle.status(), handle.metadata().run) == (100, durable.Status.PENDING, 1)
         with durable.open(db.url):
             assert [item.value for item in stream] == [200]
+
+
+@asynchronous
+async def test_a_client_reads_the_stream_of_an_id_that_was_purged_and_used_again(db: Schema) -> None:
+    async with durable.open(db.url), durable.connect(db.url) as client:
+        await (first := await client.submit(pay, 100, "invoice", again=True))
+        await first.forget()
+        await (second := await client.submit(pay, 200, "invoice", again=True))
+        async with asyncio.timeout(10):
+            assert [(item.position, item.value) async for item in second.stream()] == [(2, 200)]
 
 
 BEGUN: list[int] = []

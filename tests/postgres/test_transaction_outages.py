@@ -164,6 +164,22 @@ def test_a_statement_may_take_longer_than_a_lease(db: Schema, tmp_path: Path) ->
         assert (folder.submit(pays, 1).result(90), runs) == ([[1, 7]], [1])
 
 
+def test_a_slow_statement_goes_on_while_the_server_takes_no_new_connections(db: Schema, tmp_path: Path) -> None:
+    runs: list[int] = []
+    db.sql(f"create role {db.name} login superuser; create table durable.stock as select 7")
+    url = db.url.replace("app@", f"{db.name}@") + "&lease=1"
+    with durable.open(tmp_path) as folder:
+        with db.server.connect() as holder:
+            holder.execute(f"lock table {db.name}.stock")
+            handle = folder.submit(paying("async", f"table {db.name}.stock", runs=runs, database=url), 1)
+            wait_for(lambda: runs, "the body to begin")
+            db.sql(f"alter role {db.name} nologin")
+            refusal = f'role "{db.name}" is not permitted to log in'
+            wait_for(lambda: (db.server.folder / "log").read_text().count(refusal) >= 2, "two probes")
+        db.sql(f"alter role {db.name} login")
+        assert (handle.result(90), runs) == ([[1, 7]], [1])
+
+
 @both_kinds
 def test_a_step_gives_a_slow_reader_time_at_both_ends_of_its_connection(db: Schema, kind: str) -> None:
     """A Unix socket has no such timeout, so this looks at what the step asks for."""

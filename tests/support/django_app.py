@@ -108,6 +108,12 @@ def nests() -> None:
     add("d")
 
 
+def commits_inside_atomic() -> None:
+    add("a")
+    with transaction.atomic():
+        transaction.set_autocommit(True)
+
+
 def swallows() -> None:
     add("a")
     transaction.set_rollback(True)
