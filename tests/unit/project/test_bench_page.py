@@ -173,6 +173,7 @@ def test_the_rounds_are_those_of_each_workload() -> None:
     three, two = (runs(name, rounds=number, steps_per_s=9.0) for name, number in (("W1", 3), ("W2", 2)))
     assert "; 3 rounds." in page.page(result(three), {})
     assert "; 3 rounds (W2: 2, W5L: 1)." in page.page(result(three, two, runs("W5L", start_s=9.0)), {})
+    assert "; 2 rounds (W1: 3)." in page.page(result(three, two, runs("W7", rounds=2, rows_per_s=9.0)), {})
     assert "rounds" not in page.page(result(), {}).partition("\nMeasured on ")[2].partition("\n")[0], "only curves, then"
 
 
