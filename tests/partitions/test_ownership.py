@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 from support.shared_store_nodes import SharedStoreCluster, SharedStoreNode
 
-from durable import Context, RetryPolicy, Status, current_call, function, workflow
+from durable import Context, Limit, RetryPolicy, Status, current_call, function, workflow
 from durable.errors import NoQuorum, NotOwner, OutcomeUnknown, StoreFull
 from durable.journal import keys
+from durable.runtime.limiting.tickets import limit_id
 from durable.testing import run
 from durable.workflows.registry import REGISTRY
 
@@ -371,6 +372,26 @@ def test_a_node_that_closes_during_a_hand_over_records_the_answers_that_it_has()
         cluster.move(partition, "b")
         assert (await cluster.desk.outcome("h1", 2_000.0)).status is Status.COMPLETED
         assert BEGAN == [1, 1, 2], "only the call that was running begins again"
+        await cluster.close()
+
+    run(main())
+
+
+def test_a_place_in_a_limit_is_not_used_before_the_limits_owner_has_recorded_it() -> None:
+    @workflow("ownerships-limited", limit=Limit("ownerships-one", at_once=1))
+    async def limited(ctx: Context) -> None:
+        pass
+
+    async def main() -> None:
+        cluster, limit = SharedStoreCluster(), limit_id("ownerships-one", is_call=False)
+        cluster.give("a")
+        cluster.move(keys.partition_of("limited"), "b")
+        partition = cluster.hold(limit)
+        handle = await cluster.client.submit(limited, workflow_id="limited")
+        await asyncio.sleep(1)
+        assert await handle.status() is Status.PENDING
+        cluster.move(partition, "b")  # the next owner knows of no grant
+        await handle.result(60)
         await cluster.close()
 
     run(main())

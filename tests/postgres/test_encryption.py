@@ -8,13 +8,16 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from support.memory_nodes import asynchronous
 from support.postgres_servers import Schema, wait_for
 
 import durable
 import durable.postgres
 from durable import Keyring, NodeConfig, Status, StoreError
 from durable.cli import main
-from durable.postgres import schema, sealing
+from durable.client.requests import Submit
+from durable.journal import keys
+from durable.postgres import columns, log, schema, sealing
 from durable.postgres.database import Database
 from durable.postgres.encryption import MARK
 from durable.postgres.transactions import _Attempt
@@ -178,6 +181,16 @@ def test_a_plain_schema_gets_keys_only_while_no_worker_lacks_them(db: Schema, en
     assert not is_readable(db)
 
 
+def test_a_worker_that_was_frozen_while_the_first_key_came_writes_nothing_plain(db: Schema) -> None:
+    frozen = db.register()
+    db.sql("update durable.workers set lease = '0'")
+    with durable.connect(db.url, keyring=OLD) as client:
+        client.submit(order, SECRET)
+    with pytest.raises(psycopg.Error) as refused:
+        db.sql(log.APPEND, frozen, 1, [7], *columns.encode({keys.of(7, keys.REQUEST, "late"): SECRET.encode()}))
+    assert (refused.value.sqlstate, is_readable(db)) == (log.FENCED, False)
+
+
 def test_keys_rotate_without_a_worker_meeting_a_row_that_it_cannot_read(db: Schema, environment, capsys) -> None:
     environment(1, 2)
     with worker(db, OLD) as first:
@@ -258,6 +271,19 @@ def test_a_client_from_before_a_seal_says_that_it_lacks_the_key(db: Schema, envi
             keyless.list(labels={"shop": "main"})
         environment(1)
         assert [one.workflow_id for one in keyless.list(labels={"shop": "main"})] == ["order-1"]
+
+
+@asynchronous
+async def test_a_seal_rewrites_the_refusal_of_a_queued_submit(db: Schema) -> None:
+    async with durable.connect(db.url, keyring=OLD) as client:
+        await client._desk.ask(Submit(declined.name, None, b"4929", "refused"))
+        async with worker(db, OLD):
+            with pytest.raises(durable.EncodingError):
+                await client.handle("refused")
+    sealing.seal_all(Database(db.url, BOTH))
+    async with durable.connect(db.url, keyring=NEW) as client:
+        with pytest.raises(durable.EncodingError):
+            await client.handle("refused")
 
 
 def test_a_seal_rewrites_the_results_of_transactions(db: Schema) -> None:

@@ -19,7 +19,7 @@ from sqlalchemy.orm import Session
 from support import postgres_app as app
 
 from durable import postgres
-from durable.postgres import move, query_batching, schema
+from durable.postgres import log, move, query_batching, schema
 from durable.postgres.database import Database
 from durable.postgres.reconnecting import ReconnectingConnection
 from durable.postgres.row_cache import NotAtHand
@@ -244,6 +244,34 @@ async def test_an_async_transaction_can_emit(db: Schema):
 
     async with durable.open(db.url) as worker:
         assert [item.value async for item in (await worker.submit(calling, "mishaps-emit")).stream()] == ["hello"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@asynchronous
+async def test_a_transaction_commits_only_when_what_it_has_emitted_is_durable(db: Schema, is_async: bool):
+    """After the commit, no attempt would emit it again."""
+    emitted, committed = [], []
+
+    def body(connection) -> None:
+        emitted.append("hello")
+        durable.current_call().emit("hello")
+
+    async def on_loop(connection) -> None:
+        body(connection)
+
+    durable.transaction("mishaps-emit-first")(on_loop if is_async else body)
+    async with durable.open(db.url) as worker:
+        run = worker._for_log.run
+
+        async def slow(statement, arguments=()):
+            if statement == log.APPEND and emitted and not committed:
+                await asyncio.sleep(0.3)  # time for a commit that must not come
+                committed.append(db.one("select count(*) from durable.outputs"))
+            return await run(statement, arguments)
+
+        worker._for_log.run = slow
+        assert [item.value async for item in (await worker.submit(calling, "mishaps-emit-first")).stream()] == emitted
+    assert committed == [0]
 
 
 def test_a_transaction_that_committed_by_itself_and_then_failed_is_not_run_again(db: Schema):

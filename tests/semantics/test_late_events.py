@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from support.memory_nodes import asynchronous, open_node, reached, until
 
-from durable import Context, NodeRuntime, WorkflowCancelled, WorkflowError, WorkflowFailed, function, workflow
+from durable import Context, MailRefused, NodeRuntime, WorkflowCancelled, WorkflowError, WorkflowFailed, function, workflow
 from durable.client.requests import ReplyTo
 from durable.journal.entries import Status
 from durable.storage import InMemoryStore
@@ -99,6 +99,24 @@ async def test_the_oldest_event_wins_a_race_that_was_paused_across_a_restart(ord
             await until(lambda: "race" in node._engine.live and node._engine.live["race"].inbox, "the result came again")
         await node.handle("race").resume()
         assert await node.handle("race") == order.split()[0]
+
+
+@workflow("late-awaits")
+async def awaits(ctx: Context) -> Any:
+    return await ctx.start(listens, workflow_id="child")
+
+
+@asynchronous
+async def test_a_result_from_after_the_deadline_loses_even_if_it_arrives_before_the_timer_fires() -> None:
+    async with await open_node(clock=(clock := Clock()), park_after=0.0) as node:
+        handle = await node.submit(awaits, workflow_id="parent", timeout=3_600)
+        while len(await node.list(status=Status.WAITING)) < 2 or node.counts["in_memory"]:  # until both are parked
+            await asyncio.sleep(0.001)
+        clock.skipped_ms += 7_200_000
+        with suppress(MailRefused):  # the timer may be quick after all
+            await node.handle("child").send("a")
+        with pytest.raises(WorkflowFailed, match="timed out"):
+            await handle
 
 
 @pytest.mark.parametrize("flow", [does, delegates])

@@ -312,6 +312,16 @@ async def test_a_schedule_that_is_made_again_waits_for_the_run_under_way(between
 
 
 @in_virtual_time
+async def test_a_schedule_that_is_made_again_before_it_has_heard_of_its_end_runs() -> None:
+    deploy(1)
+    async with await open_node() as node:
+        await node.schedule("s", ORDER, every=HOUR)
+        await asyncio.gather(node.schedule("s", None), node.schedule("s", ORDER, every=HOUR))
+        await asyncio.sleep(HOUR + 1)
+        assert DONE == ["charge"]
+
+
+@in_virtual_time
 async def test_a_declaration_that_is_overruled_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     deploy(1)
     durable.schedule("s", ORDER, every=60)

@@ -239,6 +239,21 @@ async def test_a_question_that_the_old_run_took_is_refused() -> None:
 
 
 @in_virtual_time
+async def test_a_question_that_the_old_run_answered_keeps_its_reply() -> None:
+    @durable.workflow("reuse-polite")
+    async def doubles(ctx: Context) -> None:
+        question = await ctx.receive_question("q", int)
+        question.reply(2 * question.value)
+
+    async with await open_node() as node:
+        handle = await node.submit(doubles, workflow_id="id", again=True)
+        assert await handle.ask("q", 1, key="first") == 2
+        await handle
+        await node.submit(doubles, workflow_id="id", again=True)
+        assert [await handle.ask("q", 1, key="first"), await handle.ask("q", 2, key="second")] == [2, 4]
+
+
+@in_virtual_time
 async def test_keys_are_forgotten_after_a_week() -> None:
     async with await open_node(store := InMemoryStore.open()) as node:
         for number in range(130):

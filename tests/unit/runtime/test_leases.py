@@ -91,6 +91,11 @@ def test_two_servers_do_not_pass_a_call_back_and_forth():
     assert outcome("plain", 13, servers=2) == (["done"], [2], [("first", False), ("first", True), ("last", False)])
 
 
+def test_an_attempt_does_not_go_on_once_a_later_one_has_emitted():
+    """The first server wakes after the second has lost its lease too, so the call waits."""
+    assert outcome("plain", 35, servers=2) == (["done"], [3], [("first", False), ("first", True), ("first", True), ("last", False)])
+
+
 def test_calls_that_take_turns_at_a_limit_all_end():
     results, begun, _ = outcome("limited", 13, executions=3)
     assert results == ["done"] * 3 and max(begun) <= 2

@@ -12,7 +12,7 @@ from support.memory_nodes import held, in_virtual_time, open_node
 
 from durable import Context, InMemoryStore, Limit, NodeConfig, NodeStorage, RetryPolicy, Status, current_call, function, workflow
 from durable.client.requests import ReportCall
-from durable.errors import NotOwner
+from durable.errors import NotOwner, WorkflowFailed
 from durable.journal import keys
 from durable.journal.entries import Address, Envelope, EnvelopeKind
 from durable.runtime.mailbox import KEPT_FROM
@@ -75,6 +75,25 @@ async def test_submit_send_and_result_wait_for_the_fsync(request_: str, monkeypa
         for letter in "xy" if request_ == "submit" else "y":
             await node.handle("letters").send("letters", letter)
         assert await node.handle("letters").result(5) == ["x" if request_ == "submit" else "a", "y"]
+
+
+@in_virtual_time
+async def test_a_repeated_send_waits_for_its_message_although_an_earlier_one_has_become_durable() -> None:
+    async with await open_node(log=(log := held())) as node:
+        handle = await node.submit(letters)
+        log.hold()
+        sent = []
+        for letter in "ab":
+            sent.append(asyncio.create_task(handle.send("unread", letter, key=letter)))
+            await asyncio.sleep(0.1)
+        log.step()
+        await sent[0]
+        repeated = asyncio.create_task(handle.send("unread", "b", key="b"))
+        await asyncio.sleep(0.1)
+        was_answered = repeated.done()
+        log.release()
+        await asyncio.gather(*sent, repeated)
+        assert not was_answered
 
 
 @in_virtual_time
@@ -161,6 +180,32 @@ async def test_a_report_that_arrives_twice_is_applied_once() -> None:
         handle = await node.submit(speech)
         assert [item.value async for item in handle.stream()] == ["one", "two"]
         await server.close()
+
+
+@in_virtual_time
+async def test_a_routed_call_with_once_is_not_repeated_if_its_owner_crashes_as_it_begins() -> None:
+    log, left = held(), []
+
+    @function("across-print", on="gpu", once=True)
+    async def print_once() -> None:
+        left.append(log.survivors())
+
+    @workflow("across-printing")
+    async def printing(ctx: Context) -> None:
+        await ctx.call(print_once)
+
+    async with await open_node(log=log) as node:
+        handle = await node.submit(printing, workflow_id="printing")
+        await asyncio.sleep(0.1)
+        log.hold()
+        server = CallServer(node._desk, NodeConfig(serves=["gpu"]), node._entropy)
+        await asyncio.sleep(1)
+        log.release()
+        await handle
+        await server.close()
+    async with await open_node(left[0], serves=["gpu"]) as node:
+        with pytest.raises(WorkflowFailed, match="OutcomeUnknown"):
+            await node.handle("printing")
 
 
 @in_virtual_time

@@ -133,6 +133,15 @@ async def test_a_child_that_a_failure_has_cancelled_is_kept_as_long_as_that_fail
 
 
 @in_virtual_time
+async def test_a_cancelled_execution_without_a_parent_is_not_kept_as_long_as_a_failure() -> None:
+    async with await open_node(keep=100, keep_failed=1_000) as node:
+        await failed(node, steps, ["ship"], "failed")
+        await (await node.submit(steps, ["wait"], "cancelled")).cancel()
+        await asyncio.sleep(130)
+        assert [each.workflow_id for each in await node.list()] == ["failed"]
+
+
+@in_virtual_time
 async def test_retention_keeps_a_child_whose_result_a_terminated_parent_never_got() -> None:
     async with await open_node(keep=100) as node:
         handle = await node.submit(family, [["wait"]], "f")
