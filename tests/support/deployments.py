@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -14,11 +14,18 @@ from anyio.from_thread import BlockingPortal, start_blocking_portal
 import durable
 from durable import NodeConfig, NodeStorage
 from durable.cluster import ClusterConfig, ClusterNode
+from durable.cluster.replication.tuning import ReplicationTuning
 from support import postgres_servers
 
 T = TypeVar("T")
 KINDS = ["folder", "postgres", "cluster"]
 PATIENCE_S = 90.0
+
+
+class _Patient(ReplicationTuning):
+    """Three gossip intervals of silence usually cause a failover, and a busy machine is silent for that long."""
+
+    owner_timeout_s = PATIENCE_S
 
 
 class Deployment:
@@ -90,7 +97,6 @@ class Deployment:
 
     async def _start_cluster(self) -> None:
         for number, store in enumerate(self.disks):
-            # The timeouts are long, so that a busy machine causes no failover.
             config = ClusterConfig(f"node-{number}", "127.0.0.1:0", gossip_interval=0.2, suspect_timeout=30)
             self.workers.append(
                 ClusterNode(config, NodeStorage.make(store, self._config(number).keyring), node_config=self._config(number))
@@ -101,6 +107,9 @@ class Deployment:
         async with asyncio.timeout(PATIENCE_S):
             while not self._is_balanced():
                 await asyncio.sleep(0.02)
+        for node in self.workers:  # from now on, no partition moves
+            shared = node._host.core.shared
+            shared.tuning = _Patient(**asdict(shared.tuning))
 
     def _is_balanced(self) -> bool:
         """Whether every partition is owned by the node that the ring prefers, so that none is about to move."""
