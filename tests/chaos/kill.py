@@ -82,9 +82,12 @@ class Chaos:
         """One process: True when it came to the end, False when it was killed.
 
         It is killed at a random instant after its start, or (more often) after its first word, when it is at work.
+        Such an instant may come before the first completion or after the last, so the first kill of a run waits for an event
+        instead: half of the results are told.
         """
         from_start = self.draw.random() < 0.25
-        kill_after_s = self.draw.uniform(0.0, 0.5) if mortal else LIFE_S_MAX
+        halfway = mortal and self.tally.kills == 0
+        kill_after_s = self.draw.uniform(0.0, 0.5) if mortal and not halfway else LIFE_S_MAX
         park_after = self.draw.choice([0.0, 0.0, 0.01, 1.0])
         command = [sys.executable, "-m", "chaos.node", self.url, str(self.effects), str(self.count), str(park_after)]
         environment = dict(os.environ, PYTHONPATH=str(TESTS), PYTHONHASHSEED=str(self.draw.randrange(2**32)))
@@ -108,6 +111,8 @@ class Chaos:
                 if not told and mortal and not from_start:
                     deadline = time.monotonic() + kill_after_s
                 told += chunk
+                if halfway and told.count(b'["result"') >= self.count // 2:
+                    deadline = 0.0
         rest, errors = process.communicate()
         told += rest
         done = False
@@ -215,9 +220,10 @@ def run(rounds: int, store: str, seed: int, say: bool = True) -> Tally:
         with tempfile.TemporaryDirectory() as name:
             chaos = Chaos(Path(name), store, draw, tally)
             for _ in range(draw.randrange(2, 7)):
-                if tally.kills >= rounds or chaos.live(mortal=True):
-                    break
+                done = chaos.live(mortal=True)
                 chaos.look()
+                if done or tally.kills >= rounds:
+                    break
             chaos.live(mortal=False)
             chaos.look()
             chaos.check_end()
