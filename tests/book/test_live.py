@@ -7,6 +7,7 @@ import re
 import signal
 import sys
 import threading
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -39,14 +40,20 @@ if "wait" in sys.argv:
     signal.pause()
 """
 
+STEPS = """
+import sys, time
+for n in range(3):
+    print("step", n)
+    open("seen.txt", "a").write(f"{n}\\n")
+    time.sleep(10 if n == 1 and "wait" in sys.argv else 0.1)
+"""
+
 
 @pytest.fixture
 def programs(tmp_path: Path) -> Path:
     folder = tmp_path / "programs"
     folder.mkdir()
-    (folder / "steps.py").write_text(
-        "import time\nfor n in range(3):\n    print('step', n)\n    open('seen.txt', 'a').write(f'{n}\\n')\n    time.sleep(0.4)\n"
-    )
+    (folder / "steps.py").write_text(STEPS)
     (folder / "fails.py").write_text("import sys\nprint('no')\nsys.exit(3)\n")
     (folder / "leaks.py").write_text("import tempfile\nprint(tempfile.gettempdir() + '/abc')\n")
     (folder / "where.py").write_text("print(__file__)\n")
@@ -63,13 +70,16 @@ def test_commands_run_one_after_another_in_a_copy(programs: Path) -> None:
 
 
 def test_a_command_is_killed_at_the_line_that_is_named(programs: Path) -> None:
-    text = run(programs, "python steps.py", "@kill step 1", "cat seen.txt")
+    text = run(programs, "python steps.py wait", "@kill step 1", "cat seen.txt")
     assert "step 1\nKilled\n" in text
     assert "step 2" not in text
 
 
 def test_a_kill_can_come_a_while_after_the_line(programs: Path) -> None:
-    assert "step 1\nKilled\n" in run(programs, "python steps.py", "@kill step 0 +0.6")
+    (programs / "two.py").write_text("import time\nprint('one\\ntwo')\ntime.sleep(10)\n")
+    began = time.monotonic()
+    assert run(programs, "python two.py", "@kill one +0.6") == "$ python two.py\none\ntwo\nKilled\n"
+    assert time.monotonic() - began >= 0.6
 
 
 def test_the_folder_s_own_path_is_left_out(programs: Path) -> None:
