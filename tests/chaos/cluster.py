@@ -130,7 +130,7 @@ async def _on_a_cluster(report: Report, folder: Path, effects: Path, play: Calla
         load = Load(clients, random.Random(draw.getrandbits(64)))
         faults = Faults(cluster, draw, say=lambda _: None)
         faults.note_lives()
-        loading = asyncio.create_task(load.run())
+        loading, noting = asyncio.create_task(load.run()), asyncio.create_task(faults.note_stalls())
         stage = Stage(cluster, clients, load, faults, loading)
         try:
             await play(stage)
@@ -139,7 +139,8 @@ async def _on_a_cluster(report: Report, folder: Path, effects: Path, play: Calla
         finally:
             load.end()
             loading.cancel()
-            await asyncio.gather(loading, return_exceptions=True)
+            noting.cancel()
+            await asyncio.gather(loading, noting, return_exceptions=True)
             await asyncio.gather(*(client.close() for client in clients.values()), return_exceptions=True)
         urls |= {str(node): cluster.store_url(node) for node in cluster.nodes}
         processes = list(faults.lives)

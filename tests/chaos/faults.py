@@ -57,6 +57,8 @@ KILLS = ("kill", "wipe")  # others take over, even if the name comes back at onc
 TAKES_OVER = (*KILLS, "pause", "isolate")  # others take over from one node, if it stays away for long enough
 WATCH_S = 60.0
 READY_PATIENCE_S = 60.0
+STALL_S = 0.2
+"""With the LAN preset, a pause of this length just before a heartbeat is enough for a failover."""
 
 
 @dataclass
@@ -88,6 +90,8 @@ class Faults:
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
     hits: list[Hit] = field(default_factory=list)
+    stalls: list[Hit] = field(default_factory=list)
+    """When the machine itself stood still. Nobody drew these faults, but they too make bodies run again."""
     failovers: list[Failover] = field(default_factory=list)
     partials: list[PartialCut] = field(default_factory=list)
     lives: dict[int, str] = field(default_factory=dict)
@@ -135,6 +139,14 @@ class Faults:
         """Remember which process is which node: bodies note their process only."""
         for node in self.cluster.running:
             self.lives[self.cluster.process_id(node)] = node
+
+    async def note_stalls(self) -> None:
+        """Fill `stalls`, until this is cancelled."""
+        while True:
+            began = self.clock()
+            await self.sleep(STALL_S / 10)
+            if (ended := self.clock()) - began > STALL_S:
+                self.stalls.append(Hit("stall", (), began, ended))
 
     # One fault
 

@@ -36,6 +36,7 @@ class Report:
     operations: int = 0
     unknown: int = 0
     faults: Counter[str] = field(default_factory=Counter)
+    stalls: int = 0
     refusals: Counter[str] = field(default_factory=Counter)
     bodies: int = 0
     bodies_again: int = 0
@@ -63,7 +64,7 @@ class Report:
             (
                 f"{self.store}, seed {self.seed}: {self.accepted} accepted, {self.completed} completed, {len(self.losses)} losses, "
                 f"{len(self.contradictions)} of them contradictions",
-                f"  faults: {sum(self.faults.values())} ({faults or '-'})",
+                f"  faults: {sum(self.faults.values())} ({faults or '-'}); {self.stalls} stalls of the machine",
                 f"  clients: {self.operations} operations, {self.unknown} with an unknown end; tried again after: {answers or '-'}",
                 f"  bodies: {self.bodies} runs, {self.bodies_again} of them again, as faults allow; {self.replicas} replicas of "
                 "partitions compared",
@@ -123,7 +124,7 @@ def take_down(
     replicas = [one for node, url in urls.items() if Path(url.partition(":")[2]).exists() for one in judge.read_replicas(node, url)]
     effects = judge.read_effects(effects_file)
     found = judge.journals(replicas)
-    explained, report.bodies_again = judge.runs_are_explained(effects, faults.hits)
+    explained, report.bodies_again = judge.runs_are_explained(effects, [*faults.hits, *faults.stalls])
     report.losses += load.losses
     report.losses += judge.replicas_agree(replicas)
     report.losses += judge.replicas_are_whole(replicas, sets)
@@ -137,6 +138,6 @@ def take_down(
     report.operations, report.unknown = len(operations), sum(not one.known for one in operations)
     report.faults, report.refusals = Counter(hit.kind for hit in faults.hits), load.refusals
     report.bodies, report.replicas = len(effects), len(replicas)
-    report.longest_gap_s = load.longest_gap_s
+    report.stalls, report.longest_gap_s = len(faults.stalls), load.longest_gap_s
     report.failovers, report.partials = faults.failovers, faults.partials
     report.longest_wait_s = judge.longest_wait_s(operations, faults.hits)
