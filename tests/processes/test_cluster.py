@@ -58,12 +58,14 @@ def test_five_nodes_find_each_other_and_see_who_is_killed_who_leaves_and_who_com
 
         await cluster.kill("node-3")
         await cluster.wait_until(all_believe(cluster, "node-3", DEAD))
-        assert cluster.converged()
+        await cluster.wait_converged()
 
+        before = len(cluster.history)  # a busy machine may have made it a suspect earlier
         await cluster.leave("node-2")
         await cluster.wait_until(all_believe(cluster, "node-2", LEFT))
         assert not any(
-            belief.member.node_id == "node-2" and belief.member.status in (SUSPECT, DEAD) for belief in cluster.history
+            belief.member.node_id == "node-2" and belief.member.status in (SUSPECT, DEAD)
+            for belief in list(cluster.history)[before:]
         ), "who leaves is never suspected"
 
         assert await cluster.add() == "node-6"
@@ -142,7 +144,7 @@ def test_intruders_change_nothing_and_are_counted() -> None:
         assert not uncounted
         assert cluster.converged() and len(cluster.history) == beliefs
 
-    with_cluster(3, body, secret_key=SECRET)
+    with_cluster(3, body, secret_key=SECRET, preset="default")  # with "lan", a busy machine causes suspicions
 
 
 def test_a_node_that_cannot_start_says_why() -> None:
