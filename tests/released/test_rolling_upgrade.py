@@ -19,6 +19,8 @@ TESTS = Path(__file__).parents[1]
 OLD, NEW = True, False
 FORGOTTEN, REMEMBERED = [["email", "name"]] * 2, [["name"], ["email"]]
 ARRAY = "array([0, 1, 2])"
+HOST = "127.0.0.77" if sys.platform == "linux" else "127.0.0.1"
+"""No other test binds this address, so a port stays free until its node starts."""
 
 
 class Process:
@@ -115,8 +117,8 @@ def test_postgresql_switches_when_it_is_migrated(start) -> None:
 
 def test_a_cluster_switches_when_its_last_voter_is_upgraded(start, tmp_path: Path) -> None:
     with ExitStack() as held:
-        listeners = [held.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(4)]
-        addresses = [f"127.0.0.1:{each.getsockname()[1]}" for each in listeners]
+        listeners = [held.enter_context(socket.create_server((HOST, 0))) for _ in range(4)]
+        addresses = [f"{HOST}:{each.getsockname()[1]}" for each in listeners]
 
     def node(is_old: bool, number: int, **keywords) -> Process:
         return start(is_old, "node", tmp_path / str(number), f"node-{number}", addresses[number], *addresses[:3], **keywords)
