@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import functools
+import selectors
+import time
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from support.memory_nodes import asynchronous, until
+from support.memory_nodes import PATIENCE_S, until
 from support.rpc_endpoints import RpcNode, ScriptedDesk, rpc_nodes
 from support.socket_nodes import SocketCluster, in_socket_cluster
 
@@ -215,6 +219,31 @@ async def test_an_executor_submits_where_it_is_told(cluster: SocketCluster) -> N
 # --- one script a case: what is followed, and what is said at the end ---------------------------------------------------
 
 
+class Stopwatch(selectors.DefaultSelector):
+    """Counts only the time that an event loop has asked to sleep."""
+
+    slept_s = 0.0
+
+    def select(self, timeout: float | None = None) -> Any:
+        began = time.perf_counter()
+        events = super().select(timeout)
+        self.slept_s += min(time.perf_counter() - began, timeout or 0.0)
+        return events
+
+
+def unpaused(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """An async test with real sockets, whose short timeouts a pause of the machine does not use up."""
+
+    @functools.wraps(test)
+    def run(*args: Any, **kwargs: Any) -> None:
+        loop = asyncio.SelectorEventLoop(stopwatch := Stopwatch())
+        loop.time = lambda: stopwatch.slept_s  # type: ignore[method-assign]
+        with asyncio.Runner(loop_factory=lambda: loop) as runner:
+            runner.run(asyncio.wait_for(test(*args, **kwargs), PATIENCE_S))
+
+    return run
+
+
 def remote(caller: RpcNode, others: dict[str, NodeAddress], **how: Any) -> RemoteDesk:
     ring = PartitionRing()
     for name in others:
@@ -260,7 +289,7 @@ NO_QUORUM = NoQuorum(3, 1, 2, 0.01)
 UNKNOWN = OutcomeUnknown("written, not kept", "id-1")
 
 
-@asynchronous
+@unpaused
 async def test_what_was_never_recorded_ends_as_no_quorum() -> None:
     error = await end_of(raising(NO_QUORUM), submits)
     assert isinstance(error, NoQuorum) and (error.have, error.need) == (1, 2), "as the owner said it"
@@ -268,7 +297,7 @@ async def test_what_was_never_recorded_ends_as_no_quorum() -> None:
     assert isinstance(error, NoQuorum) and (error.have, error.need) == (0, 2) and isinstance(error.__cause__, NotOwner)
 
 
-@asynchronous
+@unpaused
 @pytest.mark.slow
 async def test_what_may_have_been_recorded_ends_as_unknown_with_the_id() -> None:
     for script in ([UNKNOWN], [UNKNOWN, NO_QUORUM], [UNKNOWN, NotOwner(3)], [StoreClosed("it closes"), NotOwner(3)]):
@@ -281,12 +310,12 @@ async def test_what_may_have_been_recorded_ends_as_unknown_with_the_id() -> None
     assert len(desk.asked) > 2
 
 
-@asynchronous
+@unpaused
 async def test_overloaded_is_no_refusal_once_an_earlier_try_may_have_been_recorded() -> None:
     assert await end_of(raising(UNKNOWN, Overloaded("full"), None), submits) is None
 
 
-@asynchronous
+@unpaused
 async def test_a_client_that_no_node_has_room_for_is_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
     async def full(*_: object) -> None:
         raise TooManyClients("too many clients")
@@ -295,7 +324,7 @@ async def test_a_client_that_no_node_has_room_for_is_told_so(monkeypatch: pytest
     assert isinstance(await end_of(raising(None), submits), TooManyClients)
 
 
-@asynchronous
+@unpaused
 async def test_only_the_latest_silent_nodes_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(request_retries, "DOUBTS_MAX", 2)
     doubts = request_retries.Doubts()
@@ -304,7 +333,7 @@ async def test_only_the_latest_silent_nodes_are_remembered(monkeypatch: pytest.M
     assert [name for name in "abc" if doubts.about(NodeId(name))] == ["a", "c"]
 
 
-@asynchronous
+@unpaused
 async def test_an_owner_whose_address_is_unknown_ends_as_no_quorum() -> None:
     async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (caller,):
         with pytest.raises(NoQuorum) as caught:
@@ -329,13 +358,13 @@ async def test_the_methods_of_the_first_release_still_steer_and_fork(cluster: So
     assert await node.client.handle("copy") == 21
 
 
-@asynchronous
+@unpaused
 async def test_a_question_that_only_reads_is_never_unknown() -> None:
     assert isinstance(await end_of(raising(NO_QUORUM), looks), NoQuorum)
     assert isinstance(await end_of(ScriptedDesk(lambda *_: asyncio.sleep(60)), looks), Unanswered)
 
 
-@asynchronous
+@unpaused
 async def test_silence_after_a_request_is_unknown() -> None:
     desk = ScriptedDesk(lambda *_: asyncio.sleep(60))
     error = await end_of(desk, submits)
@@ -343,14 +372,14 @@ async def test_silence_after_a_request_is_unknown() -> None:
     assert len(desk.asked) >= 2, "asked again, with the same id"
 
 
-@asynchronous
+@unpaused
 async def test_it_is_tried_until_it_is_answered() -> None:
     desk = raising(StoreClosed("it closes"), NotOwner(3), UNKNOWN, NO_QUORUM, None)
     assert await end_of(desk, submits) is None
     assert [asked[:5] for asked in desk.asked] == [("submit", "w", None, b"1", "id-1")] * 5
 
 
-@asynchronous
+@unpaused
 async def test_an_answer_is_an_answer_also_when_it_is_an_error() -> None:
     for error in (WorkflowAlreadyExists("taken"), WorkflowNotFound("none"), Overloaded("full")):
         desk = raising(error)
@@ -360,14 +389,14 @@ async def test_an_answer_is_an_answer_also_when_it_is_an_error() -> None:
     assert await end_of(desk, looks) == "text" and len(desk.asked) == 2, "who only looks can wait"
 
 
-@asynchronous
+@unpaused
 async def test_what_was_too_much_at_the_end_is_said_to_be_that_and_nobody_is_told_to_bring_back_nodes() -> None:
     for script in ([Overloaded("full")], [NO_QUORUM, Overloaded("full")]):
         assert isinstance(await end_of(raising(*script), looks), Overloaded), script
     assert isinstance(await end_of(raising(UNKNOWN, Overloaded("full")), submits), OutcomeUnknown)
 
 
-@asynchronous
+@unpaused
 async def test_who_only_asked_is_not_told_that_nothing_was_accepted() -> None:
     for script in (NO_QUORUM, NotOwner(3)):
         asked, submitted = await end_of(raising(script), looks), await end_of(raising(script), submits)
@@ -377,7 +406,7 @@ async def test_who_only_asked_is_not_told_that_nothing_was_accepted() -> None:
         assert "Ask again" in str(asked) and type(asked.__cause__) is type(submitted.__cause__)
 
 
-@asynchronous
+@unpaused
 async def test_a_fork_of_unknown_outcome_names_the_id_to_fork_to_again() -> None:
     rows = [Start("w", 1, b"1", 5, "3.11", b"12345678")]
     lost = ScriptedDesk(lambda name, *_: rows if name == "rows_before" else asyncio.sleep(60))
@@ -393,7 +422,7 @@ async def test_a_fork_of_unknown_outcome_names_the_id_to_fork_to_again() -> None
         assert len(asked) > 1 and all(one == asked[0] for one in asked), "the very same request, also with the id given"
 
 
-@asynchronous
+@unpaused
 async def test_nobody_there_was_never_recorded() -> None:
     async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (a,):
         with pytest.raises(NoQuorum):
@@ -402,7 +431,7 @@ async def test_nobody_there_was_never_recorded() -> None:
             await remote(a, {}).cancel("x")
 
 
-@asynchronous
+@unpaused
 async def test_an_owner_that_was_silent_is_not_waited_for_by_every_call_and_is_asked_first_again_when_it_speaks() -> None:
     speaks = asyncio.Event()
 
@@ -429,7 +458,7 @@ async def test_an_owner_that_was_silent_is_not_waited_for_by_every_call_and_is_a
         assert (len(first.asked), len(second.asked)) == (3, before)
 
 
-@asynchronous
+@unpaused
 async def test_a_posted_envelope_is_never_of_unknown_outcome() -> None:
     from durable.journal.entries import Address, Envelope, EnvelopeKind
 
@@ -438,7 +467,7 @@ async def test_a_posted_envelope_is_never_of_unknown_outcome() -> None:
     assert isinstance(error, Unanswered), "the engine tries again after an error of the cluster"
 
 
-@asynchronous
+@unpaused
 async def test_a_result_is_taken_from_the_own_replica() -> None:
     done = StatusRow("w", Status.COMPLETED, b"12345678", 0, 1, 2, "node-9", b"7")
     async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (a,):
@@ -446,7 +475,7 @@ async def test_a_result_is_taken_from_the_own_replica() -> None:
         assert await desk.outcome("x", None) == done
 
 
-@asynchronous
+@unpaused
 async def test_an_own_desk_that_hangs_is_left() -> None:
     local, other = ScriptedDesk(lambda *_: asyncio.sleep(60)), raising(None)
     async with rpc_nodes(ScriptedDesk(lambda *_: None), other) as (a, b):
@@ -457,7 +486,7 @@ async def test_an_own_desk_that_hangs_is_left() -> None:
         assert len(local.asked) == len(other.asked) == 1
 
 
-@asynchronous
+@unpaused
 @pytest.mark.slow
 async def test_who_asks_all_waits_a_little_where_there_is_too_much_to_do() -> None:
     full, once = raising(Overloaded("full")), raising(Overloaded("full"), ["id-1"])
