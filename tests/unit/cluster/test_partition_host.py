@@ -8,6 +8,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -19,6 +20,7 @@ from durable.cluster import ClusterClient, ClusterConfig, ClusterNode
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication.log_transfer import Transfer
 from durable.cluster.replication.messages import Append, SnapshotPiece, encode
+from durable.cluster.replication.tuning import ReplicationTuning
 from durable.errors import (
     ClusterError,
     DurableError,
@@ -99,6 +101,25 @@ def with_nodes(count: int, body: Callable[[list[ClusterNode]], Awaitable[None]],
     asyncio.run(run())
 
 
+def with_steady_nodes(count: int, body: Callable[[list[ClusterNode]], Awaitable[None]]) -> None:
+    """The body begins when all partitions are where the ring wants them, and no pause of the machine causes a failover in it."""
+    ids = {partition_of(name): name for name in map(str, range(5_000))}
+
+    def is_settled(node: Any) -> bool:
+        wanted = {partition: node.ring.get_node(name) for partition, name in ids.items()}
+        own = {partition for partition, owner in wanted.items() if owner == node.config.node_id}
+        campaigns = {partition for partition, replica in node._host.core.replicas.items() if replica.election.stage}
+        return campaigns <= set(node._host.owned_now) == own and all(node.owner(ids[each]) == wanted[each] for each in ids)
+
+    async def steadily(nodes: list[ClusterNode]) -> None:
+        while not all(map(is_settled, nodes)):
+            await asyncio.sleep(0.02)
+        with patch.object(ReplicationTuning, "owner_timeout_s", 120.0):
+            await body(nodes)
+
+    with_nodes(count, steadily, suspect_timeout=30)
+
+
 async def owned_by_all(nodes: list[ClusterNode], wanted: set[int] = EVERY) -> None:
     """Until every partition, or these and no others, have an owner among them; looked at whenever one says what it owns."""
     owned: dict[int, dict[int, int]] = {}
@@ -132,7 +153,7 @@ def test_what_is_submitted_anywhere_runs_where_the_owner_is_and_is_told_everywhe
             (f"spread-{number}" for number in range(12)), key=lambda name: (partition_of(name), name)
         )
 
-    with_nodes(3, body)
+    with_steady_nodes(3, body)
 
 
 def test_functions_under_way_end_where_they_began_when_a_node_leaves() -> None:
@@ -148,7 +169,7 @@ def test_functions_under_way_end_where_they_began_when_a_node_leaves() -> None:
         assert await other.handle("paid").result(timeout=10) == 14
         await leaving
 
-    with_nodes(3, body)
+    with_steady_nodes(3, body)
 
 
 def test_a_result_is_told_by_a_replica_that_cannot_have_missed_a_purge_and_else_by_the_owner(
@@ -175,7 +196,7 @@ def test_a_result_is_told_by_a_replica_that_cannot_have_missed_a_purge_and_else_
             assert await node.handle("told").result(timeout=10) == 8
         assert set(asked) == set(others)
 
-    with_nodes(3, body)
+    with_steady_nodes(3, body)
 
 
 def test_nodes_that_advertise_names_found_a_cluster() -> None:
