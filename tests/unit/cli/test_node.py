@@ -49,6 +49,12 @@ def line(process: subprocess.Popen[str], holding: str) -> str:
     raise AssertionError(f"it never said {holding!r}, but {said}")
 
 
+def heard(process: subprocess.Popen[str], member: str, status: str) -> None:
+    """Wait until it says that of the member. It may suspect it first, if that process is slow."""
+    while not line(process, f"{member} at").endswith(f"is {status}"):
+        pass
+
+
 def test_two_nodes_meet_are_looked_at_and_part(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setenv("CLUSTER_SECRET_KEY", SECRET)
     with node("--id", "a") as first:
@@ -83,14 +89,14 @@ def test_a_node_to_which_nobody_listens_goes_on_until_it_is_told_to_leave() -> N
             assert second.stdout is not None
             second.stdout.close()
             with node("--id", "c", "--seeds", address) as third:  # b has something to say of it, twice
-                assert line(third, "b at").endswith("is ALIVE")
+                heard(third, "b", "ALIVE")
                 third.send_signal(signal.SIGTERM)
                 assert third.wait(20) == 0
             assert line(first, "c at").endswith("is ALIVE")
-            assert line(first, "c at").endswith("is LEFT")
+            heard(first, "c", "LEFT")
             second.send_signal(signal.SIGTERM)
             assert second.wait(20) == 0
-            assert line(first, "b at").endswith("is LEFT")
+            heard(first, "b", "LEFT")
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
@@ -101,7 +107,7 @@ def test_a_node_whose_words_find_no_room_goes_on_until_it_is_told_to_leave() -> 
             assert line(first, "b at").endswith("is ALIVE")
             second.send_signal(signal.SIGTERM)
             assert second.wait(20) == 0
-            assert line(first, "b at").endswith("is LEFT")
+            heard(first, "b", "LEFT")
 
 
 def test_a_node_runs_the_workflows_of_its_app(
