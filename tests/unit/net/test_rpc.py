@@ -155,6 +155,7 @@ def test_any_fault_becomes_an_error(kind: str, args: list[Any]) -> None:
 async def test_a_deadline_ends_the_wait_on_both_sides() -> None:
     desk = ScriptedDesk(lambda *_: asyncio.sleep(3600))
     async with rpc_nodes(ScriptedDesk(nobody), desk) as (a, b):
+        await a.peers.link(b.address)  # a deadline that ends during the dial gives `Unreachable`
         with pytest.raises(Unanswered, match="may have done"):
             await a.client.call(b.address, Cancel("x"), 0.05)
         await until(lambda: desk.asked and len(b.server) == 0)
