@@ -13,7 +13,7 @@ from durable.journal.entries import Command
 from durable.runtime import calls, execution, pacing, run_queue, time_slices, timer_driver
 from durable.runtime.engine import Engine
 from durable.runtime.pacing import BURST
-from durable.storage import queries
+from durable.storage import queries, syncer
 from durable.workflows.replayer import ROWS_AT_ONCE
 
 CALLS = 3 * BURST + 10
@@ -159,6 +159,7 @@ async def test_commands_are_recorded_a_part_at_a_time_and_before_any_answer(monk
 @asynchronous
 async def test_an_operator_may_step_in_between_two_parts_of_the_commands(tmp_path, monkeypatch, verb: str) -> None:
     monkeypatch.setattr(execution, "BURST", 1)
+    monkeypatch.setattr(syncer, "FAST_SYNC_S", 3_600)  # beside a slow sync in a thread, all parts would be recorded
     async with durable.open(tmp_path) as runtime:
         handle = await runtime.submit(mixed, 60, "mixed")
         await most_in_a_turn(BEGUN, 1)
