@@ -315,7 +315,9 @@ class Writer:
             data = encode(plan.write(value))
             if self._has_marks and plan.has_defaults:
                 data = unset_fields.noted(data, value)
-            if plan.is_exact and datetimes.MARK not in data:  # in some text by chance, which a reader might then take for a time
+            if datetimes.MARK in data:  # in some text by chance, so a reader might take other text for a time
+                return None
+            if plan.is_exact:
                 return data
             return data if self._difference(value, reading.decoder(type(value), marks.found_in(data))(data)) is None else None
         except UNREADABLE:
