@@ -350,6 +350,20 @@ def test_text_that_looks_like_a_time_with_a_zone_stays_text_beside_one(text):
     assert encode_value(value, encoding=1) == earlier_release.codec().encode_value(value)
 
 
+@pytest.mark.parametrize("neighbour", [AT, "\\u005b"])
+@pytest.mark.parametrize("text", [f"{AT.isoformat()}[Europe/Zurich]", "2026-01-01T00:00:00[UTC]", f"{AT.isoformat()}[]"])
+@pytest.mark.parametrize("declared", [Any, dict[str, Any], str | dt.datetime])
+def test_text_that_would_come_back_as_a_time_is_refused(declared, text, neighbour):
+    kind = pydantic.create_model("Event", field=(declared, ...))
+    event = kind(field={"at": text} if declared == dict[str, Any] else text)
+    assert value_type(kind).decode(value_type(kind).encode(event)) == event
+
+    hint, value = tuple[kind, type(neighbour)], (event, neighbour)
+    with pytest.raises(EncodingError, match=r"would come back as a time.*Declare its field as str"):
+        value_type(hint).encode(value)
+    earlier_release.assert_same_bytes(value, hint)
+
+
 def test_a_model_takes_the_repeated_hour_in_any_kind_of_zone():
     class Zurich(dt.tzinfo):
         def utcoffset(self, moment):

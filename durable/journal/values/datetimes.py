@@ -96,6 +96,11 @@ def may_be_in(value: Any) -> bool:
     return re.search(rb"\d\d:\d\d:\d\d[\d:.+-]*(?:\[|\\+u005b)", msgspec.json.encode(value)) is not None
 
 
+def count_lookalikes(data: bytes) -> int:
+    """Count the texts in some JSON that differ from those of `form` only in lacking the `MARK`."""
+    return len(re.findall(rb'"[0-9T:.+-]+\[[\w/+-]*\]"', data))
+
+
 def read_all(value: Any) -> Any:
     """Read every date and time that `form` wrote, anywhere in decoded JSON."""
     if isinstance(value, str):
