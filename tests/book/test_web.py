@@ -16,6 +16,7 @@ import pytest
 from bookmaker import REPOSITORY
 from bookstitch.browser import downloads
 from bookstitch.problems import BookError
+from support.ports import free_port
 
 FILES = {"package/dist/embed.js": b"widgets", "package/dist/big.map": b"no", "package/LICENSE": b"free"}
 
@@ -144,3 +145,17 @@ def test_the_lock_file_tells_nobody_where_it_was_made() -> None:
     assert "resolved" not in text
     wanted = json.loads((REPOSITORY / "book" / "web" / "package.json").read_text("utf8"))
     assert set(wanted["bookstitch"]) == set(wanted["dependencies"])
+
+
+@pytest.mark.slow
+def test_an_unreachable_registry_is_named_with_a_remedy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in [name for name in os.environ if name.lower().startswith("npm_") or name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("npm_config_userconfig", str(tmp_path / "npmrc"))
+    monkeypatch.setenv("npm_config_registry", f"http://127.0.0.1:{free_port()}")
+    monkeypatch.setenv("npm_config_fetch_retries", "0")
+    with pytest.raises(BookError) as refusal:
+        downloads.pack(tmp_path, tmp_path, {"node_modules/mathjax": {"version": "3.2.2"}}, ["mathjax"])
+    cause, remedy = refusal.value.problems[0].splitlines()
+    assert "ECONNREFUSED" in cause
+    assert "npm_config_registry" in remedy

@@ -37,6 +37,10 @@ from typing import Any
 from bookstitch.problems import BookError
 
 FETCH_TIMEOUT_S = 300
+NPM_REMEDY = (
+    "Connect to the network and build again: the files are fetched only once. "
+    "Behind a proxy, set HTTPS_PROXY; for a mirror of npm, set npm_config_registry to its address."
+)
 KEY_CHARS = 16
 RESULT = re.compile(rf"[0-9a-f]{{{KEY_CHARS}}}")
 
@@ -147,10 +151,10 @@ def pack(web: Path, work: Path, locked: dict[str, Any], packages: list[str]) -> 
             command, cwd=web, env=environment, capture_output=True, text=True, timeout=FETCH_TIMEOUT_S, check=True
         )
     except subprocess.CalledProcessError as error:
-        said = error.stderr or error.stdout  # with --json, npm prints its errors to standard output
-        raise BookError([f"{web.name}/package.json: npm could not fetch the browser's files:\n{said}"]) from error
+        problem = f"{web.name}/package.json: npm could not fetch the browser's files: {npm_complaint(error)}"
+        raise BookError([f"{problem}\n{NPM_REMEDY}"]) from error
     except subprocess.TimeoutExpired as error:
-        raise BookError([f"{web.name}/package.json: npm took more than {FETCH_TIMEOUT_S} s"]) from error
+        raise BookError([f"{web.name}/package.json: npm took more than {FETCH_TIMEOUT_S} s\n{NPM_REMEDY}"]) from error
     try:
         answer = json.loads(done.stdout)
         entries = list(answer.values()) if isinstance(answer, dict) else answer  # a list up to npm 11, a mapping after
@@ -158,6 +162,14 @@ def pack(web: Path, work: Path, locked: dict[str, Any], packages: list[str]) -> 
         return [by_name[package] for package in packages]
     except (ValueError, TypeError, KeyError) as error:
         raise BookError([f"{web.name}/package.json: npm's answer is not understood:\n{done.stdout}"]) from error
+
+
+def npm_complaint(error: subprocess.CalledProcessError) -> str:
+    """Return npm's own summary of a failure, which it prints as JSON. If there is none, return all that it printed."""
+    try:
+        return str(json.loads(error.stdout)["error"]["summary"])
+    except (ValueError, TypeError, KeyError):
+        return str(error.stderr or error.stdout).strip()
 
 
 def npm() -> tuple[list[str], dict[str, str]]:
