@@ -23,9 +23,11 @@ from collections.abc import Sequence
 from importlib.util import find_spec
 from pathlib import Path
 
+from support.ports import free_port
+
 from bench.loopback import LoopbackClient
 from bench.peer import Kind
-from bench.processes import free_port, spawn
+from bench.processes import spawn
 
 SERVER_VERSION = "1.7.12"
 PACKAGE = f"@restatedev/restate-server@{SERVER_VERSION}"

@@ -15,9 +15,11 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from support.ports import free_port
+
 from bench import bodies
 from bench.peer import Kind
-from bench.processes import free_port, spawn
+from bench.processes import spawn
 
 CACHE = Path(".bench/cache/temporal")
 QUEUE = "bench"

@@ -6,7 +6,6 @@ import os
 import re
 import runpy
 import shlex
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -15,6 +14,7 @@ from types import ModuleType
 from typing import Any
 
 import pytest
+from support.ports import free_port
 
 import durable
 from durable.testing import crash_everywhere, run
@@ -92,10 +92,7 @@ class Several:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        listening = [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]
-        self.ports = {f":780{n}": f":{one.getsockname()[1]}" for n, one in enumerate(listening, 1)}
-        for one in listening:
-            one.close()
+        self.ports = {f":{printed_port}": f":{free_port()}" for printed_port in (7801, 7802, 7803)}
         self.given = {name: value for name, value in os.environ.items() if not name.startswith("CLUSTER_")}
         self.given["PYTHONPATH"] = os.pathsep.join([str(ROOT), os.environ.get("PYTHONPATH", "")])
         self.nodes: dict[str, subprocess.Popen[bytes]] = {}

@@ -19,9 +19,10 @@ import asyncio
 import contextlib
 import os
 import random
-import socket
 import sys
 from pathlib import Path
+
+from support.ports import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
@@ -41,7 +42,7 @@ class Broken(AssertionError):
 async def starts(rounds: int, say: bool = True) -> int:
     """So many starts of five empty nodes at once; how many came together."""
     for number in range(rounds):
-        addresses = _free_addresses()
+        addresses = [NodeAddress("127.0.0.1", free_port()) for _ in range(NODES)]
         processes = [await _start(f"node-{place}", address, addresses) for place, address in enumerate(addresses, 1)]
         try:
             async with asyncio.timeout(PATIENCE_S):
@@ -76,17 +77,6 @@ async def _sees_all(address: NodeAddress) -> None:
             if [one.status for one in view.members] == [MemberStatus.ALIVE] * NODES:
                 return
         await asyncio.sleep(0.05)
-
-
-def _free_addresses() -> list[NodeAddress]:
-    held = [socket.socket() for _ in range(NODES)]
-    try:
-        for one in held:
-            one.bind(("127.0.0.1", 0))
-        return [NodeAddress(*one.getsockname()) for one in held]
-    finally:
-        for one in held:
-            one.close()
 
 
 async def storms(rounds: int, seed: int, say: bool = True) -> int:

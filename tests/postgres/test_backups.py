@@ -8,13 +8,13 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-import socket
 import subprocess
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 from support.memory_nodes import asynchronous
+from support.ports import free_port
 from support.postgres_servers import USER, Server, programs, require
 
 import durable
@@ -47,8 +47,7 @@ def with_tls(server: Server) -> str:
 @pytest.mark.slow
 @asynchronous
 async def test_a_dump_taken_beside_workers_is_restored_and_continues(server: Callable[..., Server], monkeypatch: Any) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     own = server("listen_addresses=127.0.0.1", port=port)
     url, dump, copy = with_tls(own), own.folder / "shop.dump", own.url.replace("/postgres?", "/copy?")
     with monkeypatch.context() as earlier:

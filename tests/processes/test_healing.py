@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import random
-import socket
 import time
 from collections.abc import Callable
 
 import pytest
 from chaos.members import FAULTS, storms
+from support.ports import free_port
 
 from durable.cluster import ClusterConfig, ClusterNode, EventStream, LocalCluster, MemberChanged, MemberStatus, NodeAddress
 
@@ -112,7 +112,7 @@ def test_five_empty_nodes_started_at_once_with_one_list_of_seeds_find_each_other
 
 
 async def start_once(chance: random.Random, secret_key: str | None) -> None:
-    addresses = free_addresses(len(NAMES))
+    addresses = [NodeAddress("127.0.0.1", free_port()) for _ in NAMES]
     nodes = [
         ClusterNode(ClusterConfig.lan(name, bind_address=address, seed_nodes=addresses, secret_key=secret_key))
         for name, address in zip(NAMES, addresses, strict=True)
@@ -130,18 +130,6 @@ async def start_once(chance: random.Random, secret_key: str | None) -> None:
         assert {node.ring.nodes for node in nodes} == {NAMES}
     finally:
         await asyncio.gather(*(node.close() for node in nodes))
-
-
-def free_addresses(count: int) -> list[NodeAddress]:
-    """Port numbers that nobody has now."""
-    held = [socket.socket() for _ in range(count)]
-    try:
-        for one in held:
-            one.bind(("127.0.0.1", 0))
-        return [NodeAddress(*one.getsockname()) for one in held]
-    finally:
-        for one in held:
-            one.close()
 
 
 def test_a_storm_of_kills_stops_and_partitions_ends_with_everybody_alive() -> None:

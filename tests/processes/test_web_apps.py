@@ -20,6 +20,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
+from support.ports import free_port
 
 import durable
 from durable import Status
@@ -210,13 +211,6 @@ def accepts(address: str) -> bool:
     except ConnectionRefusedError:
         return False
     return True
-
-
-def free_port() -> int:
-    """For a server that cannot tell which port the kernel has chosen."""
-    with socket.create_server(("127.0.0.1", 0)) as listening:
-        port: int = listening.getsockname()[1]
-        return port
 
 
 def steps(orders: durable.Opening, number: int) -> list[str]:

@@ -9,11 +9,12 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
 
 import pytest
+from support.ports import free_port
 
 from durable.cli import main
 
@@ -176,8 +177,8 @@ def test_a_node_that_is_not_let_in_says_what_it_waits_for_and_may_be_stopped() -
 
 
 def test_founders_say_which_seed_is_missing(tmp_path: Path) -> None:
-    with closing(socket.create_server(("127.0.0.1", 0))) as here, closing(socket.create_server(("127.0.0.1", 0))) as there:
-        first, second = (f"127.0.0.1:{one.getsockname()[1]}" for one in (here, there))
+    first = f"127.0.0.1:{free_port()}"
+    second = f"127.0.0.1:{free_port()}"
     seeds = ("--seeds", f"{first},{second},127.0.0.1:1")
     with node("--id", "a", "--bind", first, *seeds, "--data", str(tmp_path / "a.db")) as process:
         assert "has no workflows" in line(process, "--app")

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
+from support.ports import free_port
 
 import durable
 from durable.cluster import ClusterConfig, ClusterNode, MemberStatus, NodeAddress, ask_node
@@ -134,9 +135,7 @@ def test_nodes_join_see_each_other_and_leave() -> None:
 
 def test_a_seed_that_comes_later_is_asked_again() -> None:
     async def body() -> None:
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            address = NodeAddress("127.0.0.1", free.getsockname()[1])
+        address = NodeAddress("127.0.0.1", free_port())
         a = ClusterNode(config("a", address))
         with pytest.raises(Unreachable, match="it goes on asking"):
             await a.join(timeout_s=0.05)
