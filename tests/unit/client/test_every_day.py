@@ -52,7 +52,9 @@ async def tour(client: Any) -> None:
 
 def test_through_a_cluster() -> None:
     async def scenario() -> None:
-        configs = [ClusterConfig.lan(f"node-{n}", bind_address="127.0.0.1:0", rpc_timeout=120) for n in range(3)]
+        configs = [
+            ClusterConfig.lan(f"node-{n}", bind_address="127.0.0.1:0", rpc_timeout=120, suspect_timeout=30) for n in range(3)
+        ]
         nodes = [ClusterNode(config, NodeStorage.make(InMemoryStore.open())) for config in configs]
         try:
             seeds = [await node.start() for node in nodes]

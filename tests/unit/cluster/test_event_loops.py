@@ -63,7 +63,7 @@ def run(make_loop: MakeLoop, body: Callable[[], Any]) -> None:
 @pytest.mark.parametrize("make_loop", [uvloop, eager])
 def test_nodes_and_clients_run_on_it(make_loop: MakeLoop) -> None:
     async def body() -> None:
-        configs = [ClusterConfig.lan(f"loops-{number}", bind_address="127.0.0.1:0") for number in range(3)]
+        configs = [ClusterConfig.lan(f"loops-{number}", bind_address="127.0.0.1:0", suspect_timeout=30) for number in range(3)]
         nodes = [ClusterNode(config, NodeStorage.make(InMemoryStore.open())) for config in configs]
         seeds = [await node.start() for node in nodes]
         await asyncio.gather(*(node.join(seeds=seeds) for node in nodes))

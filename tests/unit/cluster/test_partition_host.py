@@ -88,7 +88,9 @@ def node_of(name: str, storage: NodeStorage | None = None, **changes: Any) -> Cl
     return ClusterNode(config, storage or NodeStorage.make(InMemoryStore.open()))
 
 
-def with_nodes(count: int, body: Callable[[list[ClusterNode]], Awaitable[None]], **changes: Any) -> None:
+def with_quick_failover(count: int, body: Callable[[list[ClusterNode]], Awaitable[None]], **changes: Any) -> None:
+    """For a test in which nodes fail or join. A short pause of the machine may move partitions too, so prefer `with_nodes`."""
+
     async def run() -> None:
         async with asyncio.timeout(120):
             nodes = [node_of(f"host-{number}", **changes) for number in range(1, count + 1)]
@@ -101,7 +103,7 @@ def with_nodes(count: int, body: Callable[[list[ClusterNode]], Awaitable[None]],
     asyncio.run(run())
 
 
-def with_steady_nodes(count: int, body: Callable[[list[ClusterNode]], Awaitable[None]]) -> None:
+def with_nodes(count: int, body: Callable[[list[ClusterNode]], Awaitable[None]], **changes: Any) -> None:
     """The body begins when all partitions are where the ring wants them, and no pause of the machine causes a failover in it."""
     ids = {partition_of(name): name for name in map(str, range(5_000))}
 
@@ -117,7 +119,7 @@ def with_steady_nodes(count: int, body: Callable[[list[ClusterNode]], Awaitable[
         with patch.object(ReplicationTuning, "owner_timeout_s", 120.0):
             await body(nodes)
 
-    with_nodes(count, steadily, suspect_timeout=30)
+    with_quick_failover(count, steadily, suspect_timeout=30, **changes)
 
 
 async def owned_by_all(nodes: list[ClusterNode], wanted: set[int] = EVERY) -> None:
@@ -153,7 +155,7 @@ def test_what_is_submitted_anywhere_runs_where_the_owner_is_and_is_told_everywhe
             (f"spread-{number}" for number in range(12)), key=lambda name: (partition_of(name), name)
         )
 
-    with_steady_nodes(3, body)
+    with_nodes(3, body)
 
 
 def test_functions_under_way_end_where_they_began_when_a_node_leaves() -> None:
@@ -169,7 +171,7 @@ def test_functions_under_way_end_where_they_began_when_a_node_leaves() -> None:
         assert await other.handle("paid").result(timeout=10) == 14
         await leaving
 
-    with_steady_nodes(3, body)
+    with_nodes(3, body)
 
 
 def test_a_result_is_told_by_a_replica_that_cannot_have_missed_a_purge_and_else_by_the_owner(
@@ -196,7 +198,7 @@ def test_a_result_is_told_by_a_replica_that_cannot_have_missed_a_purge_and_else_
             assert await node.handle("told").result(timeout=10) == 8
         assert set(asked) == set(others)
 
-    with_steady_nodes(3, body)
+    with_nodes(3, body)
 
 
 def test_nodes_that_advertise_names_found_a_cluster() -> None:
@@ -262,7 +264,7 @@ def test_without_the_others_a_node_takes_nothing_in_and_closes_all_the_same() ->
             await first.submit(doubling, 1, workflow_id=f"{mine}-again")
         assert refused.value.need == 2
 
-    with_nodes(2, body, rpc_timeout=2.0)
+    with_quick_failover(2, body, rpc_timeout=2.0)
 
 
 def test_a_frame_of_one_byte_is_counted_and_nothing_more() -> None:
@@ -327,7 +329,7 @@ def test_a_list_and_a_purge_give_what_there_is_and_name_the_partitions_that_nobo
         assert set(others({*purged.missing, *again.missing})) <= set(again), "who did not get the answer asks again"
 
     monkeypatch.setattr("durable.cli.cluster.credentials_of", lambda cluster: {"rpc_timeout": 4.0})
-    with_nodes(5, body, rpc_timeout=4.0)
+    with_quick_failover(5, body, rpc_timeout=4.0)
 
 
 def test_a_partition_that_no_link_could_hold_at_once_arrives_piece_by_piece(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -360,7 +362,7 @@ def test_a_partition_that_no_link_could_hold_at_once_arrives_piece_by_piece(monk
         assert host.core.dropped["transfer put off"] == host.core.dropped["transfer too large"] == 0
         await newcomer.close()
 
-    with_nodes(2, body)
+    with_quick_failover(2, body)
 
 
 def test_who_looks_sees_who_votes_who_only_witnesses_and_who_waits_for_the_voter_set(capsys: pytest.CaptureFixture[str]) -> None:
@@ -396,7 +398,7 @@ def test_who_looks_sees_who_votes_who_only_witnesses_and_who_waits_for_the_voter
         assert code == 0 and "new disk" in shown and f"{copies.lacking} to come" in shown
         await asyncio.gather(*(node.close() for node in (bare, empty)))
 
-    with_nodes(3, body)
+    with_quick_failover(3, body)
 
 
 # R7, over a restart
@@ -438,7 +440,7 @@ def test_a_folder_whose_fsync_failed_comes_back_as_another_disk_and_votes_when_i
         assert await again.handle("before").result(timeout=10) == 8
         await again.close()
 
-    with_nodes(3, body)
+    with_quick_failover(3, body)
 
 
 @pytest.mark.parametrize(("error", "voters"), [(OSError(28, "No space left on device"), 2), (OSError(5, "Input/output error"), 1)])
@@ -462,7 +464,7 @@ def test_a_full_disk_and_the_only_voter_are_trusted_again(error: OSError, voters
         await node.close()
         store.abandon()
 
-    with_nodes(voters, body)
+    with_quick_failover(voters, body)
 
 
 def test_a_disk_that_refuses_the_mark_is_said_to_be_of_no_more_use(
@@ -482,7 +484,7 @@ def test_a_disk_that_refuses_the_mark_is_said_to_be_of_no_more_use(
         await node.close()
         store.abandon()
 
-    with_nodes(2, body)
+    with_quick_failover(2, body)
 
 
 def test_a_mark_that_cannot_be_read_is_no_mark_of_trust(tmp_path: Path) -> None:
