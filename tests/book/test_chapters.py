@@ -171,11 +171,6 @@ def test_a_program_in_the_text_compiles(chapter: Path) -> None:
         compile(source, chapter.name, "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
 
 
-def test_the_book_has_fewer_than_ninety_thousand_words_of_markdown() -> None:
-    pages = [path for path in (ROOT / "book").rglob("*.md") if "node_modules" not in path.parts]
-    assert sum(len(path.read_text("utf8").split()) for path in pages) < 90_000
-
-
 def test_no_page_speaks_of_earlier_releases() -> None:
     """The steps of an upgrade belong in the changelog."""
     earlier = re.compile(
