@@ -223,6 +223,8 @@ def test_pages_are_the_same_side_by_side_and_where_a_system_cannot_fork(
 
 
 def git(folder: Path, *arguments: str) -> str:
+    if not shutil.which("git"):
+        pytest.skip("needs git")
     command = ["git", "-c", "user.name=A", "-c", "user.email=a@example.org", "-c", "commit.gpgsign=false", *arguments]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout
 

@@ -53,6 +53,7 @@ def steady(transcript: str) -> list[str]:
 
 
 @pytest.mark.slow
+@pytest.mark.built_book
 @pytest.mark.skipif(not REAL.is_dir(), reason="the book is not built")
 @pytest.mark.parametrize("name", [name for name in TASKS if SESSION.search(PAGES[name])], ids=short)
 def test_the_programs_of_a_real_page_run_as_pasted_into_an_empty_folder(name: str, tmp_path: Path) -> None:

@@ -44,6 +44,7 @@ def test_a_seed_replays_to_the_byte_under_another_hash_seed(here: tuple[str, str
     assert replay(sys.executable, hash_seed, what) == said
 
 
+@pytest.mark.skipif(not OTHERS, reason="DURABLE_PYTHONS names no other Python")
 @pytest.mark.parametrize("python", OTHERS)
 def test_the_cores_replay_to_the_byte_on_another_python(python: str) -> None:
     probe = subprocess.run([python, "-c", "import msgspec"], capture_output=True, timeout=60, check=False)

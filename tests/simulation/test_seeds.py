@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import io
-import os
 from dataclasses import replace
 
 import pytest
@@ -22,14 +21,14 @@ from durable.sim.trials.clients import Clients
 from durable.sim.trials.seed_runner import SCENES, play
 from durable.sim.world import SimWorld
 
-SEEDS = 12
+SEEDS = range(2000, 2012)
+"""Fixed, so that a commit passes or fails on its own merits. `nox -s simulate` hunts with new seeds."""
 
 
 @pytest.mark.parametrize("scene", ["members", "workflows"])
 @pytest.mark.slow
-def test_no_invariant_is_broken_in_a_dozen_fresh_storms(scene: str) -> None:
-    first = int.from_bytes(os.urandom(3), "big")
-    for seed in range(first, first + SEEDS):
+def test_no_invariant_is_broken_in_a_dozen_storms(scene: str) -> None:
+    for seed in SEEDS:
         played = play(seed, scene)
         assert played.broken is None, f"python -m durable.sim --scene {scene} --first {seed} --trace"
         assert played.faults.total() >= 10

@@ -1,6 +1,6 @@
 """Private PostgreSQL servers and poolers in temporary folders, which listen only on Unix sockets there.
 
-Without PostgreSQL, psycopg or PgBouncer, tests are skipped and say why. With DURABLE_NEEDS_POSTGRES=1, as in CI, they fail instead.
+Without PostgreSQL, psycopg or PgBouncer, tests are skipped and say why.
 """
 
 from __future__ import annotations
@@ -51,8 +51,6 @@ def require(also_absent: str | None = None) -> None:
     import pytest
 
     if reason := absent() or also_absent:
-        if os.environ.get("DURABLE_NEEDS_POSTGRES"):
-            pytest.fail(reason)
         pytest.skip(reason, allow_module_level=True)
 
 

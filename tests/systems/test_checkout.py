@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from pathlib import Path
 
-import pytest
+from support import skip_marks
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.skipif(not (ROOT / ".git").exists() or not shutil.which("git"), reason="this is not a clone")
+@skip_marks.clone
 def test_it_has_no_symbolic_links_and_no_names_that_differ_only_in_case() -> None:
     listed = subprocess.check_output(["git", "-c", "safe.directory=*", "ls-files", "--stage"], cwd=ROOT, text=True).splitlines()
     assert [line for line in listed if line.startswith("120000")] == []

@@ -17,7 +17,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 VERSION = "3.13"
 TOOLS = ("wine", "ld", "micromamba", "uv")
-FOR_TESTS = ("pytest", "hypothesis", "pydantic", "attrs", "anyio", "httpx", "nbclient", "jupytext")
+FOR_TESTS = ("pytest", "pytest-timeout", "hypothesis", "pydantic", "attrs", "anyio", "httpx", "nbclient", "jupytext")
 
 
 def on_drive(path: Path) -> str:

@@ -9,7 +9,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
 from support import skip_marks
 from support.postgres_servers import wait_for
 
@@ -85,13 +84,14 @@ def test_the_promise_is_the_book_s_word_for_word() -> None:
     assert promise in words("book/chapters/01-exactly-once.md")
 
 
+@skip_marks.clone
 def test_the_colophon_names_every_folder() -> None:
     rows = re.findall(r"^\| (`.*?) \| (.*) \|$", (ROOT / "book/chapters/colophon.md").read_text("utf8"), re.MULTILINE)
     (tests,) = (words for folder, words in rows if folder == "`tests/`")
     packages = {name.removeprefix("durable/") for folder, _ in rows for name in re.findall(r"`(.*?)`", folder)}
-    listed = subprocess.run(["git", "ls-files", "durable", "tests"], capture_output=True, text=True, cwd=ROOT, check=False)
-    if listed.returncode:
-        pytest.skip("not in a git checkout")
+    listed = subprocess.run(
+        ["git", "-c", "safe.directory=*", "ls-files", "durable", "tests"], capture_output=True, text=True, cwd=ROOT, check=True
+    )
     folders = {tuple(path.split("/")[:2]) for path in listed.stdout.splitlines() if path.count("/") > 1}
     assert {package for top, package in folders if top == "durable"} <= packages
     assert [name for top, name in sorted(folders) if top == "tests" and name not in tests and name != "journals"] == []

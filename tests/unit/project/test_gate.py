@@ -1,0 +1,133 @@
+"""The gate loses no test, and installs only versions that are written down."""
+
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+from support import ports, scheduling, skip_marks
+
+ROOT = Path(__file__).resolve().parents[3]
+LOCKS = ROOT / ".ci" / "locks"
+
+
+def pins_in(lock):
+    return [line for line in lock.read_text().splitlines() if not line.startswith("#")]
+
+
+@pytest.mark.parametrize("lock", sorted(LOCKS.iterdir()), ids=lambda lock: lock.stem)
+def test_a_lock_has_only_names_versions_and_markers(lock):
+    assert [pin for pin in pins_in(lock) if not re.fullmatch(r"[\w.-]+==[\w.]+( ; [^/@]+)?", pin)] == []
+
+
+def test_the_main_lock_satisfies_every_requirement_of_the_project():
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"]
+    del extras["bench"]  # the benchmark measures the peers' newest versions
+    versions = dict(pin.split()[0].split("==") for pin in pins_in(LOCKS / "main.txt"))
+    for group in (project["dependencies"], *extras.values()):
+        for requirement in map(Requirement, group):
+            name = canonicalize_name(requirement.name)
+            assert name in versions, "run `nox -s lock -- --no-upgrade`"
+            assert versions[name] in requirement.specifier, "run `nox -s lock -- --no-upgrade`"
+
+
+def test_the_gates_shares_hold_every_file_once():
+    shares = map(scheduling.parse_share, re.findall(r"--share (\S+)", (ROOT / ".ci/run").read_text()))
+    files = [file for share in shares for file in scheduling.files_of_share(ROOT, share)]
+    assert sorted(files) == sorted(ROOT.glob("tests/**/test_*.py"))
+
+
+def test_the_longest_file_gets_a_worker_to_itself():
+    seconds = {"long": 9, "short": 3, "middle": 4}
+    assert scheduling.deal([*seconds, "unlisted"], seconds, workers=2) == {"long": 0, "middle": 1, "short": 1, "unlisted": 1}
+
+
+@pytest.fixture
+def run_suite(tmp_path):
+    """Runs pytest with this project's settings on other test files, and returns what it printed."""
+    (tmp_path / "tests").mkdir()
+    for name in ("pyproject.toml", "tests/conftest.py", "tests/seconds.toml"):
+        shutil.copy(ROOT / name, tmp_path / name)
+
+    def run(sources, *arguments, **variables):
+        for name, source in sources.items():
+            (tmp_path / "tests" / f"test_{name}.py").write_text(f"import pytest\n{source}\n")
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(("DURABLE_", "PYTEST_"))}
+        environment |= {"PYTHONPATH": str(ROOT / "tests"), **variables}
+        command = [sys.executable, "-m", "pytest", "--continue-on-collection-errors", *arguments]
+        return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True).stdout
+
+    return run
+
+
+@pytest.mark.slow
+def test_a_missing_tool_fails_in_the_gate_and_is_skipped_elsewhere(run_suite):
+    sources = {
+        "call": "def test_it(): pytest.skip('needs git')",
+        "mark": "@pytest.mark.skipif(True, reason='no Chromium')\ndef test_it(): pass",
+        "package": "pytest.importorskip('no_such_package')",
+        "other_session": "def test_it(): pytest.skip('nox -s sweep')",
+    }
+    assert " 4 skipped in" in run_suite(sources)
+    assert " 1 failed, 1 skipped, 2 errors in" in run_suite(sources, DURABLE_STRICT_SKIPS="1")
+
+
+@pytest.mark.slow
+def test_the_quick_run_imports_and_times_only_files_with_a_quick_test(run_suite, tmp_path):
+    sources = {
+        "all_slow": "pytestmark = [\n    pytest.mark.slow,\n]\n1 / 0",
+        "one_quick": "pytestmark = pytest.mark.slow\n@pytest.mark.quick\ndef test_it(): pass",
+        "one_slow": "pytestmark = []\n@pytest.mark.slow\ndef test_long(): pass\ndef test_short(): pass",
+    }
+    assert " 2 passed, 1 deselected in" in run_suite(sources, "-m", scheduling.QUICK, DURABLE_WRITE_SECONDS="1")
+    assert list(scheduling.read_seconds(tmp_path)["quick"]) == ["tests/test_one_quick.py", "tests/test_one_slow.py"]
+
+
+@pytest.mark.slow
+def test_a_hanging_test_shows_the_stack_of_every_thread(run_suite):
+    source = """
+import threading
+def stuck_helper():
+    threading.Event().wait()
+threading.Thread(target=stuck_helper, daemon=True).start()
+def test_it():
+    threading.Event().wait()
+"""
+    assert "in stuck_helper" in run_suite({"hang": source}, "--timeout=1")
+
+
+def test_two_processes_never_get_the_same_port():
+    own_ports = {ports.free_port() for _ in range(ports.BLOCK_SIZE)}
+    program = "from support.ports import free_port; print(free_port())"
+    assert int(subprocess.check_output([sys.executable, "-c", program], cwd=ROOT / "tests")) not in own_ports
+
+
+@pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM], ids=["tcp", "udp"])
+def test_a_port_in_use_is_not_handed_out_again(kind):
+    port = ports.free_port()
+    with socket.socket(type=kind) as server:
+        server.bind((ports.HOST, port))
+        assert port not in [ports.free_port() for _ in range(ports.BLOCK_SIZE)]
+
+
+@pytest.mark.slow
+@skip_marks.posix
+@pytest.mark.parametrize("session", ["book", "tests"])
+def test_a_session_without_a_supported_python_fails_and_says_what_to_install(session, tmp_path):
+    noxfile = (ROOT / "noxfile.py").read_text("utf8")
+    noxfile = re.sub(r"(?m)^PYTHONS = .*", 'PYTHONS = ["3.97", "3.98"]', noxfile)
+    noxfile = re.sub(r"(?m)^PYTHON_WITHOUT_ROCKSDB = .*", 'PYTHON_WITHOUT_ROCKSDB = "3.99"', noxfile)
+    (tmp_path / "noxfile.py").write_text(noxfile, "utf8")
+    (tmp_path / "book").symlink_to(ROOT / "book")
+    environment = os.environ | {"UV_PYTHON_DOWNLOADS": "never", "UV_OFFLINE": "1"}
+    process = subprocess.run([sys.executable, "-m", "nox", "-s", session], cwd=tmp_path, env=environment, capture_output=True)
+    assert process.returncode == 1
+    assert process.stderr.splitlines()[-1].startswith(b"Install Python 3.97 to 3.98")
