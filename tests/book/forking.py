@@ -21,6 +21,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+import bookstitch
+
 TIMEOUT_S = 240
 PRELOADED = """
     jupyter_book.cli.main jupyter_book.config jupyter_book.sphinx sphinx_external_toc.events sphinx_book_theme
@@ -31,7 +33,8 @@ PRELOADED = """
 
 @cache
 def server() -> subprocess.Popen[str]:
-    variables = {**os.environ, "PYTHONUNBUFFERED": "1", "PYTHONPATH": ""}
+    import_path = Path(bookstitch.__file__).parents[1]  # under `nox -s mutants`, this is not the installed copy
+    variables = {**os.environ, "PYTHONUNBUFFERED": "1", "PYTHONPATH": str(import_path)}
     command = [sys.executable, "-P", __file__]
     process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=variables)
     atexit.register(process.communicate)  # it ends when its input does

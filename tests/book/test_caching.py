@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import random
 import re
 import shutil
 import subprocess
@@ -87,46 +86,6 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shop:
     made.page("index", INDEX)
     made.page("page-1", f"# One\n\nTeh shop.\n\n{TERMINAL}{DRAWN}")
     return made
-
-
-def edit_at_random(shop: Shop, draw: random.Random) -> str:
-    """Add, change or delete one file, and say which. A changed file keeps its size, and a file of data its time too."""
-    word, number = f"w{draw.randrange(10, 99)}", draw.randrange(2, 4)
-    blocks = "".join(draw.sample([TERMINAL, DRAWN, "[](page-1.md)\n\n", "![](picture.svg)\n\n"], 2))
-    name, text = draw.choice(
-        [
-            (f"shop/data/{draw.choice(['a.txt', 'inner/b.txt', '.hidden/c.txt'])}", word),
-            ("figures/a.txt", word),
-            ("elsewhere/a.txt", word),
-            (f"library/module_{number}.py", f"WORD = {word!r}\n"),
-            (f"page-{number}.md", f"# Title {word}\n\n{blocks}"),
-            ("page-1.md", f"# Title {word}\n\n{TERMINAL}{DRAWN}"),
-        ]
-    )
-    path = shop.root / name
-    before = path.stat() if path.exists() else None
-    if before and name != "page-1.md" and draw.random() < 0.5:
-        path.unlink()
-        return f"deleted {name}"
-    shop.write(name, text)
-    if before and path.suffix != ".md":
-        os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
-    return f"wrote {name}"
-
-
-@pytest.mark.parametrize("seed", [1, 2])
-def test_after_any_edits_an_incremental_build_equals_a_clean_one(shop: Shop, tmp_path: Path, seed: int) -> None:
-    draw, edits = random.Random(seed), []
-    shop.write("picture.svg", "<svg xmlns='http://www.w3.org/2000/svg'/>")
-    shop.write("elsewhere/z.txt", "far")
-    shop.runs()
-    for step in range(int(os.environ.get("BOOKSTITCH_EDITS", 10))):
-        edits += [edit_at_random(shop, draw) for _ in range(draw.randint(1, 2))]
-        shop.runs()
-        clean = shop.copy(tmp_path / f"clean-{step}")
-        clean.runs()
-        assert shop.site() == clean.site(), edits
-        assert shop.results() == clean.results(), "results that no page shows are pruned"
 
 
 def test_prose_runs_nothing_and_the_report_says_so(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,0 +1,228 @@
+"""After any edit, an incremental build gives the same site as a clean one.
+
+The book has one of each thing that an author can add. Each thing has a name, which its files are called by, and a word, which the
+site shows. The test changes, renames, removes and restores every thing, in a seeded order. BOOKSTITCH_SEED draws another order.
+"""
+
+import json
+import os
+import random
+import shutil
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+pytest.importorskip("myst_nb", reason="the extra `book` is not installed")
+
+from bookmaker import code, markdown, marker, printed, ran
+from bookstitch.sphinx_engine import commands
+from sphinxbook import new_project
+
+pytestmark = pytest.mark.slow
+
+EDITS_BETWEEN_CLEAN_BUILDS = 12
+SHOW_FOLDER = "from pathlib import Path\ntexts = [(path.name, path.read_text()) for path in sorted({}.rglob('*.txt'))]\n"
+LIBRARY = """
+import importlib, pkgutil
+WORDS = [(module.name, importlib.import_module(f"library.{module.name}").WORD) for module in pkgutil.iter_modules(__path__)]
+"""
+FIGURE = """
+import library
+class Figure:
+    def _repr_html_(self):
+        return f"<p>{texts} {library.WORDS}</p>"
+def figure():
+    return Figure()
+"""
+
+
+def notebook(*cells, **options):
+    kernel = {"name": "python3", "display_name": "Python 3", "language": "python"}
+    cells = [cell | {"id": f"cell-{number}"} for number, cell in enumerate(cells)]
+    return json.dumps(
+        {"cells": cells, "metadata": {"kernelspec": kernel, "bookstitch": options}, "nbformat": 4, "nbformat_minor": 5}
+    )
+
+
+def directive(heading, body=""):
+    return f"````{heading}\n{body}\n````\n"
+
+
+def svg(word):
+    return f"<svg xmlns='http://www.w3.org/2000/svg'><title>{word}</title></svg>"
+
+
+def printing(word):
+    """Return code that prints a word without containing it, so that only a run can put the word into the site."""
+    return f"print({word[::-1]!r}[::-1])"
+
+
+FIXED_FILES = {
+    "index.md": "# Shop\n\n" + directive("{toctree}", ":glob:\npages/*"),
+    "library/__init__.py": LIBRARY,
+    "shop/look.py": SHOW_FOLDER.format("Path()") + "import library\nprint(texts, library.WORDS)",
+    "pages/session.md": "# Session\n\n" + directive("{terminal}", ":folder: ../shop\npython look.py"),
+    "figures/draw.py": SHOW_FOLDER.format("Path(__file__).parent.with_name('for-figures')") + FIGURE,
+    "pages/drawing.md": "# Drawing\n\n" + directive("{drawn} draw.figure", ":folder: ../figures"),
+    "demos/01-reader.ipynb": notebook(
+        markdown("# Reader"),
+        code(SHOW_FOLDER.format("Path.cwd().with_name('for-notebooks')") + "print(texts)"),
+        code("import os, subprocess\nprint(subprocess.getoutput('cat *.csv' if os.name == 'posix' else 'type *.csv'))"),
+    ),
+    "pages/reader.md": f"# Reader\n\n{marker(1)}",
+    "for-figures/fixed.txt": "tea",
+    "for-notebooks/fixed.txt": "tea",
+}
+"""The programs that read the data below, and their pages."""
+
+DATA = {
+    "a session's data": lambda name, word: {f"shop/.hidden/{name}.txt": word},
+    "a drawing's data": lambda name, word: {f"for-figures/inner/{name}.txt": word},
+    "a notebook's data": lambda name, word: {f"for-notebooks/{name}.txt": word},
+    "data that only another program reads": lambda name, word: {f"demos/{name}.csv": word},
+    "a module": lambda name, word: {f"library/{name}.py": f"WORD = {word!r}"},
+}
+"""The files of each thing. A change keeps their size and time, because results must depend on their content alone."""
+
+THINGS = DATA | {
+    "a page's title": lambda name, word: {
+        f"pages/{name}.md": f"# {word}\n",
+        "pages/link.md": f"# Link\n\n[]({name}.md)\n",
+    },
+    "a picture": lambda name, word: {
+        f"{name}.svg": svg(word),
+        "pages/picture.md": f"# Picture\n\n![](../{name}.svg)\n",
+    },
+    "a download": lambda name, word: {
+        f"{name}.csv": word,
+        "pages/download.md": f"# Download\n\n[The table](../{name}.csv)\n",
+    },
+    "a quiz": lambda name, word: {
+        f"pages/{name}.md": "# Quiz\n\n"
+        + directive("{quiz}", f":predict:\nWhich?\n\n```python\n{printing(word)}\n```\n\n- [x] `{word}`\n- [ ] `0`\n\n  No."),
+    },
+    "a text notebook's code": lambda name, word: {
+        f"demos/02-{name}.py": f"# %% [markdown]\n# # Code\n\n# %%\n{printing(word)}\n",
+        "pages/code.md": f"# Code\n\n{marker(2)}",
+    },
+    "a notebook's prose": lambda name, word: {
+        f"demos/03-{name}.ipynb": notebook(markdown(f"# Prose\n\n{word}"), ran("1"), saved=True),
+        "pages/prose.md": f"# Prose\n\n{marker(3)}",
+    },
+    "an excerpt": lambda name, word: {
+        f"demos/04-{name}.ipynb": notebook(markdown("# Excerpt"), ran("1", printed(word), tags=("quoted",)), saved=True),
+        "pages/excerpt.md": "# Excerpt\n\n" + directive("{demo} 4", ":cell: quoted"),
+    },
+    "a picture in a notebook's HTML": lambda name, word: {
+        f"{name}.svg": svg(word),
+        "demos/05-html.ipynb": notebook(markdown(f"# HTML\n\n<div><img src='../{name}.svg'></div>"), ran("1"), saved=True),
+        "pages/html.md": f"# HTML\n\n{marker(5)}",
+    },
+    "a notebook's attachment": lambda name, word: {
+        "demos/06-pasted.ipynb": notebook(
+            markdown(f"# Pasted\n\n![](attachment:{name})") | {"attachments": {name: {"image/svg+xml": svg(word)}}},
+            ran("1"),
+            saved=True,
+        ),
+        "pages/pasted.md": f"# Pasted\n\n{marker(6)}",
+    },
+}
+
+
+class Version(NamedTuple):
+    name: str
+    word: str
+
+
+class Author:
+    """Edits the book's files, and knows which words its site must show."""
+
+    def __init__(self, folder: Path):
+        self.book = new_project(folder)
+        self.book.configure(sources=["library"])
+        self.versions: dict[str, Version] = {}
+        self.words_ever_used: list[str] = []
+        for path, text in FIXED_FILES.items():
+            self.book.write(path, text)
+        for thing in THINGS:
+            self.add(thing)
+
+    def new_version(self):
+        number = len(self.words_ever_used)
+        self.words_ever_used.append(f"word{number:03}")
+        return Version(f"name{number:03}", self.words_ever_used[-1])
+
+    def files_of(self, thing):
+        return THINGS[thing](*self.versions[thing])
+
+    def add(self, thing):
+        self.versions[thing] = self.new_version()
+        for path, text in self.files_of(thing).items():
+            self.book.write(path, text)
+
+    def remove(self, thing):
+        for path in self.files_of(thing):
+            (self.book.root / path).unlink()
+        del self.versions[thing]
+
+    def change(self, thing):
+        self.replace(thing, word=self.new_version().word)
+
+    def rename(self, thing):
+        self.replace(thing, name=self.new_version().name)
+
+    def replace(self, thing, **fields):
+        """Touch only the files that differ."""
+        old_paths = list(self.files_of(thing))
+        self.versions[thing] = self.versions[thing]._replace(**fields)
+        for old_path, (new_path, text) in zip(old_paths, self.files_of(thing).items(), strict=True):
+            file = (self.book.root / old_path).rename(self.book.root / new_path)
+            status = file.stat()
+            if file.read_text("utf8") != text:
+                file.write_text(text, "utf8")
+            if thing in DATA:
+                os.utime(file, ns=(status.st_atime_ns, status.st_mtime_ns))
+
+
+def draw_edits(seed):
+    """Return every edit of every thing, interleaved at random."""
+    things = [*THINGS] * 4
+    random.Random(seed).shuffle(things)
+    remaining_edits = {thing: iter([Author.change, Author.rename, Author.remove, Author.add]) for thing in THINGS}
+    return [(next(remaining_edits[thing]), thing) for thing in things]
+
+
+def build_site(root):
+    """Build, and return the site's files. The search index and the build's own notes depend on the order of earlier builds."""
+    assert commands.build(root, strict=False) == 0
+    html = root / "_build" / "html"
+    files = {path.relative_to(html).as_posix(): path for path in html.rglob("*") if path.is_file()}
+    return {name: path.read_bytes() for name, path in files.items() if not name.startswith(("_static", ".", "searchindex"))}
+
+
+def result_names(root):
+    return sorted(path.name for path in (root / "_build/.bookstitch/results").rglob("*-*.json"))
+
+
+def test_an_incremental_build_equals_a_clean_one_after_any_edits(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")  # Python itself misses an edit that keeps a file's size and time
+    monkeypatch.setattr("sys.path", list(sys.path))
+    author = Author(tmp_path)
+    root = author.book.root
+    build_site(root)
+    edits = draw_edits(int(os.environ.get("BOOKSTITCH_SEED", 1)))
+    for count, (edit, thing) in enumerate(edits, 1):
+        last_edit = f"edit {count}: {edit.__name__} {thing}"
+        edit(author, thing)
+        site = build_site(root)
+
+        everything = b"".join(site.values())
+        words_shown = {word for word in author.words_ever_used if word.encode() in everything}
+        assert words_shown == {version.word for version in author.versions.values()}, last_edit
+
+        if count % EDITS_BETWEEN_CLEAN_BUILDS == 0 or count == len(edits):
+            clean_root = shutil.copytree(root, tmp_path / f"clean-{count}", ignore=shutil.ignore_patterns("_build"))
+            assert site == build_site(clean_root), last_edit
+            assert result_names(root) == result_names(clean_root), last_edit
