@@ -1,4 +1,4 @@
-"""Plants each bug of `mutants.bugs` in a copy of the library, and demands that its test fails.
+"""Plants each bug of `mutants.bugs` in a copy of the source, and demands that its test fails.
 
 The tests first run without any bug, so that one which fails anyway, or is skipped, does not count as a catch.
 """
@@ -27,7 +27,8 @@ def outcomes(copy: Path, *tests: str) -> tuple[set[str], str]:
     report = copy / "report.xml"
     command = [sys.executable, "-m", "pytest", "-xq", "--tb=short", f"--junitxml={report}"]
     command += ["-k", ON_ONE_STORE, *(f"tests/{test}" for test in tests)]
-    environment = {**os.environ, "PYTHONPATH": str(copy)}  # the processes that a test starts must get the bug too
+    import_path = os.pathsep.join([str(copy), str(copy / "book")])
+    environment = {**os.environ, "PYTHONPATH": import_path}  # the processes that a test starts must get the bug too
     try:
         done = subprocess.run(command, cwd=copy, env=environment, capture_output=True, text=True, timeout=TEST_S * len(tests))
     except subprocess.TimeoutExpired:
@@ -37,7 +38,7 @@ def outcomes(copy: Path, *tests: str) -> tuple[set[str], str]:
 
 
 def is_caught(copy: Path, bug: Bug) -> bool:
-    source = copy / "durable" / bug.file
+    source = copy / bug.path
     original = source.read_text("utf8")
 
     def write(text: str) -> None:
@@ -60,7 +61,7 @@ def main() -> int:
         parser.error("no bug matches")
     with tempfile.TemporaryDirectory() as folder:
         copy = Path(folder)
-        for name in ("durable", "tests"):
+        for name in ("durable", "book", "tests"):
             shutil.copytree(ROOT / name, copy / name)
         shutil.copy(ROOT / "pyproject.toml", copy)
         found, output = outcomes(copy, *dict.fromkeys(bug.test for bug in bugs))

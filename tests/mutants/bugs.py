@@ -1,4 +1,4 @@
-"""The planted bugs: one small edit of the library each, by the promise that it breaks.
+"""The planted bugs: one small edit of the library or the generator each, by the promise that it breaks.
 
 Replication's ten rules are also broken one by one in the simulator: see `support.replica_mutations` and `support.planted_bugs`.
 """
@@ -13,12 +13,17 @@ class Bug(NamedTuple):
     promise: str
     description: str
     file: str
-    """Below ``durable/``."""
+    """Below ``durable/``, unless it begins with ``bookstitch/``."""
     right: str
     """Text that occurs exactly once in that file."""
     wrong: str
     test: str
     """The test that must fail, below ``tests/``."""
+
+    @property
+    def path(self) -> Path:
+        """The file, from the top of the repository."""
+        return Path("book" if self.file.startswith("bookstitch/") else "durable", self.file)
 
     def planted_in(self, source: str) -> str:
         assert source.count(self.right) == 1, f"{self}: {self.file} has its text {source.count(self.right)} times"

@@ -8,7 +8,7 @@ from mutants.bugs import BUGS, ROOT
 
 def test_each_bug_can_be_planted():
     for bug in BUGS:
-        source = (ROOT / "durable" / bug.file).read_text("utf8")
+        source = (ROOT / bug.path).read_text("utf8")
         planted = bug.planted_in(source)
         assert planted != source, bug
         if bug.file.endswith(".py"):
