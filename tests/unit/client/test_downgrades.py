@@ -38,6 +38,15 @@ def test_a_request_loses_its_notes_wherever_they_are(request_with):
     assert downgraded(request_with(NEW)) == request_with(OLD)
 
 
+def test_each_item_of_a_list_loses_its_notes():
+    assert downgraded([NEW, NEW]) == [OLD, OLD]
+
+
+def test_a_request_to_end_a_schedule_stays_as_it_is():
+    request = Declare("schedule:a", None, overrides=True)
+    assert downgraded(request) == request
+
+
 def test_text_that_looks_like_a_note_stays():
     request = Submit("edit", 1, encode_value(NEW.decode()), "a", options=Options(labels={"a": NEW.decode()}))
     assert downgraded(request) == request

@@ -130,3 +130,12 @@ def test_the_lease_can_be_raised_on_either_side():
     assert outcome("once", 13, call_lease=20)[0] == outcome("once", 13, owner=NodeConfig(call_lease=20))[0] == ["done"]
     with pytest.raises(ValueError, match="call_lease must be at least 3"):
         NodeConfig(call_lease=float("nan"))
+
+
+@pytest.mark.parametrize(("server", "is_turned_away"), [("gpu-1", True), ("", False)])
+def test_a_server_without_a_name_is_not_taken_for_the_one_that_fell_silent(server: str, is_turned_away: bool) -> None:
+    call = Address("order-7", b"", 0, 0)
+    order = CallOrder("shop", "train", b"[]", call, attempt=1, epoch=1, last_heartbeat_json=b"")
+    leases = LostLeases()
+    leases.add("token", LostClaim(order, server, lease_s=1.0, reports=0, stream_attempt=0))
+    assert leases.turns_away(call, server) is is_turned_away
