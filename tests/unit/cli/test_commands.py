@@ -247,6 +247,6 @@ def test_a_limit_that_is_none_is_a_wrong_command_line(store: str, capsys: pytest
 
 @skip_marks.posix
 def test_a_reader_that_goes_away_is_no_error(store: str) -> None:
-    command = f"{sys.executable} -m durable list --json --store {store} | head -c 1; exit ${{PIPESTATUS[0]}}"
-    done = subprocess.run(["bash", "-c", command], capture_output=True, text=True)
+    command = '"$0" -m durable list --json --store "$1" | head -c 1; exit ${PIPESTATUS[0]}'
+    done = subprocess.run(["bash", "-c", command, sys.executable, store], capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
