@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import doctest
 import importlib
+import linecache
 import pkgutil
 
 import pytest
@@ -30,4 +31,5 @@ def test_the_examples_run(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
         if not name.startswith(OPTIONAL):
             raise
         pytest.skip(str(missing))
+    linecache.clearcache()  # for each docstring, doctest asks the disk about every file in this cache
     assert doctest.testmod(module).failed == 0
