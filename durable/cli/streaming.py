@@ -17,6 +17,7 @@ from durable.client.base import Client
 from durable.client.following import StreamPage
 from durable.journal.entries import Emitted
 from durable.journal.failures import one_line
+from durable.journal.values.marks import public_json
 from durable.journal.values.summaries import summarized
 from durable.runtime import streams
 from durable.runtime.local_desk import not_found
@@ -59,7 +60,7 @@ def _put(page: StreamPage | None, options: argparse.Namespace) -> bool:
     for position, each in enumerate(page.values, page.first):
         if options.json:
             fields = msgspec.structs.asdict(each)
-            put_json({"position": position, "value": msgspec.Raw(fields.pop("value_json")), **fields}, indent=0)
+            put_json({"position": position, "value": msgspec.Raw(public_json(fields.pop("value_json"))), **fields}, indent=0)
         else:
             _put_for_people(position, each, as_text=options.text, is_new_run=options.last_run not in (None, each.run))
         options.after, options.last_run = position, each.run

@@ -188,7 +188,7 @@ def _read(form: Any) -> Any:
         raise TypeError(f"{name} is not a type that holds data")
     if issubclass(kind, enum.Enum):  # by its name: its value may be anything
         return kind(form[_VALUE]) if issubclass(kind, enum.Flag) else kind[form[_VALUE]]
-    return value_type(kind).decode(form[_NOTED if _NOTED in form else _VALUE].encode())
+    return value_type(kind).decode(form[_NOTED if _NOTED in form else _VALUE].encode(), is_recorded=True)
 
 
 def _holds_data(kind: type) -> bool:

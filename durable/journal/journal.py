@@ -4,7 +4,7 @@ Every journal has these invariants:
 
 1. Row 0 is the `Start`, and there is no other.
 2. Rows are appended, and never changed or removed while the run lasts. A retry may rewrite a run that has ended, and the
-   start is rewritten if a higher version continues the run.
+   start is rewritten if a higher version continues the run, or if the classes in its input are settled.
 3. Commands are numbered 0, 1, 2, … in the order of their rows.
 4. A completion comes after the command that it answers, and a command has at most one.
 5. An instant operation (state, patch, checkpoint, first) has no completion: its row says everything.
@@ -33,6 +33,7 @@ from durable.journal.entries import (
     Start,
     wait_of_row,
 )
+from durable.journal.values.marks import public_json
 from durable.notebook_hooks import DisplayedList
 
 
@@ -107,16 +108,20 @@ def entry_of(index: int, row: Command, answer: tuple[int, Completion] | None, at
         sequence_number=index,
         entry_type=row.entry_type,
         name=row.name,
-        input_json=row.input_json.decode(),
-        output_json="null" if instant else done.output_json.decode() if done and done.output_json is not None else None,
+        input_json=public_json(row.input_json),
+        output_json="null" if instant else public_json(done.output_json) if done and done.output_json is not None else None,
         timestamp=row.timestamp,
         completed=instant or done is not None,
         error=done.error if done else None,
-        attempts=attempts,
+        attempts=tuple(map(_without_notes, attempts)),
         completion_order=order,
         completed_at=row.timestamp if instant else done.timestamp if done else None,
         where=row.where,
     )
+
+
+def _without_notes(attempt: Attempt) -> Attempt:
+    return replace(attempt, message_json=public_json(attempt.message_json.encode()))
 
 
 def _with_waits(entry: JournalEntry, rows: list[Attempt]) -> JournalEntry:

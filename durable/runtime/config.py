@@ -40,6 +40,9 @@ class NodeConfig:
     """Threads for functions that are not async."""
     value_bytes_max: int = 16 * 1024 * 1024
     """The largest input, result or message; a larger one is refused."""
+    keep_subclasses: bool = True
+    """Whether a value of a subclass keeps its class and its extra fields where a base class is declared. With False, the declared
+    type decides. Values that a journal already holds stay as they are."""
     mailbox_max: int = 10_000
     """The most unread messages for one execution. Further ones are refused."""
     observer: Observer | Sequence[Observer] | None = None
@@ -87,6 +90,8 @@ class NodeConfig:
         for name in ("park_after", "max_waiting_in_memory", "drain"):
             if getattr(self, name) < 0:
                 raise ValueError(f"NodeConfig: {name} must not be negative, and is {getattr(self, name)}")
+        if not isinstance(self.keep_subclasses, bool):
+            raise TypeError(f"NodeConfig: keep_subclasses must be True or False, and is {self.keep_subclasses!r:.80}")
         if self.keyring is not None and not hasattr(self.keyring, "seal"):
             raise TypeError(f"NodeConfig: keyring must be a durable.Keyring, not {type(self.keyring).__name__}")
         if not isinstance(self.serves, list | tuple | set | frozenset):

@@ -144,6 +144,9 @@ def export(storage: NodeStorage, workflow_id: str) -> str:
     row = storage.status(workflow_id)
     if row is None:
         raise WorkflowNotFound(f"there is no execution with the id {workflow_id!r}")
-    header = {"durable_export": 1, "workflow_id": workflow_id, "metadata": storage.metadata(workflow_id, row)}
+    summary = storage.metadata(workflow_id, row)
+    if row.output_json is not None:  # no row of the journal has the result, so it keeps its notes here
+        summary = msgspec.structs.replace(summary, output_json=row.output_json.decode())
+    header = {"durable_export": 1, "workflow_id": workflow_id, "metadata": summary}
     rows = storage.rows(workflow_id, row.incarnation, row.run)
     return "".join(msgspec.json.encode(line).decode() + "\n" for line in [header, *rows])

@@ -26,8 +26,8 @@ from msgspec.structs import replace
 
 from durable.errors import EncodingError, JournalCorrupted, ReplayError
 from durable.journal import failures, keys
+from durable.journal.codec import is_type_missing
 from durable.journal.entries import Attempt, Mail
-from durable.journal.values.registered_types import MissingType
 from durable.runtime import operations
 from durable.runtime.operations import Answer
 from durable.workflows import questions
@@ -102,10 +102,11 @@ def deliver(execution: Execution, mail: Mail, batch: PartitionBatch, now_ms: int
         receive = execution.machine.pending.get(number)
         if not isinstance(receive, Operation):
             continue
+        value_json = receive.result_type.settle_classes(mail.value_json, execution.machine.keep_subclasses)
         try:
-            questions.check(mail.value_json, receive.result_type)
+            questions.check(value_json, receive.result_type)
         except Exception as error:  # decoding runs the author's validators
-            if isinstance(error.__cause__, MissingType):
+            if is_type_missing(error):
                 execution.machine.divergence = ReplayError(
                     f"a message in channel {mail.channel!r} cannot be read: {error.__cause__}. Nothing is lost: the execution goes "
                     "on in a process that has the type."
@@ -117,7 +118,7 @@ def deliver(execution: Execution, mail: Mail, batch: PartitionBatch, now_ms: int
         batch.writes.append(execution.open_mailbox().remove(mail.channel))
         if mail.key is not None:
             _write_receipt(execution, mail.key, RECEIVED + keys.number(execution.run), batch)
-        execution.step(Answer(number, mail.value_json), batch, now_ms)
+        execution.step(Answer(number, value_json), batch, now_ms)
         return
     assert misfit is not None
     _set_aside(execution, mail, *misfit, batch, now_ms)

@@ -17,6 +17,7 @@ from durable.errors import WorkflowError
 from durable.journal import keys
 from durable.journal.codec import pack
 from durable.journal.entries import OPEN, Emitted, StatusRow
+from durable.journal.values import subclasses
 from durable.runtime.execution import Execution
 from durable.runtime.executors.emit_channel import EmitChannel
 from durable.runtime.state import NodeState
@@ -45,7 +46,8 @@ class StreamWriter:
             batch.writes.append((key, run + keys.number(channel.attempt)))
         position = self._heads[execution] = (self._heads.get(execution) or self._engine.storage.number_at(head) or 0) + 1
         name = execution.calls[call.sequence_number].operation.name
-        row = Emitted(value_json, name, call.run, call.sequence_number, channel.attempt, is_restart)
+        stored_json = value_json if self._engine.config.keep_subclasses else subclasses.blank(value_json)
+        row = Emitted(stored_json, name, call.run, call.sequence_number, channel.attempt, is_restart)
         batch.writes += (keys.stream_value(head, position), pack(row)), (head, keys.number(position, 8))
         batch.effects.append((self._kept, execution, position, channel, len(value_json)))
 

@@ -33,6 +33,7 @@ from durable.journal.entries import (
     wait_of_row,
 )
 from durable.journal.journal import decode_rows
+from durable.journal.values.marks import public_json
 from durable.ports import Reader, Snapshot, Store, Write
 from durable.storage.format import ENCRYPTED, FORMAT, FORMAT_KEY, UPGRADED_FORMAT, check_format, is_sealed
 
@@ -264,8 +265,8 @@ class NodeStorage:
             workflow=status.workflow,
             version=start.version,
             status=status.status,
-            input_json=start.input_json.decode(),
-            output_json=None if status.output_json is None else status.output_json.decode(),
+            input_json=public_json(start.input_json),
+            output_json=None if status.output_json is None else public_json(status.output_json),
             error=status.error,
             created_at=status.created_at,
             updated_at=status.updated_at,

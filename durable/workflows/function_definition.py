@@ -157,10 +157,10 @@ class Function(Generic[P, R_co]):
         ``positional`` is the length of the list in ``data``, if the caller knows it.
         """
         if data[0] == _OPENS_OBJECT:
-            return self._by_name(self._type_of(frozenset(_NAMES(data))).decode(data, self._args_label))
+            return self._by_name(self._type_of(frozenset(_NAMES(data))).decode(data, self._args_label, is_recorded=True))
         count = positional or len(_ITEMS(data))
         declared = self._argument_types.get(count) or self._type_of(count)
-        return declared.decode(data, self._args_label) or (), {}
+        return declared.decode(data, self._args_label, is_recorded=True) or (), {}
 
     def bind(self, data: bytes) -> inspect.BoundArguments:
         """Return recorded arguments with their defaults, in the same form whether they were passed by position or by name."""

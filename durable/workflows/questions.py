@@ -58,8 +58,12 @@ class AnyMessage(ValueType[Asked]):
         super().__init__()
         self.wanted = wanted
 
-    def decode(self, data: bytes, what: str = "") -> Asked:
+    def decode(self, data: bytes, what: str = "", is_recorded: bool = False) -> Asked:
         return _asked(data)
+
+    def settle_classes(self, data: bytes, keep_subclasses: bool) -> bytes:
+        value_json = bytes(_asked(data).value)
+        return data.replace(value_json, self.wanted.settle_classes(value_json, keep_subclasses))
 
 
 def _asked(data: bytes) -> Asked:
@@ -122,7 +126,7 @@ class Question(Generic[T]):
         Args:
             value: the answer.
         """
-        self._answer(Reply(self._key, msgspec.Raw(self._machine.encode(value, "reply"))))
+        self._answer(Reply(self._key, msgspec.Raw(self._machine.encode(value, "reply"))), value)
 
     def refuse(self, reason: str = "") -> None:
         """Make the asker's ``ask`` raise `QuestionRefused` with this reason, in place of a reply. The workflow carries on.
@@ -134,10 +138,10 @@ class Question(Generic[T]):
         self._machine.encode(reason, "reason")
         self._answer(Reply(self._key, msgspec.Raw(b"null"), reason, is_refused=True))
 
-    def _answer(self, reply: Reply) -> None:
+    def _answer(self, reply: Reply, value: Any = None) -> None:
         if self._replied:
             raise WorkflowError(f"this question in channel {self._channel!r} already has a reply")
-        record(self._machine, self._channel, reply)
+        record(self._machine, self._channel, reply, value)
         self._replied = True
         self._machine.questions.pop(self._key, None)
 
@@ -145,5 +149,5 @@ class Question(Generic[T]):
         return f"Question({self._channel!r}, {self.value!r})"
 
 
-def record(machine: WorkflowMachine, channel: str, reply: Reply) -> None:
-    machine.note(EntryType.REPLY, channel, msgspec.json.encode(reply))
+def record(machine: WorkflowMachine, channel: str, reply: Reply, value: Any = None) -> None:
+    machine.note(EntryType.REPLY, channel, msgspec.json.encode(reply), value)

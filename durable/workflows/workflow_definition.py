@@ -86,6 +86,11 @@ class Workflow(Generic[I, O]):
         """Whether it can be started without an input."""
         return not self.takes_input or self._signature.parameters[0].default is not inspect.Parameter.empty
 
+    @property
+    def default_input(self) -> Any:
+        """The input that it gets if none is given, provided that it `has_default`."""
+        return self._signature.parameters[0].default if self.takes_input else None
+
     @cached_property
     def input_type(self) -> ValueType[I]:
         return value_type(self._signature.hint(self._signature.parameters[0].name) if self.takes_input else type(None))
@@ -99,7 +104,7 @@ class Workflow(Generic[I, O]):
         if value is MISSING or (value is None and not self.takes_input):
             if not self.has_default:
                 raise WorkflowError(f"workflow {self.name!r} takes an input, and none was given. Nothing was started.")
-            value = self._signature.parameters[0].default if self.takes_input else None
+            value = self.default_input
         elif not self.takes_input:
             raise self._takes_none()
         if encoding:
@@ -127,8 +132,8 @@ class Workflow(Generic[I, O]):
         hint = "" if only.strip("_") in ("", "ctx", "context") else hint
         return WorkflowError(f"workflow {self.name!r} takes no input, and one was given{hint}. Nothing was started.")
 
-    def decode_input(self, data: bytes) -> I:
-        return self.input_type.decode(data, f"{self.name}: input")
+    def decode_input(self, data: bytes, *, is_recorded: bool = False) -> I:
+        return self.input_type.decode(data, f"{self.name}: input", is_recorded)
 
     def run(self, context: Context, argument: Any) -> Coroutine[Any, Any, O]:
         return self.body(context, argument) if self.takes_input else self.body(context)

@@ -4,6 +4,9 @@ msgspec writes 09:00 in Zurich as ``2026-03-28T09:00:00+01:00``: it keeps only t
 name of the zone is written after it, as in RFC 9557: ``…+01:00[Europe/Zurich]``. The opening bracket is written as the escape
 ``\\u005b``, which msgspec never uses for a bracket in text. So the bytes alone show whether there is a zone to read. If no type is
 declared for the value, the reader gets the text without the zone, which every parser of dates understands.
+
+Decoding loses the escape. That matters in a model, where the times must be made before pydantic says which fields want one. So on
+its way to a model, each zone carries a *tag*, which differs in each process and is never recorded.
 """
 
 from __future__ import annotations
@@ -15,6 +18,9 @@ from typing import Any
 import msgspec
 
 MARK = b"\\u005b"
+_ZONE = re.compile(rb'(?<=\d)\\u005b([^"\]]*\])(?=")')
+_TAG = f"zone-{id(MARK):x}{hash(__name__):x}:"
+_TAG_BYTES = _TAG.encode()
 
 
 def is_plain(moment: datetime | time) -> bool:
@@ -62,7 +68,25 @@ def with_zoned_keys(written: dict[Any, Any]) -> msgspec.Raw:
 
 def without_zones(data: bytes) -> bytes:
     """Remove the names of zones from JSON. The offsets stay."""
-    return re.sub(rb'(?<=\d)\\u005b[^"\]]*\](?=")', b"", data)
+    return _ZONE.sub(b"", data)
+
+
+def as_text(data: bytes) -> bytes:
+    """Respell whatever would be read as a zone in some JSON, so that it is ordinary text."""
+    return _ZONE.sub(rb"[\1", data)
+
+
+def tag_zones(data: bytes) -> bytes:
+    """Return JSON in which the zones can be told from text even after decoding."""
+    return _ZONE.sub(rb"[%b\1" % _TAG_BYTES, data) if MARK in data else data
+
+
+def has_tags(data: bytes) -> bool:
+    return _TAG_BYTES in data
+
+
+def remove_tags(data: bytes) -> bytes:
+    return data.replace(_TAG_BYTES, b"")
 
 
 def read(text: str) -> datetime | time | None:
@@ -91,20 +115,16 @@ def read(text: str) -> datetime | time | None:
     return local
 
 
-def may_be_in(value: Any) -> bool:
-    """Whether decoded JSON, which no longer shows the `MARK`, has any text like that of `form`."""
-    return re.search(rb"\d\d:\d\d:\d\d[\d:.+-]*(?:\[|\\+u005b)", msgspec.json.encode(value)) is not None
+def has_lookalike(data: bytes) -> bool:
+    """Whether some JSON has both a `MARK`, and text that differs from a time with a zone only in lacking it."""
+    return MARK in data and re.search(rb'(?<!\\)"[0-9T:.+-]+\[[\w/+-]*\]"(?!:)', data) is not None
 
 
-def count_lookalikes(data: bytes) -> int:
-    """Count the texts in some JSON that differ from those of `form` only in lacking the `MARK`."""
-    return len(re.findall(rb'"[0-9T:.+-]+\[[\w/+-]*\]"', data))
-
-
-def read_all(value: Any) -> Any:
-    """Read every date and time that `form` wrote, anywhere in decoded JSON."""
-    if isinstance(value, str):
-        return read(value) or value
+def read_tagged(value: Any) -> Any:
+    """Read each date or time whose zone has a tag, anywhere in decoded JSON. Keys stay text."""
+    if isinstance(value, str) and _TAG in value:
+        text = value.replace(_TAG, "")
+        return read(text) or text
     if isinstance(value, dict):
-        return {key: read_all(item) for key, item in value.items()}
-    return [read_all(item) for item in value] if isinstance(value, list) else value
+        return {key.replace(_TAG, ""): read_tagged(item) for key, item in value.items()}
+    return [read_tagged(item) for item in value] if isinstance(value, list) else value

@@ -39,6 +39,15 @@ def _abridged(argument: msgspec.Raw) -> msgspec.Raw:
     return msgspec.Raw(marks.stored(msgspec.json.encode(digest)))
 
 
+def is_digest(recorded: bytes) -> bool:
+    """Whether one recorded argument is a digest."""
+    return recorded.startswith(b'{"\\u0024durable.digest":')
+
+
+def is_digest_of(recorded: bytes, argument_json: bytes) -> bool:
+    return marks.are_same(recorded, bytes(_abridged(msgspec.Raw(argument_json))))
+
+
 def whole_length(recorded: bytes) -> int:
     """Return a length that the arguments did not exceed before they were abridged, notes aside."""
     return len(recorded) + sum(map(int, _lengths_in(recorded)))

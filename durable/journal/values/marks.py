@@ -14,7 +14,8 @@ key                  a note? says
 
 A *note* is a list of words at the end of an object. Any other JSON is wrapped to take one, as in
 ``{"$durable.unset.of":[…],"$durable.unset.is":["root.0.email"]}``. Replay does not compare notes, because another release of this
-library or of pandas may write other ones. A reader that has no use for a note never sees it.
+library or of pandas may write other ones. A reader that has no use for a note never sees it. A mark that is not in
+this table comes from a later release, and its value is refused.
 
 No data can be mistaken for a mark. In a journal, its dollar is the escape ``\u0024``, which msgspec never writes. Decoding would
 lose that difference, so between `loaded` and `stored` the marks have a prefix that differs in each process, and is never recorded.
@@ -23,7 +24,7 @@ lose that difference, so between `loaded` and `stored` the marks have a prefix t
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from typing import Any
 
@@ -34,18 +35,24 @@ from durable.journal.values import datetimes
 _PREFIX = f"$durable-{id(datetimes):x}{hash(__name__):x}."
 TYPE, DIGEST = _PREFIX + "type", _PREFIX + "digest"
 UNSET, FIELDS, CLASS, AS, SUMMARY = (_PREFIX + name for name in ("unset", "fields", "class", "as", "summary"))
+NOTE_KEYS = frozenset(key + suffix for key in (UNSET, FIELDS, CLASS, AS, SUMMARY) for suffix in ("", ".is"))
 _LOADED, _STORED = b'"' + _PREFIX.encode(), b'"\\u0024durable.'
 _DOLLAR, _BACKSLASH = ord("$"), ord("\\")
 """A byte of every loaded mark, and of every stored one. One byte is found ten times as fast as several."""
 
 ZONES, TYPES, MODELS, CLASSES = 1, 2, 4, 8
 """The bits of `found_in`: times with a zone, registered types, the notes of models, and those of subclasses."""
+UNKNOWN = 16
+"""The bit for any mark that this release does not know."""
 NOTES = MODELS | CLASSES
-_BITS = {b"type": TYPES, b"unset": MODELS, b"fields": MODELS, b"class": CLASSES}
+_BITS = {b"type": TYPES, b"unset": MODELS, b"fields": MODELS, b"class": CLASSES, b"digest": 0, b"as": 0, b"summary": 0}
 _names_in = re.compile(re.escape(_LOADED) + rb"(\w+)").findall
 _first_type = re.compile(re.escape(_STORED) + rb'type":"([^"]*)').search
 _unset_in = re.compile(re.escape(_STORED) + rb'unset(?:\.is)?":\[([^\]]*)').findall
 _classes_in = re.compile(re.escape(_STORED) + rb'class(?:\.is)?":\["[^":]*:([^"]*)').findall
+_STORED_CLASS = _STORED + b"class"
+_CLASS_NOTE = re.compile(rb'(?P<key>%b(?:\.is)?)(?P<quote>\\*"):\[(?P<words>[^\]]*)\]' % re.escape(_STORED_CLASS))
+"""The quotes are escaped if the note is inside the key of a mapping."""
 
 
 def stored(data: bytes) -> bytes:
@@ -56,6 +63,17 @@ def stored(data: bytes) -> bytes:
 def loaded(data: bytes) -> bytes:
     """The inverse of `stored`."""
     return data.replace(_STORED, _LOADED)
+
+
+def as_data(foreign_json: bytes) -> bytes:
+    r"""Respell JSON that this library has not written, so that it means the same to any parser, and holds no mark.
+
+    >>> as_data(rb'{"\u0024durable.type":"1\u005b2]"}')
+    b'{"$durable.type":"1[2]"}'
+    """
+    if _BACKSLASH not in foreign_json:
+        return foreign_json
+    return datetimes.as_text(foreign_json.replace(_STORED, b'"$durable.'))
 
 
 def are_in(data: bytes) -> bool:
@@ -74,7 +92,7 @@ def found_in(data: bytes) -> int:
     found = ZONES if _BACKSLASH in data and datetimes.MARK in data else 0
     if _DOLLAR in data:
         for name in _names_in(data):
-            found |= _BITS.get(name, 0)
+            found |= _BITS.get(name, UNKNOWN)
     return found
 
 
@@ -137,6 +155,44 @@ def without_notes(data: bytes) -> bytes:
     b'{"name":"x","email":null}'
     """
     return _remover(_STORED, b"unset", b"fields", b"class", b"as", b"summary")(data) if are_in(data) else data
+
+
+def without_unset(data: bytes) -> bytes:
+    """Return stored JSON in which every field of a model counts as set."""
+    return _remover(_STORED, b"unset")(data)
+
+
+def public_json(data: bytes) -> str:
+    """Return stored JSON as users get it. Only an array, a frame or a digest keeps its notes, without which it cannot be shown."""
+    if are_in(data):
+        data = _remover(_STORED, b"unset", b"fields", b"class")(data)
+    return data.decode()
+
+
+def has_class_notes(data: bytes) -> bool:
+    return _BACKSLASH in data and _STORED_CLASS in data
+
+
+def class_notes(data: bytes) -> set[tuple[str, ...]]:
+    """Return the words of the notes of subclasses in some stored JSON."""
+    return set(map(_class_words, _CLASS_NOTE.finditer(data))) if has_class_notes(data) else set()
+
+
+def replace_class_notes(data: bytes, new_words: Callable[[Sequence[str]], Sequence[str]]) -> bytes:
+    """Return stored JSON in which the words of each note of a subclass have passed through a function."""
+
+    def replace_note(note: re.Match[bytes]) -> bytes:
+        quote = note["quote"]
+        words = [quote + each.encode() + quote for each in new_words(_class_words(note))]
+        return b"%b%b:[%b]" % (note["key"], quote, b",".join(words))
+
+    return _CLASS_NOTE.sub(replace_note, data) if has_class_notes(data) else data
+
+
+def _class_words(note: re.Match[bytes]) -> tuple[str, ...]:
+    quote = note["quote"].decode()
+    words = note["words"].decode().removeprefix(quote).removesuffix(quote)
+    return tuple(words.split(f"{quote},{quote}"))
 
 
 def are_same(one: bytes, other: bytes) -> bool:

@@ -26,6 +26,8 @@ def _write(array: Any) -> Any:
 
 
 def _read(written: Any) -> Any:
+    if type(written["data"]) is not bytes:  # for None, numpy would return uninitialised memory
+        raise TypeError("its data is not binary")
     return np.ndarray(written["shape"], _checked(np.dtype(written["dtype"])), written["data"]).copy()
 
 

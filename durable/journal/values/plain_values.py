@@ -9,7 +9,9 @@ from datetime import UTC, datetime, time
 from itertools import chain
 from typing import Any
 
-from durable.journal.values import datetimes, subclasses
+import msgspec
+
+from durable.journal.values import datetimes, marks, subclasses
 from durable.journal.values.type_introspection import (
     KEYS,
     PLAIN,
@@ -57,6 +59,9 @@ def room_after(value: Any, room: int, encoding: int) -> int:
     if kind is datetime or kind is time:
         zone = value.tzinfo
         return room if zone is None or zone is UTC or datetimes.is_plain(value) else -1
+    if kind is msgspec.Raw:
+        data = bytes(value)
+        return room if marks.as_data(data) == data else -1
     doubtful = _doubtful_fields(kind, encoding)
     if doubtful:
         for name in doubtful:

@@ -26,6 +26,8 @@ def _write_series(series: Any) -> Any:
     if kind not in _KINDS or (kind == "Categorical" and dtype != pl.Categorical()):
         raise TypeError(f"the dtype {dtype} of {series.name!r} would not come back; cast, explode or unnest it")
     settings = [dtype.categories.to_list()] if kind == "Enum" else [getattr(dtype, name) for name in _SETTINGS.get(kind, ())]
+    if kind == "Decimal" and dtype.precision is None:  # polars 1 leaves open what polars 2 calls 38
+        settings = [38, dtype.scale]
     written = {"name": series.name, "dtype": [kind, *settings]}
     if kind not in _AS_ARRAYS:
         return written | {"items": (series.cast(pl.String) if kind in _AS_TEXT else series).to_list()}

@@ -8,6 +8,8 @@ it back.
 from __future__ import annotations
 
 import inspect
+from collections import deque
+from contextlib import suppress
 from datetime import datetime, time
 from typing import Any
 
@@ -47,7 +49,9 @@ def form(value: Any, way: dict[str, bool]) -> Any:
 def _settled(as_json: Any, value: Any) -> Any:
     """Return what pydantic wrote, with sets sorted, and dates and times with their zones."""
     if isinstance(value, set | frozenset) and isinstance(as_json, list):
-        return sets.in_order(as_json)
+        return sets.in_order(_sort_within_members(as_json, value))
+    if isinstance(value, deque):
+        return _sort_inner_sets(as_json, value)
     if isinstance(value, datetime | time) and isinstance(as_json, str) and not datetimes.is_plain(value):
         return datetimes.form(value)
     if isinstance(value, dict) and isinstance(as_json, dict) and len(value) == len(as_json):
@@ -55,6 +59,37 @@ def _settled(as_json: Any, value: Any) -> Any:
     if isinstance(value, list | tuple) and isinstance(as_json, list) and len(value) == len(as_json):
         return [_settled(item, of) for item, of in zip(as_json, value, strict=True)]
     return as_json
+
+
+def _sort_inner_sets(as_json: Any, value: Any) -> Any:
+    """Sort the sets below a deque or another set. A set of numbers stays as it is, because recorded digests depend on its order."""
+    if isinstance(value, set | frozenset) and isinstance(as_json, list):
+        return as_json if sets.has_fixed_order(value) else sets.in_order(_sort_within_members(as_json, value))
+    if isinstance(value, dict) and isinstance(as_json, dict) and len(value) == len(as_json):
+        return dict(zip(as_json, map(_sort_inner_sets, as_json.values(), value.values()), strict=True))
+    if isinstance(value, list | tuple | deque) and isinstance(as_json, list) and len(value) == len(as_json):
+        return list(map(_sort_inner_sets, as_json, value))
+    return as_json
+
+
+def _sort_within_members(as_json: list[Any], members: set[Any] | frozenset[Any]) -> list[Any]:
+    """Sort the sets inside the members of a set. pydantic's copy of the set has an order of its own, so contents pair the two."""
+    from pydantic_core import to_jsonable_python
+
+    by_contents = {}
+    for member in members:
+        if isinstance(member, tuple | frozenset):
+            with suppress(ValueError):  # only its model knows how to write it
+                by_contents[_unordered_text(to_jsonable_python(member))] = member
+    if not by_contents:
+        return as_json
+    return [_sort_inner_sets(item, by_contents.get(_unordered_text(item))) for item in as_json]
+
+
+def _unordered_text(as_json: Any) -> str:
+    if isinstance(as_json, list):
+        return f"[{','.join(sorted(map(_unordered_text, as_json)))}]"
+    return repr(as_json)
 
 
 def from_json(kind: Any, data: bytes) -> Any:

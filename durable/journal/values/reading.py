@@ -22,16 +22,19 @@ import msgspec
 
 from durable.journal.values import datetimes, marks, pydantic_values, registered_types, subclasses, unset_fields
 from durable.journal.values.marks import CLASSES, MODELS, NOTES, TYPES, ZONES
+from durable.journal.values.plain_values import is_sure
 from durable.journal.values.type_introspection import (
     KEYS,
     MAPPINGS,
     MOMENTS,
     PLAIN,
     WHOLE,
+    Field,
     bare,
     class_of,
     enum_kind,
     fields,
+    fields_of_subclass,
     has_defaults_of_fields,
     has_init_vars,
     holds,
@@ -98,8 +101,12 @@ def decoder(hint: Any, found: int) -> Callable[[bytes], Any]:
     if unwanted := _unwanted_notes(hint, found):
         return lambda data: decoder(hint, found & ~unwanted)(marks.without(unwanted, data))
     decode = msgspec.json.Decoder(readable(hint, found), dec_hook=read_part).decode
-    if found & ZONES and is_native(hint, ZONES):  # the type has no dates or times, so only their text is wanted
-        return lambda data: decode(datetimes.without_zones(data))
+    if found & ZONES:
+        prepare = datetimes.tag_zones if _needs_zone_tags(hint, found) else datetimes.remove_tags
+        are_zones_of_subclasses = found & CLASSES and is_sure(hint)
+        if is_native(hint, ZONES) and not are_zones_of_subclasses:  # the type has no dates or times, so only their text is wanted
+            return lambda data: decode(prepare(datetimes.without_zones(data)))
+        return lambda data: decode(prepare(data))
     if found & ~MODELS or (direct := _direct_decoder(hint, found)) is None:
         return decode
 
@@ -110,6 +117,13 @@ def decoder(hint: Any, found: int) -> Callable[[bytes], Any]:
             return decode(data)  # it knows more forms, and its errors name the place
 
     return directly
+
+
+def _needs_zone_tags(hint: Any, found: int) -> bool:
+    """Whether a time with a zone may end up in a model. A subclass may hold models that its base does not declare."""
+    if not found & ZONES or is_native(hint, found):
+        return False
+    return holds(hint, is_of_pydantic) or bool(found & CLASSES and holds(hint, is_record))
 
 
 def _unwanted_notes(hint: Any, found: int) -> int:
@@ -150,6 +164,11 @@ def _direct_reader(kind: type, found: int) -> Callable[[msgspec.Raw], Any]:
     return read_json
 
 
+def parse(data: bytes) -> Any:
+    """Decode loaded JSON for `read` or `read_pydantic`."""
+    return msgspec.json.decode(datetimes.tag_zones(data))
+
+
 def read(hint: Any, value: Any, found: int) -> Any:
     """Make a value of a declared type from decoded JSON."""
     return decoder(hint, found)(encode(value))
@@ -178,10 +197,13 @@ def readable(hint: Any, found: int) -> Any:
     inner = [part if part is ... else readable(part, found) for part in typing.get_args(hint)]
     if members(hint):
         return typing.Union[tuple(inner)]  # noqa: UP007
+    has_tags = _needs_zone_tags(hint, found)
+    if has_tags:  # each part gets a decoder of its own, which removes the tags unless it needs them
+        inner = [part if part is ... else _part(part, functools.partial(read, part, found=found)) for part in typing.get_args(hint)]
     if _is_mapping(hint):
         of_keys = typing.get_args(hint)[0]
         reader = functools.partial(_read_key, of_keys, found)
-        inner[0] = readable(of_keys, found & ZONES) if _is_key(of_keys) else _part(of_keys, reader)
+        inner[0] = readable(of_keys, found & ZONES) if _is_key(of_keys) and not has_tags else _part(of_keys, reader)
     return class_of(hint)[tuple(inner)]
 
 
@@ -333,10 +355,13 @@ def _read_number(family: Any, value: Any) -> Any:
 
 
 def _read_key(hint: Any, found: int, text: str) -> Any:
+    if _is_key(hint):  # msgspec reads a number from text only in a key
+        [key] = read(dict[hint, None], {text: None}, found & ZONES)
+        return key
     try:
         return read(hint, text, found)
     except UNREADABLE:
-        return read(hint, msgspec.json.decode(text), found)
+        return read(hint, parse(text.encode()), found)
 
 
 def _read_member(hint: Any, found: int, value: Any) -> Any:
@@ -344,14 +369,15 @@ def _read_member(hint: Any, found: int, value: Any) -> Any:
     named = named_members(hint) or {}
     if type(value) is dict and len(value) == 1 and (name := next(iter(value))) in named:
         return read(named[name], value[name], found)
+    plain_json = msgspec.json.decode(datetimes.remove_tags(encode(value))) if found & ZONES else value
     if type(value) in PLAIN and type(value) in members(hint):
-        return value
+        return plain_json
     exact: list[Any] = []
     others: list[Any] = []
     for member in members(hint):
         with suppress(*UNREADABLE):
             made = read(member, value, found)
-            (exact if _is_written_as(value, made, member, found) else others).append(made)
+            (exact if _is_written_as(plain_json, made, member, found) else others).append(made)
     fitting = exact or others
     if len(fitting) == 1 or (fitting and all(_is_alike(each, fitting[0], found) for each in fitting)):
         return fitting[0]
@@ -378,22 +404,37 @@ def _is_written_as(value: Any, made: Any, hint: Any, found: int) -> bool:
 
 def _read_record(hint: Any, found: int, value: Any) -> Any:
     """Read a model, a dataclass or the like as the subclass that its note names."""
-    value, lineage = marks.taken(value, marks.CLASS)
-    hint = subclasses.named(hint, lineage) if lineage else hint
+    value, words = marks.taken(value, marks.CLASS)
+    if words:
+        note = subclasses.ClassNote.parse(words)
+        kind = subclasses.choose(class_of(hint), note)
+        if is_model(kind):
+            value = _rename_wrapper(value, note.name, kind)
+        if kind is not class_of(hint):
+            if typing.get_args(hint) and not is_model(kind):
+                return _read_object(kind, found, value, fields_of_subclass(kind, hint))
+            hint = kind
     if not marks.found_in(data := encode(value)) & CLASSES:
         return decoder(hint, found & ~CLASSES)(data)
     return _read_model(hint, found, value) if is_model(hint) else _read_object(hint, found, value)
 
 
+def _rename_wrapper(value: Any, written_name: str, kind: Any) -> Any:
+    """A model's fields may stand under the name of its class. Put them under the name of the class that reads them."""
+    is_wrapped = type(value) is dict and value.keys() - marks.NOTE_KEYS == {written_name}
+    if not is_wrapped or written_name in kind.__pydantic_fields__ or kind.__pydantic_root_model__:
+        return value
+    return {kind.__name__ if key == written_name else key: item for key, item in value.items()}
+
+
 def _read_model(kind: Any, found: int, value: Any) -> Any:
-    """Like `read_pydantic`, for a part of a value. Its zones may all be in other parts, and ``"12[3]"`` in this one only text."""
-    if not (found & ZONES and datetimes.may_be_in(value)):
-        return read_pydantic(kind, found & ~ZONES, value)
+    """Like `read_pydantic`, but a model that wants text instead of a time with a zone gets that text."""
     try:
         return read_pydantic(kind, found, value)
     except ValueError:
-        with suppress(ValueError):
-            return read_pydantic(kind, found & ~ZONES, value)
+        if found & ZONES:
+            with suppress(ValueError):
+                return read_pydantic(kind, found & ~ZONES, msgspec.json.decode(datetimes.remove_tags(encode(value))))
         raise
 
 
@@ -415,9 +456,11 @@ def read_pydantic(kind: Any, found: int, value: Any) -> Any:
     if found > ZONES and (left := marks.found_in(data)) > ZONES:  # it was written as another type, such as a dict
         value = msgspec.json.decode(data := marks.without(NOTES, data))
         if left & TYPES:
-            return pydantic_values.from_python(kind, registered_types.read(datetimes.read_all(value) if found & ZONES else value))
-    if found & ZONES and (made := datetimes.read_all(value)) != value:
-        return pydantic_values.from_python(kind, made)
+            return pydantic_values.from_python(
+                kind, registered_types.read(datetimes.read_tagged(value) if found & ZONES else value)
+            )
+    if found & ZONES and datetimes.has_tags(data):
+        return pydantic_values.from_python(kind, datetimes.read_tagged(value))
     return pydantic_values.from_json(kind, data)
 
 
@@ -426,9 +469,10 @@ def _read_fields(kind: Any, found: int, written: Any) -> dict[str, Any]:
     return {name: read(field.annotation, written[name], found) for name, field in declared.items() if name in written}
 
 
-def _read_object(hint: Any, found: int, value: Any) -> Any:
+def _read_object(hint: Any, found: int, value: Any, resolved_fields: tuple[Field, ...] = ()) -> Any:
     """Read an object of a class if msgspec does not know all of its fields. It is made as msgspec would make it."""
-    kind, inner = class_of(hint), fields(hint) or ()
+    kind = class_of(hint)
+    inner = resolved_fields or fields(hint) or ()
     if isinstance(value, list):  # a `NamedTuple`, or a Struct as an array, whose tag precedes its fields
         value = dict(zip([field.key for field in inner], value[max(0, len(value) - len(inner)) :], strict=False))
     if not isinstance(value, dict):

@@ -143,14 +143,15 @@ def _hides_something(value: Any) -> bool:
         return True
     if is_model(kind) and any(field.exclude for field in kind.__pydantic_fields__.values()):
         return True
-    return holds_nan(value) or any(map(_hides_something, _parts(value)))
+    return holds_nan(value) or any(map(_hides_something, parts_of(value)))
 
 
 def holds_secret(value: Any) -> bool:
-    return hasattr(value, "get_secret_value") or any(map(holds_secret, _parts(value)))
+    return hasattr(value, "get_secret_value") or any(map(holds_secret, parts_of(value)))
 
 
-def _parts(value: Any) -> abc.Iterable[Any]:
+def parts_of(value: Any) -> abc.Iterable[Any]:
+    """Return the items of a collection, or the fields of a record."""
     if isinstance(value, _COLLECTIONS):
         return value.values() if isinstance(value, dict) else value
     if is_model(kind := type(value)):

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from datetime import datetime, timedelta
+from numbers import Number
 from typing import Any
+from uuid import UUID
 
 import msgspec
 
@@ -20,3 +23,12 @@ def in_order(items: list[Any]) -> list[Any]:
         return sorted(items)
     written = sorted(map(msgspec.json.encode, items), key=lambda data: marks.without_notes(marks.stored(data)))
     return [msgspec.Raw(data) for data in written]
+
+
+def has_fixed_order(value: Any) -> bool:
+    """Whether a set, or a member of one, consists of values whose hashes are the same in every process."""
+    if isinstance(value, set | frozenset | tuple):
+        return all(map(has_fixed_order, value))
+    if isinstance(value, datetime):
+        return value.tzinfo is not None
+    return isinstance(value, Number | UUID | timedelta)

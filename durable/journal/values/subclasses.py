@@ -1,30 +1,75 @@
 """Lets a ``GiftOrder`` come back as one where an ``Order`` is declared.
 
-The value gets a note (`marks`) with the name of its class and those of its bases. A reader looks for that class among the
-subclasses of the type that it declares, so a journal never causes an import, and never yields a value of another type.
+The value gets a note (`marks`) that names its class. Processes differ in what they have imported, so two rules apply:
+
+1. A worker *settles* the class once, when the value enters a run. If the worker lacks the class, it blanks the note, and the
+   declared type decides for good. Nothing is imported on a sender's word.
+2. A reader of a journal gets the settled class, or raises `MissingType`. It may import the module, which a worker had loaded.
+
+Any other reader, such as a client, gets the subclass if it has it, and otherwise the declared type.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any
+import logging
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import lru_cache
+from importlib import import_module
+from typing import Any, NamedTuple
 
 from durable.journal.values import marks
+from durable.journal.values.registered_types import MissingType
 from durable.journal.values.type_introspection import class_of, is_record, kept, origin_of
 
+log = logging.getLogger("durable")
 _LIBRARIES = ("pydantic", "pydantic_settings", "msgspec")
 """Their classes, such as ``BaseModel``, are what makes a record, and are no records themselves."""
+_MAIN = ("__main__", "__mp_main__")
+
+
+class ClassNote(NamedTuple):
+    """The words of a note, such as ``["shop:Settled", "Event", ":Payment.Settled"]``. Blanked, they are ``[":Settled"]``."""
+
+    module: str
+    """Empty if the note is blank."""
+    name: str
+    base_names: tuple[str, ...]
+    qualified_name: str
+    """Empty if release 0.3.0 wrote the note. That release takes this word for one more base."""
+
+    @classmethod
+    def parse(cls, words: Sequence[str]) -> ClassNote:
+        module, _, name = words[0].partition(":")
+        if len(words) > 1 and words[-1].startswith(":"):
+            return cls(module, name, tuple(words[1:-1]), words[-1][1:])
+        return cls(module, name, tuple(words[1:]), "")
+
+
+class _Lookups(NamedTuple):
+    is_recorded: bool
+    """Whether the value that is being read comes from a journal."""
+    classes: dict[ClassNote, type]
+    """The classes that have been found for its notes."""
+
+
+_LOOKUPS: ContextVar[_Lookups | None] = ContextVar("durable_class_lookups", default=None)
+
+
+# --- writing
 
 
 @kept
 def lineage(kind: type) -> tuple[str, ...]:
-    """Return the note for a class: its module and name, then the names of its bases. It is empty unless one of them is a record."""
+    """Return the words of the `ClassNote` for a class. There are none unless one of its bases is a record."""
     bases = [
         base
         for base in kind.__mro__[1:]
         if is_record(base) and base is not origin_of(kind) and origin_of(base).__module__.partition(".")[0] not in _LIBRARIES
     ]
-    names = [f"{kind.__module__}:{kind.__name__}", *(base.__name__ for base in bases)]
+    names = [f"{kind.__module__}:{kind.__name__}", *(base.__name__ for base in bases), f":{kind.__qualname__}"]
     return tuple(map(marks.word, names)) if bases else ()
 
 
@@ -33,20 +78,144 @@ def note(kind: type, hint: Any) -> tuple[str, ...]:
     return () if hint is kind or class_of(hint) in (kind, origin_of(kind)) else lineage(kind)
 
 
-def named(hint: Any, note: list[str]) -> Any:
-    """Return the subclass that a note names. If the value is of no subclass of the declared type, return that type.
+# --- settling
 
-    Raises `ValueError` if this process lacks the subclass. Among classes of one name, the latest in the noted module wins.
+
+def are_loaded(data: bytes) -> bool:
+    """Whether each class that some stored JSON names is an attribute of a loaded module."""
+    notes = map(ClassNote.parse, marks.class_notes(data))
+    return all(_find_in_module(note) is not None for note in notes if note.module)
+
+
+def settle(data: bytes, classes: dict[ClassNote, type]) -> bytes:
+    """Return stored JSON that names only classes of this process. ``classes`` were found while it was read."""
+
+    def settle_note(words: Sequence[str]) -> Sequence[str]:
+        note = ClassNote.parse(words)
+        if note in classes:
+            return lineage(classes[note]) or words
+        return _blank_note(words) if _find_in_module(note) is None else words
+
+    return marks.replace_class_notes(data, settle_note)
+
+
+def blank(data: bytes) -> bytes:
+    """Return stored JSON in which the declared type decides everywhere."""
+    return marks.replace_class_notes(data, _blank_note)
+
+
+def has_blanks(data: bytes) -> bool:
+    return any(not ClassNote.parse(words).module for words in marks.class_notes(data))
+
+
+def _blank_note(words: Sequence[str]) -> Sequence[str]:
+    """The name stays, because a model's fields may stand under it, and a repeated submit is compared by it."""
+    return [f":{ClassNote.parse(words).name}"]
+
+
+# --- reading
+
+
+@contextmanager
+def looking_up(*, is_recorded: bool) -> Iterator[dict[ClassNote, type]]:
+    """Tell `choose` whether the value that the block reads comes from a journal. Yields the classes that it finds."""
+    lookups = _Lookups(is_recorded, {})
+    token = _LOOKUPS.set(lookups)
+    try:
+        yield lookups.classes
+    finally:
+        _LOOKUPS.reset(token)
+
+
+def choose(declared: type, note: ClassNote) -> type:
+    """Return the class to read a value as: the subclass that its note names, or else the declared class.
+
+    Raises `MissingType` if a journal names a subclass that cannot be found.
     """
-    declared, (module, _, name) = class_of(hint), note[0].partition(":")
-    if marks.word(declared.__name__) not in note[1:]:
-        return hint
-    found = [each for each in _descendants(declared) if marks.word(each.__name__) == name]
-    if found:
-        return ([each for each in found if each.__module__ == module] or found)[-1]
-    if name == marks.word(declared.__name__):
-        return hint
-    raise ValueError(f"it is a {name}, and this process has no such subclass of {declared.__name__}; import {module}")
+    if not note.module:
+        return declared
+    lookups = _LOOKUPS.get() or _Lookups(False, {})
+    kind = _find(declared, note)
+    if kind is None and _is_among_bases(declared, note):
+        kind = _recover(declared, note, is_recorded=lookups.is_recorded)
+    if kind is None or not issubclass(kind, declared):
+        return declared
+    lookups.classes[note] = kind
+    return kind
+
+
+def _find(declared: type, note: ClassNote) -> type | None:
+    """Look among the loaded classes. The result need not be a subclass, since a value may be read as an unrelated type."""
+    attribute = _find_in_module(note)
+    if attribute is not None and issubclass(attribute, declared):
+        return attribute
+    # The class may be local, defined twice in a notebook, or in a file that only one process runs as its program.
+    namesakes = _namesakes(declared, note)
+    in_module = [kind for kind in namesakes if _is_same_module(kind.__module__, note.module)]
+    if in_module:
+        return in_module[-1]
+    if note.module in _MAIN and len({kind.__module__ for kind in namesakes}) == 1:
+        return namesakes[-1]
+    return attribute
+
+
+def _recover(declared: type, note: ClassNote, *, is_recorded: bool) -> type | None:
+    """Deal with a subclass that is not loaded. Returns None if the declared type is to decide."""
+    problem = "its module has no such class"
+    if is_recorded:
+        try:
+            import_module(note.module)
+        except (Exception, SystemExit) as error:  # importing runs the author's code
+            problem = f"importing its module raises {error!r}"
+        kind = _find(declared, note)
+        if kind is not None:
+            return kind
+    if not note.qualified_name:  # release 0.3.0 has read this value by the short name alone
+        namesakes = _namesakes(declared, note)
+        if namesakes:
+            return namesakes[-1]
+        if note.name == marks.word(declared.__name__):
+            return None
+    full_name = f"{note.module}.{note.qualified_name or note.name}"
+    if is_recorded:
+        raise MissingType(f"it holds a {full_name}, but {problem}. If the class was renamed or moved, leave an alias there")
+    _warn_once(full_name[:200], declared.__qualname__)
+    return None
+
+
+@lru_cache(maxsize=1024)
+def _warn_once(full_name: str, declared_name: str) -> None:
+    log.warning("this process has not imported the class %r, so its values are read as the declared %s", full_name, declared_name)
+
+
+def _find_in_module(note: ClassNote) -> type | None:
+    owner: Any = sys.modules.get(note.module)
+    for name in (note.qualified_name or note.name).split("."):
+        owner = getattr(owner, "__dict__", {}).get(name)  # a module's own `__getattr__` might import something
+    return owner if isinstance(owner, type) else None
+
+
+def _is_among_bases(declared: type, note: ClassNote) -> bool:
+    """Whether a class that is not loaded derives from the declared class, under its name or under an alias beside it."""
+    module_names = getattr(sys.modules.get(declared.__module__), "__dict__", {})
+    declared_name = marks.word(declared.__name__)
+    return any(name == declared_name or module_names.get(name) is declared for name in note.base_names)
+
+
+def _is_same_module(own_name: str, noted_name: str) -> bool:
+    if own_name not in _MAIN:
+        return own_name == noted_name
+    from pathlib import PurePath  # imported here, because it takes time and few programs come this far
+
+    program_file = getattr(sys.modules.get(own_name), "__file__", None) or ""
+    return noted_name in _MAIN or PurePath(program_file).stem == noted_name.rpartition(".")[2]
+
+
+def _namesakes(declared: type, note: ClassNote) -> list[type]:
+    """Return the subclasses that have the noted name, in any module."""
+    if note.qualified_name:
+        return [kind for kind in _descendants(declared) if marks.word(kind.__qualname__) == note.qualified_name]
+    return [kind for kind in _descendants(declared) if marks.word(kind.__name__) == note.name]
 
 
 def _descendants(kind: type) -> Iterator[type]:

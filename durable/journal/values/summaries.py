@@ -41,7 +41,8 @@ def summarized(json: str) -> str:
         return json
     try:
         data = marks.without(marks.NOTES, marks.loaded(json.encode()))
-        return msgspec.json.encode(_summary(_decode(data))).decode()
+        summary = msgspec.json.encode(_summary(_decode(data)))
+        return marks.as_data(marks.stored(summary)).decode()  # it may hold the marks of a later release
     except (ValueError, LookupError, TypeError, RecursionError):  # a message that was set aside may hold anything
         return json
 

@@ -19,10 +19,8 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Any, ForwardRef, NamedTuple, TypeVar, cast
 
-import msgspec
-
 PLAIN = frozenset({int, str, float, bool, type(None), bytes})
-WHOLE = PLAIN | {datetime.date, datetime.timedelta, decimal.Decimal, uuid.UUID, bytearray, memoryview, msgspec.Raw}
+WHOLE = PLAIN | {datetime.date, datetime.timedelta, decimal.Decimal, uuid.UUID, bytearray, memoryview}
 """Types that msgspec writes and reads as they are."""
 KEYS = frozenset({str, int, float, bytes, datetime.date, decimal.Decimal, uuid.UUID})
 """Types that msgspec writes and reads as the keys of a mapping."""
@@ -95,7 +93,7 @@ def is_json(hint: Any, above: tuple[Any, ...] = ()) -> bool:
 
 def members(hint: Any) -> tuple[Any, ...]:
     """The `bare` members of a union. Any other type has none."""
-    if typing.get_origin(hint) not in (typing.Union, types.UnionType):
+    if isinstance(hint, type) or typing.get_origin(hint) not in (typing.Union, types.UnionType):
         return ()
     return tuple(each for member in map(bare, typing.get_args(hint)) for each in members(member) or (member,))
 
@@ -174,6 +172,40 @@ def _with(hint: Any, given: dict[Any, Any]) -> Any:
         return given.get(hint, hint)
     parameters = getattr(hint, "__parameters__", ())
     return hint[tuple(given.get(parameter, parameter) for parameter in parameters)] if parameters else hint
+
+
+@kept
+def fields_of_subclass(kind: type, declared: Any) -> tuple[Field, ...]:
+    """Return the fields of a class, with the parameters that follow from a declared generic base such as ``Answer[Decimal]``."""
+    arguments = _arguments_of_bases(kind)
+    solution: dict[Any, Any] = {}
+    _match_parameters(arguments[class_of(declared)].values(), typing.get_args(declared), solution)
+    resolved_fields = []
+    for field in fields(kind) or ():
+        owner = next((base for base in kind.__mro__ if field.name in getattr(base, "__annotations__", ())), kind)
+        inherited_hint = _with(field.hint, arguments[owner])
+        resolved_fields.append(field._replace(hint=_with(inherited_hint, solution)))
+    return tuple(resolved_fields)
+
+
+def _arguments_of_bases(kind: type) -> dict[type, dict[Any, Any]]:
+    """For a class and each of its bases, return what its parameters stand for. An open parameter stands for itself."""
+    arguments = {base: {parameter: parameter for parameter in getattr(base, "__parameters__", ())} for base in kind.__mro__}
+    for child in kind.__mro__:
+        for alias in vars(child).get("__orig_bases__", ()):
+            of_base = arguments.get(class_of(alias), {})
+            for parameter, argument in zip(of_base, typing.get_args(alias), strict=False):
+                of_base[parameter] = _with(argument, arguments[child])
+    return arguments
+
+
+def _match_parameters(patterns: abc.Iterable[Any], hints: abc.Iterable[Any], solution: dict[Any, Any]) -> None:
+    """Add to ``solution`` what each parameter must be for a pattern such as ``list[T]`` to equal its hint."""
+    for pattern, hint in zip(patterns, hints, strict=False):
+        if isinstance(pattern, TypeVar):
+            solution[pattern] = hint
+        else:
+            _match_parameters(typing.get_args(pattern), typing.get_args(hint), solution)
 
 
 def inside(hint: Any) -> list[Any]:

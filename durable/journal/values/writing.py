@@ -93,6 +93,8 @@ class Writer:
 
     def _choose(self, kind: type) -> Write:
         """Return the function that writes the values of a class."""
+        if kind is msgspec.Raw:
+            return lambda value, _: msgspec.Raw(marks.as_data(bytes(value)))
         if issubclass(kind, datetime | time):
             return self._moment
         if issubclass(kind, date):
@@ -271,7 +273,7 @@ class Writer:
         token = _PROVING.set(True)
         try:
             written = encode(self._object(value, hint))
-            back = reading.read(hint if class_of(hint) is kind else kind, msgspec.json.decode(written), marks.found_in(written))
+            back = reading.read(hint if class_of(hint) is kind else kind, reading.parse(written), marks.found_in(written))
             same = encode(self._object(back, hint)) == written
         finally:
             _PROVING.reset(token)
@@ -294,9 +296,9 @@ class Writer:
         problem = ""
         for way in (*pydantic_values.WAYS, None):
             try:
-                data = self._by_fields(value) if way is None else encode(pydantic_values.form(value, way))
+                data = self._by_fields(value) if way is None else _by_pydantic(value, way)
                 data = unset_fields.noted(data, value) if self._has_marks else data
-                back = reading.read_pydantic(kind, marks.found_in(data), msgspec.json.decode(data))
+                back = reading.read_pydantic(kind, marks.found_in(data), reading.parse(data))
             except (TypeError, ValueError) as error:
                 problem = problem or f"{kind.__qualname__} cannot be read from its JSON ({pydantic_values.told(error)})"
                 continue
@@ -315,7 +317,7 @@ class Writer:
             data = encode(plan.write(value))
             if self._has_marks and plan.has_defaults:
                 data = unset_fields.noted(data, value)
-            if datetimes.MARK in data:  # in some text by chance, so a reader might take other text for a time
+            if datetimes.MARK in data:  # in some text by chance, so `_by_pydantic` has to look at it
                 return None
             if plan.is_exact:
                 return data
@@ -340,6 +342,13 @@ class Writer:
 
 
 WRITERS = {encoding: Writer(encoding) for encoding in (1, 2)}
+
+
+def _by_pydantic(value: Any, way: dict[str, bool]) -> bytes:
+    data = encode(pydantic_values.form(value, way))
+    if datetimes.has_lookalike(data):  # journals hold such a model field by field, and earlier releases read it in no other way
+        raise ValueError("it holds a time with a zone, and text of the same form")
+    return data
 
 
 def _is_named_in_encoding_1(model: Any) -> bool:

@@ -12,15 +12,18 @@ from typing import Any, TypeVar, cast
 
 from durable.client.desk import Desk
 from durable.client.requests import ClaimCall, ReportCall, Request, TakeCalls, random_key
-from durable.errors import DurableError
+from durable.errors import DurableError, TryAgain
+from durable.journal.codec import ANY, is_type_missing
 from durable.journal.entries import Attempt, EntryType, Failure, Start
 from durable.journal.retry import NO_RETRY
+from durable.journal.values import marks
 from durable.ports import Entropy
 from durable.runtime.config import NodeConfig, worker_name
 from durable.runtime.executors.emit_channel import OVERHEAD_BYTES, WINDOW_BYTES, EmitChannel
 from durable.runtime.executors.runner import CLEAN_UP_S, FunctionRunner, RunningCall
 from durable.workflows.call_context import Call
 from durable.workflows.call_messages import BEAT_S, CallOrder, CallReply, Progress, WaitingCall, board_of
+from durable.workflows.function_definition import Function
 from durable.workflows.operation import CallOperation, CallWork
 from durable.workflows.registry import REGISTRY
 
@@ -28,6 +31,8 @@ log = logging.getLogger("durable")
 A = TypeVar("A")
 WAIT_S = 5.0
 """How long one request waits at the board."""
+DECLINED_S = 1.0
+"""How long a call waits before it is offered again, if this process lacks a type in its arguments."""
 FAILURES_BEFORE_WARNING = 4
 """The log warns when one request has failed this often."""
 
@@ -81,6 +86,18 @@ class _Job:
         return report, values
 
 
+def _find_missing_type(function: Function[..., Any], order: CallOrder) -> str | None:
+    """Return the error's text if this process lacks a type that an attempt needs. The attempt itself reports any other problem."""
+    try:
+        ANY.decode(order.last_heartbeat_json, f"{function.name}: heartbeat")
+        if marks.are_in(order.arguments_json):
+            function.decode_arguments(order.arguments_json)
+    except Exception as error:  # decoding runs the author's validators
+        if is_type_missing(error):
+            return str(error)
+    return None
+
+
 class CallServer:
     """Serves the labels of ``config``, with at most `NodeConfig.max_threads` bodies at a time.
 
@@ -103,6 +120,8 @@ class CallServer:
         """The attempts that are being reported on."""
         self._tasks: set[asyncio.Task[None]] = set()
         """One for each call, from its claim to its last report."""
+        self._logged_problems: set[str] = set()
+        """The reasons for which calls were declined. The log gives each once."""
         self._has_room = asyncio.Event()
         self._takers = [self._start(self._take(label, ready)) for label in config.serves]
 
@@ -151,11 +170,23 @@ class CallServer:
         operation.payload = CallWork(function, NO_RETRY, None)
         self._jobs[job] = None
         try:
-            self._runner.start(job, operation, order.last_heartbeat_json, job, encoding=order.encoding)
+            problem = _find_missing_type(function, order)
+            if problem is None:
+                self._runner.start(job, operation, order.last_heartbeat_json, job, encoding=order.encoding)
+            else:
+                self._decline(job, problem)
             await self._report(job, token)
         finally:
             self._stop(job)
             del self._jobs[job]
+
+    def _decline(self, job: _Job, problem: str) -> None:
+        """Hand back a call whose body has not begun. `TryAgain` uses up no attempt, even with ``once``."""
+        if problem not in self._logged_problems:
+            self._logged_problems.add(problem)
+            log.warning("calls wait for a worker that can read them: %s", problem)
+        job.reply = CallReply.raised(TryAgain(DECLINED_S), NO_RETRY)
+        job.ended()
 
     async def _report(self, job: _Job, token: str) -> None:
         number = 0
