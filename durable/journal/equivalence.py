@@ -9,6 +9,7 @@ default or convert a value, so both spellings must also consist of the same text
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any
@@ -16,7 +17,7 @@ from typing import Any
 import msgspec
 
 from durable.journal.codec import value_type
-from durable.journal.values import digests, marks, round_trips
+from durable.journal.values import datetimes, digests, marks, round_trips
 from durable.journal.values.type_introspection import is_model, is_of_pydantic
 
 _NO_PRECISION = b'"dtype":["Decimal",null,'
@@ -28,8 +29,8 @@ def are_equivalent(recorded: bytes, attempted: bytes, value: Any, encoding: int)
     """Whether recorded JSON means the same as ``attempted``, in which ``value`` has just been written."""
     try:
         models = {}
-        for model in _pydantic_parts(value):
-            model_json = value_type(type(model)).encode(model, bytes_max=len(attempted), encoding=encoding)
+        for model in _foreign_parts(value):
+            model_json = value_type(type(model)).encode(model, bytes_max=sys.maxsize, encoding=encoding)
             models[marks.without_notes(model_json)] = model
         return _are_equivalent(recorded.replace(_NO_PRECISION, _FULL_PRECISION), attempted, models)
     except Exception:  # reading runs the author's validators
@@ -37,13 +38,15 @@ def are_equivalent(recorded: bytes, attempted: bytes, value: Any, encoding: int)
 
 
 def _are_equivalent(recorded: bytes, attempted: bytes, models: dict[bytes, Any]) -> bool:
-    """``models`` holds the outermost models of the value, by their JSON."""
-    if marks.are_same(recorded, attempted) or marks.as_data(recorded) == attempted:
+    """``models`` holds the `_foreign_parts` of the value, by their JSON."""
+    if marks.are_same(recorded, attempted):
         return True
     if digests.is_digest(recorded):
         spellings = attempted, attempted.replace(_FULL_PRECISION, _NO_PRECISION)
         return any(digests.is_digest_of(recorded, spelling) for spelling in spellings)
     model = models.get(marks.without_notes(attempted))
+    if isinstance(model, msgspec.Raw):  # release 0.3.0 has read and copied it with its marks
+        return attempted in (marks.as_data(recorded), datetimes.without_zones(recorded))
     if model is not None:
         return _is_same_model(recorded, attempted, model)
     recorded_parts = _json_parts(recorded)
@@ -98,10 +101,10 @@ def _interchangeable_keys(value: Any) -> Iterator[str]:
         yield from _interchangeable_keys(part)
 
 
-def _pydantic_parts(value: Any) -> Iterator[Any]:
-    """Yield the outermost parts of a value that pydantic writes."""
-    if is_of_pydantic(type(value)):
+def _foreign_parts(value: Any) -> Iterator[Any]:
+    """Yield the outermost parts of a value whose JSON others write: pydantic, or the maker of a `msgspec.Raw`."""
+    if is_of_pydantic(type(value)) or isinstance(value, msgspec.Raw):
         yield value
     else:
         for part in round_trips.parts_of(value):
-            yield from _pydantic_parts(part)
+            yield from _foreign_parts(part)

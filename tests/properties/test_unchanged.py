@@ -324,8 +324,8 @@ def test_replay_compares_no_notes():
 
 
 def test_a_subclass_that_this_process_lacks_is_named():
-    with pytest.raises(EncodingError, match="it is a Voucher, and this process has no such subclass of Order"):
-        value_type(Order).decode(encode_value(GiftOrder(1)).replace(b"GiftOrder", b"Voucher"))
+    with pytest.raises(EncodingError, match=r"it holds a .*Voucher, but its module has no such class"):
+        value_type(Order).decode(encode_value(GiftOrder(1)).replace(b"GiftOrder", b"Voucher"), is_recorded=True)
 
 
 def test_a_default_that_its_field_converts_is_accepted():
@@ -353,14 +353,13 @@ def test_text_that_looks_like_a_time_with_a_zone_stays_text_beside_one(text):
 @pytest.mark.parametrize("neighbour", [AT, "\\u005b"])
 @pytest.mark.parametrize("text", [f"{AT.isoformat()}[Europe/Zurich]", "2026-01-01T00:00:00[UTC]", f"{AT.isoformat()}[]"])
 @pytest.mark.parametrize("declared", [Any, dict[str, Any], str | dt.datetime])
-def test_text_that_would_come_back_as_a_time_is_refused(declared, text, neighbour):
+def test_text_that_looks_like_a_time_stays_text_where_a_time_would_fit(declared, text, neighbour):
     kind = pydantic.create_model("Event", field=(declared, ...))
     event = kind(field={"at": text} if declared == dict[str, Any] else text)
     assert value_type(kind).decode(value_type(kind).encode(event)) == event
 
     hint, value = tuple[kind, type(neighbour)], (event, neighbour)
-    with pytest.raises(EncodingError, match=r"would come back as a time.*Declare its field as str"):
-        value_type(hint).encode(value)
+    assert x_ray(value_type(hint).decode(value_type(hint).encode(value))) == x_ray(value)
     earlier_release.assert_same_bytes(value, hint)
 
 

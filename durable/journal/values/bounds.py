@@ -1,4 +1,4 @@
-"""Bounds on what is recorded: how deep and how large a value may be, how long a name, and that every number is finite."""
+"""Bounds on what is recorded: how deep a value may be, how long a name, and that every number is finite."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from itertools import accumulate
 from typing import Any
 
 from durable.errors import ValueTooLarge
-from durable.journal.values import registered_types
-from durable.journal.values.type_introspection import PLAIN, fields, is_model, kept
+from durable.journal.values.type_introspection import PLAIN, fields
 
 DEPTH_MAX = 200
 """How many lists and objects may lie inside each other. Reading a value takes several of Python's 1,000 frames for each."""
@@ -54,43 +53,6 @@ def depth_of(data: bytes) -> int:
         steps = b"".join(marks.replace(b'""', b"").split(b'"')[::2])
     inner = steps.replace(b"\x01\xff", b"")  # without the innermost level, which has most of them
     return max(accumulate(array("b", inner)), default=0) + bool(steps)
-
-
-def least_bytes(value: Any, enough: int, known: dict[int, int]) -> int:
-    """Return a lower bound for the length of a value's JSON. It stops counting above ``enough``.
-
-    A part that occurs many times is visited once, and noted in ``known``.
-
-    >>> least_bytes([[[0] * 1_000] * 1_000] * 1_000, 10**9, {}) > 10**9
-    True
-    """
-    kind = type(value)
-    if kind in PLAIN:
-        return len(value) + 2 if kind is str or kind is bytes else 1
-    if (size := known.get(id(value))) is None:
-        if isinstance(value, dict):
-            parts: Any = value.values()
-        elif isinstance(value, list | tuple | set | frozenset | deque):
-            parts = value
-        elif (inner := fields(kind)) is not None:
-            parts = [getattr(value, field.name, None) for field in inner]
-        elif _allows_any_class(kind):  # of its other fields, pydantic may write less than they hold
-            parts = [part for part in vars(value).values() if registered_types.is_built_in(type(part))]
-        else:
-            hook = registered_types.hook_of(kind)
-            return hook.least_bytes(value) if hook is not None and hook.least_bytes is not None else 1
-        size = 1 + 2 * len(parts)  # each part has at least one byte, and a comma or a bracket after it
-        for part in parts:
-            if size > enough:
-                break
-            size += least_bytes(part, enough, known) - 1
-        known[id(value)] = size
-    return size
-
-
-@kept
-def _allows_any_class(kind: Any) -> bool:
-    return is_model(kind) and bool(kind.model_config.get("arbitrary_types_allowed"))
 
 
 def holds_nan(value: Any, in_models: bool = False) -> bool:

@@ -71,6 +71,10 @@ def without_zones(data: bytes) -> bytes:
     return _ZONE.sub(b"", data)
 
 
+def has_mark(data: bytes) -> bool:
+    return MARK[0] in data and MARK in data  # one byte is found ten times as fast as several
+
+
 def as_text(data: bytes) -> bytes:
     """Respell whatever would be read as a zone in some JSON, so that it is ordinary text."""
     return _ZONE.sub(rb"[\1", data)
@@ -78,7 +82,7 @@ def as_text(data: bytes) -> bytes:
 
 def tag_zones(data: bytes) -> bytes:
     """Return JSON in which the zones can be told from text even after decoding."""
-    return _ZONE.sub(rb"[%b\1" % _TAG_BYTES, data) if MARK in data else data
+    return _ZONE.sub(rb"[%b\1" % _TAG_BYTES, data) if has_mark(data) else data
 
 
 def has_tags(data: bytes) -> bool:
@@ -117,7 +121,7 @@ def read(text: str) -> datetime | time | None:
 
 def has_lookalike(data: bytes) -> bool:
     """Whether some JSON has both a `MARK`, and text that differs from a time with a zone only in lacking it."""
-    return MARK in data and re.search(rb'(?<!\\)"[0-9T:.+-]+\[[\w/+-]*\]"(?!:)', data) is not None
+    return has_mark(data) and re.search(rb'(?<!\\)"[0-9T:.+-]+\[[\w/+-]*\]"(?!:)', data) is not None
 
 
 def read_tagged(value: Any) -> Any:

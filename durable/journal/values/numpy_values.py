@@ -8,6 +8,10 @@ import numpy as np
 
 from durable.journal.values import registered_types
 from durable.journal.values.registered_types import Hook
+from durable.journal.values.sizes import Meter
+
+_HEADER_BYTES = 100
+"""Even an empty array takes this much, for its marks, dtype and shape."""
 
 
 def _checked(dtype: np.dtype[Any]) -> np.dtype[Any]:
@@ -31,8 +35,12 @@ def _read(written: Any) -> Any:
     return np.ndarray(written["shape"], _checked(np.dtype(written["dtype"])), written["data"]).copy()
 
 
+def _measure(array: Any, meter: Meter) -> None:
+    meter.add(_HEADER_BYTES + array.nbytes * 4 // 3)
+
+
 def _summary(array: Any) -> str:
     return f"{'x'.join(map(str, array.shape)) or 'one'} {array.dtype}"
 
 
-registered_types.add(Hook(np.ndarray, "numpy.ndarray", _write, _read, lambda array: array.nbytes * 4 // 3, _summary))
+registered_types.add(Hook(np.ndarray, "numpy.ndarray", _write, _read, _measure, _summary))

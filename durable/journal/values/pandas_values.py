@@ -18,12 +18,15 @@ import pandas as pd
 
 from durable.journal.values import marks, registered_types, summaries
 from durable.journal.values.registered_types import Hook
+from durable.journal.values.sizes import Meter
 
 _MISSING = {"None": None, "nan": np.nan, "<NA>": pd.NA, "NaT": pd.NaT}
 _FROM_TEXT: dict[str, Any] = {"float": float, "Decimal": Decimal, "date": date.fromisoformat}
 _MASKED = {"b": pd.arrays.BooleanArray, "i": pd.arrays.IntegerArray, "u": pd.arrays.IntegerArray, "f": pd.arrays.FloatingArray}
 _OFFSETS = {name: getattr(pd.offsets, name) for name in pd.offsets.__all__}
 _UNITS = ("ns", "us", "ms", "s")
+_HEADER_BYTES = 100
+"""A frame, a series and a single timestamp each take more than this for their marks and keys."""
 
 
 def _cell(value: Any, where: str) -> Any:
@@ -222,10 +225,50 @@ def _read_frame(written: Any) -> Any:
     return frame
 
 
-def _least_bytes(value: Any) -> int:
-    """An item of a numeric dtype takes four thirds of its size, and any other at least two bytes."""
-    dtypes = value.dtypes if value.ndim > 1 else [value.dtype]
-    return len(value) * sum(4 * getattr(each, "itemsize", 1) if each.kind in "biufcmM" else 6 for each in dtypes) // 3
+def _measure(value: Any, meter: Meter) -> None:
+    meter.add(_HEADER_BYTES)
+    columns = (column for _, column in value.items()) if value.ndim > 1 else [value]
+    for column in columns:
+        _measure_column(column, meter)
+    for axis in value.axes:
+        _measure_index(axis, meter)
+
+
+def _measure_index(index: Any, meter: Meter) -> None:
+    for level in range(index.nlevels):
+        labels = index.get_level_values(level)
+        may_be_range = labels.dtype == np.dtype("int64") and (labels.is_monotonic_increasing or labels.is_monotonic_decreasing)
+        if not may_be_range:
+            _measure_column(labels, meter)
+
+
+def _measure_column(values: Any, meter: Meter) -> None:
+    """An item of a numeric dtype takes four thirds of its size."""
+    dtype = values.dtype
+    if isinstance(dtype, pd.CategoricalDtype):
+        meter.add(5 * len(values))
+        _measure_index(dtype.categories, meter)
+    elif dtype.kind in "biufcmM":
+        meter.add(len(values) * getattr(dtype, "itemsize", 1) * 4 // 3)
+    elif isinstance(dtype, pd.StringDtype) or dtype == np.dtype(object):
+        _measure_cells(values, meter)
+    else:
+        meter.add(2 * len(values))
+
+
+def _measure_cells(cells: Any, meter: Meter) -> None:
+    """Count what `_cell` makes of each item, which for a number or a time is far more than its text."""
+    meter.add(2 * len(cells))
+    for cell in cells:
+        if isinstance(cell, str | bytes):
+            meter.add(len(cell))
+        elif type(cell) in (list, tuple, dict):
+            meter.add(0 if type(cell) is tuple else len('{"list":}'))  # the pairs of a dictionary come here as tuples
+            _measure_cells(cell.items() if type(cell) is dict else cell, meter)
+        elif type(cell) is pd.Timestamp:
+            meter.add(_HEADER_BYTES)
+        elif isinstance(cell, float | np.floating | Decimal | date) and str(cell) not in _MISSING:
+            meter.add(len('{"date":}') + len(str(cell)))
 
 
 def _summary(value: Any) -> str:
@@ -234,5 +277,5 @@ def _summary(value: Any) -> str:
     )
 
 
-registered_types.add(Hook(pd.Series, "pandas.Series", _write_series, _read_series, _least_bytes, _summary))
-registered_types.add(Hook(pd.DataFrame, "pandas.DataFrame", _write_frame, _read_frame, _least_bytes, _summary))
+registered_types.add(Hook(pd.Series, "pandas.Series", _write_series, _read_series, _measure, _summary))
+registered_types.add(Hook(pd.DataFrame, "pandas.DataFrame", _write_frame, _read_frame, _measure, _summary))

@@ -9,12 +9,14 @@ import polars as pl
 
 from durable.journal.values import registered_types, summaries
 from durable.journal.values.registered_types import Hook
+from durable.journal.values.sizes import Meter
 
 _NUMBERS = {"Int8", "Int16", "Int32", "Int64", "UInt8", "UInt16", "UInt32", "UInt64", "Float32", "Float64", "Boolean"}
 _SETTINGS = {"Datetime": ("time_unit", "time_zone"), "Duration": ("time_unit",), "Decimal": ("precision", "scale")}
 _AS_ARRAYS = _NUMBERS | {"Date", "Time", "Datetime", "Duration"}
 _AS_TEXT = {"String", "Categorical", "Enum", "Decimal"}
 _KINDS = {name: getattr(pl, name) for name in _AS_ARRAYS | _AS_TEXT | {"Binary", "Null"}}
+_ROWS_AT_ONCE = 10_000
 
 
 def _kind(series: Any) -> str:
@@ -58,17 +60,33 @@ def _columns(value: Any) -> list[Any]:
     return [value] if isinstance(value, pl.Series) else list(value.get_columns())
 
 
-def _least_bytes(value: Any) -> int:
-    """An item of a numeric dtype takes four thirds of its size, and any other at least two bytes."""
-    return sum(
-        len(each) * int(each.head(0).to_physical().to_numpy().itemsize) * 4 // 3 if _kind(each) in _AS_ARRAYS else 2 * len(each)
-        for each in _columns(value)
-    )
+def _measure(value: Any, meter: Meter) -> None:
+    """An item of a numeric dtype takes four thirds of its size, and any other at least two bytes more than its text."""
+    for series in _columns(value):
+        kind = _kind(series)
+        meter.add(len('{"name":"","dtype":[],"items":[]}') + len(series.name))
+        if kind in _AS_ARRAYS:
+            meter.add(len(series) * int(series.head(0).to_physical().to_numpy().itemsize) * 4 // 3)
+            continue
+        meter.add(2 * len(series))
+        if kind == "Binary":
+            for row in range(len(series)):  # iterating would copy thousands of items at once
+                meter.add(len(series[row] or b""))
+        elif kind in _AS_TEXT:
+            for start in range(0, len(series), _ROWS_AT_ONCE):
+                meter.add(_text_bytes(series.slice(start, _ROWS_AT_ONCE)))
+
+
+def _text_bytes(series: Any) -> int:
+    if _kind(series) in ("Categorical", "Enum"):  # a cast would copy the text of a category for each row
+        counts = series.rename("text").drop_nulls().value_counts()
+        return sum(len(text) * count for text, count in counts.iter_rows())
+    return int(series.cast(pl.String).str.len_bytes().cast(pl.Int64).sum())
 
 
 def _summary(value: Any) -> str:
     return summaries.of_table(len(value), [each.name or each.dtype for each in _columns(value)])
 
 
-registered_types.add(Hook(pl.Series, "polars.Series", _write_series, _read_series, _least_bytes, _summary))
-registered_types.add(Hook(pl.DataFrame, "polars.DataFrame", _write_frame, _read_frame, _least_bytes, _summary))
+registered_types.add(Hook(pl.Series, "polars.Series", _write_series, _read_series, _measure, _summary))
+registered_types.add(Hook(pl.DataFrame, "polars.DataFrame", _write_frame, _read_frame, _measure, _summary))

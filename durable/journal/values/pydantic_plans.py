@@ -212,18 +212,25 @@ def _model(kind: Any, fields: dict[str, Writer], has_defaults: bool) -> Writer:
     names = list(fields)
     set_min = 0 if has_defaults else len(names)  # ``model_construct`` can leave any field unset
     checked = [(name, each.kind) for name, each in fields.items() if isinstance(each, _Exactly)]  # these need no call
-    others = [(name, each) for name, each in fields.items() if not isinstance(each, _Exactly)]
+    decimals = [name for name, each in fields.items() if each is _decimal]  # nor do these
+    others = [(name, each) for name, each in fields.items() if not isinstance(each, _Exactly) and each is not _decimal]
 
     def write(value: Any) -> Any:
-        if type(value) is not kind or value.__pydantic_extra__ or [*(written := value.__dict__.copy())] != names:
+        if type(value) is not kind or value.__pydantic_extra__ or [*(written := value.__dict__)] != names:
             raise Unusual
-        if len(value.__pydantic_fields_set__) < set_min:
+        if set_min and len(value.__pydantic_fields_set__) < set_min:
             raise Unusual
         for name, of_field in checked:
             if type(written[name]) is not of_field:
                 raise Unusual
-        for name, write_field in others:
-            written[name] = write_field(written[name])
+        if decimals:
+            for name in decimals:
+                if type(written[name]) is not Decimal or not written[name].is_finite():
+                    raise Unusual
+        if others:
+            written = written.copy()
+            for name, write_field in others:
+                written[name] = write_field(written[name])
         return written
 
     return write

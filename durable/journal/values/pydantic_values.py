@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import inspect
 from collections import deque
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, time
 from typing import Any
 
 from durable.journal.values import datetimes, sets
 from durable.journal.values.pydantic_plans import ModelPlan
-from durable.journal.values.type_introspection import kept
+from durable.journal.values.type_introspection import Field, kept
 
 _WHOLE = {"round_trip": True}
 WAYS: tuple[dict[str, bool], ...] = ({}, _WHOLE, {**_WHOLE, "by_alias": False}, {**_WHOLE, "by_alias": True})
@@ -38,6 +39,66 @@ def plan_of(kind: Any) -> ModelPlan | None:
         return ModelPlan(_adapter(kind)[0].core_schema)
     except TypeError:  # `Unusual`, or pydantic's own error for a class that is not fully defined
         return None
+
+
+def fields_written_whole(kind: Any) -> list[Field]:
+    """Return the fields of a model whose JSON holds all of their value, each with its shortest key. A serializer may write less."""
+    schemas = list(_schemas_in(_adapter(kind)[0].core_schema))
+    definitions = {schema["ref"]: schema for schema in schemas if isinstance(schema.get("ref"), str)}
+    model_schema = next((schema for schema in schemas if schema.get("cls") is kind), None)
+    outermost = schemas[0]["schema"] if schemas[0]["type"] == "definitions" else schemas[0]
+    if model_schema is None or not _is_written_whole(outermost, definitions):
+        return []
+    body = model_schema["schema"]
+    if kind.__pydantic_root_model__:
+        return [Field("root", "", Any)] if _is_written_whole(body, definitions) else []
+    while "schema" in body:  # the model's validators wrap its fields
+        body = body["schema"]
+    field_schemas = body.get("fields", {})
+    whole_fields = [
+        Field(name, min(name, field.serialization_alias or name, key=len), field.annotation)
+        for name, field in kind.__pydantic_fields__.items()
+        if name in field_schemas and _is_written_whole(field_schemas[name], definitions)
+    ]
+    if kind.model_config.get("extra") == "allow" and _is_written_whole(body.get("extras_schema"), definitions):
+        whole_fields.append(Field("__pydantic_extra__", "", Any))
+    return whole_fields
+
+
+def _is_written_whole(schema: Any, definitions: dict[str, Any]) -> bool:
+    """Whether nothing in a schema `_may_write_less`. The models inside it answer for their own fields."""
+    if isinstance(schema, list | tuple):
+        return all(_is_written_whole(part, definitions) for part in schema)
+    if not isinstance(schema, dict):
+        return True
+    if _may_write_less(schema):
+        return False
+    if schema.get("type") == "definition-ref":
+        unvisited = definitions.copy()
+        return _is_written_whole(unvisited.pop(schema["schema_ref"], None), unvisited)
+    return schema.get("type") == "model" or _is_written_whole(list(schema.values()), definitions)
+
+
+def _schemas_in(schema: Any) -> Iterator[dict[str, Any]]:
+    """Yield a schema of pydantic, and every dictionary inside it."""
+    if isinstance(schema, dict):
+        yield schema
+        schema = list(schema.values())
+    if isinstance(schema, list | tuple):
+        for part in schema:
+            yield from _schemas_in(part)
+
+
+def _may_write_less(schema: dict[str, Any]) -> bool:
+    """Whether a schema excludes its field, or has a serializer of the author's. pydantic has its own for deques and the like."""
+    if schema.get("serialization_exclude") or schema.get("serialization_exclude_if"):
+        return True
+    serializer = schema.get("serialization")
+    if not isinstance(serializer, dict) or serializer.get("type") == "to-string":
+        return False
+    function = serializer.get("function")
+    module = getattr(getattr(function, "func", function), "__module__", None)
+    return not str(module).startswith("pydantic._internal.")
 
 
 def form(value: Any, way: dict[str, bool]) -> Any:
@@ -95,7 +156,7 @@ def _unordered_text(as_json: Any) -> str:
 def from_json(kind: Any, data: bytes) -> Any:
     """Raises pydantic's `ValidationError`, a `ValueError`."""
     adapter, by_name = _adapter(kind)
-    return adapter.validate_json(data, **by_name)
+    return adapter.validator.validate_json(data, **by_name)
 
 
 def from_python(kind: Any, value: Any) -> Any:

@@ -8,16 +8,23 @@ from __future__ import annotations
 
 import math
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from importlib import import_module
-from typing import Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
 from durable.journal.values import marks
 from durable.journal.values.type_introspection import kept, short_name
 
-T = TypeVar("T")
+if TYPE_CHECKING:
+    from durable.journal.values.sizes import Meter
+
+HookOutputs = dict[int, tuple[Any, Any]]
+"""Values by their `id`, each with what its hook has returned."""
+_WRITTEN_AHEAD: ContextVar[HookOutputs | None] = ContextVar("durable_written_ahead", default=None)
 _BUILT_IN = {
     "numpy.ndarray": "numpy_values",
     "pandas.DataFrame": "pandas_values",
@@ -37,8 +44,8 @@ class Hook(NamedTuple):
     name: str
     write: Callable[[Any], Any]
     read: Callable[[Any], Any]
-    least_bytes: Callable[[Any], int] | None = None
-    """Returns a lower bound for the length of a value's JSON, without writing it."""
+    measure: Callable[[Any, Meter], None] | None = None
+    """Adds a lower bound for the length of a value's JSON to a meter, without writing it."""
     summary: Callable[[Any], str] | None = None
     """Returns what people are shown instead of a value."""
 
@@ -102,14 +109,37 @@ def form(value: Any) -> Any:
     if (hook := hook_of(kind)) is None:
         what = value if kind is float else "a dict whose keys are not text" if kind is dict else f"a {kind.__qualname__}"
         raise TypeError(f"its write function returns {what}, which would not come back")
+    written = _write(hook, value, _WRITTEN_AHEAD.get() or {})
+    summary = {marks.SUMMARY: [marks.word(hook.summary(value))]} if hook.summary else {}
+    return {marks.TYPE: hook.name, **summary, "value": form(written)}
+
+
+def _write(hook: Hook, value: Any, outputs: HookOutputs) -> Any:
+    if id(value) in outputs:
+        return outputs[id(value)][1]
     try:
-        written = hook.write(value)
+        return hook.write(value)
     except (TypeError, RecursionError):
         raise
     except Exception as error:  # it runs the author's code
         raise TypeError(f"its write function raises {error!r}") from error
-    summary = {marks.SUMMARY: [marks.word(hook.summary(value))]} if hook.summary else {}
-    return {marks.TYPE: hook.name, **summary, "value": form(written)}
+
+
+def write_ahead(hook: Hook, value: Any, outputs: HookOutputs) -> Any:
+    """Return what a hook writes for a value, and add that to ``outputs``."""
+    output = _write(hook, value, outputs)
+    outputs[id(value)] = value, output  # the value must live on, or another could get its id
+    return output
+
+
+@contextmanager
+def reusing(outputs: HookOutputs) -> Iterator[None]:
+    """Let `form` use these outputs. A hook may be slow, or may consume a stream, so it should run only once."""
+    token = _WRITTEN_AHEAD.set(outputs)
+    try:
+        yield
+    finally:
+        _WRITTEN_AHEAD.reset(token)
 
 
 def read(value: Any) -> Any:

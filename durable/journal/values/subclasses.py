@@ -170,6 +170,9 @@ def _recover(declared: type, note: ClassNote, *, is_recorded: bool) -> type | No
         kind = _find(declared, note)
         if kind is not None:
             return kind
+    kind = _find_pickled(declared, note, is_recorded=is_recorded)
+    if kind is not None:
+        return kind
     if not note.qualified_name:  # release 0.3.0 has read this value by the short name alone
         namesakes = _namesakes(declared, note)
         if namesakes:
@@ -181,6 +184,18 @@ def _recover(declared: type, note: ClassNote, *, is_recorded: bool) -> type | No
         raise MissingType(f"it holds a {full_name}, but {problem}. If the class was renamed or moved, leave an alias there")
     _warn_once(full_name[:200], declared.__qualname__)
     return None
+
+
+def _find_pickled(declared: type, note: ClassNote, *, is_recorded: bool) -> type | None:
+    """cloudpickle copies a nested class to another process without its qualified name. Find the copy of the noted class, or the
+    original of a noted copy, if no other class of its module has that short name."""
+    kinds = [kind for kind in _descendants(declared) if (kind.__module__, kind.__name__) == (note.module, note.name)]
+    if len({kind.__qualname__ for kind in kinds}) != 1:
+        return None
+    kind = kinds[-1]
+    is_copy = kind.__qualname__ == note.name and _find_in_module(note._replace(qualified_name="")) is not kind
+    is_note_of_copy = note.qualified_name == note.name and not is_recorded  # settling then notes the original
+    return kind if is_copy or is_note_of_copy else None
 
 
 @lru_cache(maxsize=1024)

@@ -38,6 +38,7 @@ _TEXT = frozenset(
     {datetime.datetime, datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, uuid.UUID, bytes, bytearray, memoryview}
 )
 _ONLY_FOR_CHECKERS = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired)
+_NO_UNIONS = (type, types.GenericAlias)
 F = TypeVar("F", bound=Callable[..., Any])
 
 
@@ -59,6 +60,8 @@ def bare(hint: Any) -> Any:
     bound."""
     while True:
         if isinstance(hint, type) and hint is not object:
+            return hint
+        if type(hint) is types.GenericAlias:  # such as the arguments of every call
             return hint
         if typing.get_origin(hint) in _ONLY_FOR_CHECKERS:
             hint = typing.get_args(hint)[0]
@@ -93,7 +96,7 @@ def is_json(hint: Any, above: tuple[Any, ...] = ()) -> bool:
 
 def members(hint: Any) -> tuple[Any, ...]:
     """The `bare` members of a union. Any other type has none."""
-    if isinstance(hint, type) or typing.get_origin(hint) not in (typing.Union, types.UnionType):
+    if isinstance(hint, _NO_UNIONS) or typing.get_origin(hint) not in (typing.Union, types.UnionType):
         return ()
     return tuple(each for member in map(bare, typing.get_args(hint)) for each in members(member) or (member,))
 

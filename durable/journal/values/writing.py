@@ -80,11 +80,13 @@ class Writer:
     def form(self, value: Any, hint: Any = Any) -> Any:
         """Return a value that msgspec can write instead of this one. ``hint`` is the declared type. Raises `TypeError` if the value
         could not come back."""
-        kind, hint = type(value), bare(hint)
-        if members(hint):
-            name, hint = self._member(value, hint)
-            if name is not None:
-                return {name: self.form(value, hint)}
+        kind = type(value)
+        if hint is not kind:
+            hint = bare(hint)
+            if members(hint):
+                name, hint = self._member(value, hint)
+                if name is not None:
+                    return {name: self.form(value, hint)}
         return value if kind in WHOLE else self._write_of(kind)(value, hint)
 
     def has_form(self, kind: type) -> bool:
@@ -201,7 +203,7 @@ class Writer:
     # --- collections
 
     def _items(self, value: Any, hint: Any) -> list[Any]:
-        return [self.form(item, of) for item, of in zip(value, items_of(hint, value), strict=True)]
+        return [*map(self.form, value, items_of(hint, value))]
 
     def _sequence(self, value: Any, hint: Any) -> Any:
         if isinstance(value, collections.deque):
@@ -317,7 +319,7 @@ class Writer:
             data = encode(plan.write(value))
             if self._has_marks and plan.has_defaults:
                 data = unset_fields.noted(data, value)
-            if datetimes.MARK in data:  # in some text by chance, so `_by_pydantic` has to look at it
+            if datetimes.has_mark(data):  # in some text by chance, so `_by_pydantic` has to look at it
                 return None
             if plan.is_exact:
                 return data

@@ -18,6 +18,7 @@ from durable import Context, EncodingError, Limit, ValueTooLarge, WorkflowError,
 from durable.journal import codec
 from durable.journal.codec import encode_value
 from durable.journal.values import bounds
+from durable.journal.values.sizes import Meter
 from durable.storage import InMemoryStore
 
 TEXT = st.text('[]{}"\\a', max_size=5)
@@ -42,7 +43,7 @@ def test_depth_and_least_size_agree_with_the_json(value: Any) -> None:
     data = json.dumps(value, separators=(",", ":")).encode()
     assert bounds.depth_of(data) == depth(value)
     assert all(bounds.is_deeper(data, limit) == (limit < depth(value)) for limit in range(depth(value) + 2))
-    assert bounds.least_bytes(value, 10**6, {}) <= len(data)
+    assert Meter(10**6).measure(value) <= len(data)
 
 
 @function("bounds-echo")
