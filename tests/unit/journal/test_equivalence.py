@@ -1,0 +1,62 @@
+"""Replay forgives another spelling of a value, and no change to it."""
+
+from collections import deque
+
+import msgspec
+import pydantic
+import pytest
+
+from durable.journal.codec import encode_value
+from durable.journal.equivalence import are_equivalent
+from durable.journal.values import digests
+
+
+class Order(pydantic.BaseModel, populate_by_name=True):
+    order_id: int = pydantic.Field(alias="orderId")
+    tags: deque[set[str]]
+    is_gift: bool = False
+
+
+def is_forgiven(recorded: str) -> bool:
+    arguments = [{"order": Order(order_id=7, tags=[{"a", "b"}, {"c"}])}, 1]
+    return are_equivalent(recorded.encode(), encode_value(arguments), arguments, 2)
+
+
+RECORDED = '[{"order":{"orderId":7,"tags":[["b","a"],["c"]],"is_gift":false}},1]'
+
+
+def test_aliases_and_the_order_of_a_set_are_forgiven():
+    assert is_forgiven(RECORDED)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        pytest.param("7", "8", id="changed value"),
+        pytest.param("7", '"7"', id="converted value"),
+        pytest.param("false", 'false,"coupon":null', id="dropped field"),
+        pytest.param(',"is_gift":false', "", id="added default"),
+        pytest.param("is_gift", "is_urgent", id="renamed field"),
+        pytest.param('["b","a"],["c"]', '["c"],["b","a"]', id="order of a deque"),
+        pytest.param(",1]", ",2]", id="other argument"),
+        pytest.param(",1]", "]", id="added argument"),
+        pytest.param('"order"', '"refund"', id="key around the model"),
+    ],
+)
+def test_change_is_not_forgiven(old, new):
+    assert not is_forgiven(RECORDED.replace(old, new))
+
+
+def test_raw_json_that_was_recorded_with_a_mark_is_forgiven():
+    body = rb'{"\u0024durable.type":"bytes","value":"AA=="}'
+    arguments = [msgspec.Raw(body)]
+    assert are_equivalent(b"[%b]" % body, encode_value(arguments), arguments, 2)
+
+
+def test_digest_of_decimals_without_a_precision_is_forgiven():
+    pl = pytest.importorskip("polars")
+    arguments = [pl.Series(["1.10"] * 20_000).cast(pl.Decimal(38, 2))]
+    attempted = encode_value(arguments)
+    recorded = digests.abridged(attempted.replace(b'"Decimal",38', b'"Decimal",null'))
+    assert are_equivalent(recorded, attempted, arguments, 2)
+    assert not are_equivalent(recorded, attempted.replace(b"1.10", b"1.20"), arguments, 2)
