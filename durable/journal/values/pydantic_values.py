@@ -8,12 +8,15 @@ it back.
 from __future__ import annotations
 
 import inspect
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
 from datetime import datetime, time
 from typing import Any
 
 from durable.journal.values import datetimes, sets
 from durable.journal.values.pydantic_plans import ModelPlan
-from durable.journal.values.type_introspection import kept
+from durable.journal.values.type_introspection import Field, kept
 
 _WHOLE = {"round_trip": True}
 WAYS: tuple[dict[str, bool], ...] = ({}, _WHOLE, {**_WHOLE, "by_alias": False}, {**_WHOLE, "by_alias": True})
@@ -38,6 +41,66 @@ def plan_of(kind: Any) -> ModelPlan | None:
         return None
 
 
+def fields_written_whole(kind: Any) -> list[Field]:
+    """Return the fields of a model whose JSON holds all of their value, each with its shortest key. A serializer may write less."""
+    schemas = list(_schemas_in(_adapter(kind)[0].core_schema))
+    definitions = {schema["ref"]: schema for schema in schemas if isinstance(schema.get("ref"), str)}
+    model_schema = next((schema for schema in schemas if schema.get("cls") is kind), None)
+    outermost = schemas[0]["schema"] if schemas[0]["type"] == "definitions" else schemas[0]
+    if model_schema is None or not _is_written_whole(outermost, definitions):
+        return []
+    body = model_schema["schema"]
+    if kind.__pydantic_root_model__:
+        return [Field("root", "", Any)] if _is_written_whole(body, definitions) else []
+    while "schema" in body:  # the model's validators wrap its fields
+        body = body["schema"]
+    field_schemas = body.get("fields", {})
+    whole_fields = [
+        Field(name, min(name, field.serialization_alias or name, key=len), field.annotation)
+        for name, field in kind.__pydantic_fields__.items()
+        if name in field_schemas and _is_written_whole(field_schemas[name], definitions)
+    ]
+    if kind.model_config.get("extra") == "allow" and _is_written_whole(body.get("extras_schema"), definitions):
+        whole_fields.append(Field("__pydantic_extra__", "", Any))
+    return whole_fields
+
+
+def _is_written_whole(schema: Any, definitions: dict[str, Any]) -> bool:
+    """Whether nothing in a schema `_may_write_less`. The models inside it answer for their own fields."""
+    if isinstance(schema, list | tuple):
+        return all(_is_written_whole(part, definitions) for part in schema)
+    if not isinstance(schema, dict):
+        return True
+    if _may_write_less(schema):
+        return False
+    if schema.get("type") == "definition-ref":
+        unvisited = definitions.copy()
+        return _is_written_whole(unvisited.pop(schema["schema_ref"], None), unvisited)
+    return schema.get("type") == "model" or _is_written_whole(list(schema.values()), definitions)
+
+
+def _schemas_in(schema: Any) -> Iterator[dict[str, Any]]:
+    """Yield a schema of pydantic, and every dictionary inside it."""
+    if isinstance(schema, dict):
+        yield schema
+        schema = list(schema.values())
+    if isinstance(schema, list | tuple):
+        for part in schema:
+            yield from _schemas_in(part)
+
+
+def _may_write_less(schema: dict[str, Any]) -> bool:
+    """Whether a schema excludes its field, or has a serializer of the author's. pydantic has its own for deques and the like."""
+    if schema.get("serialization_exclude") or schema.get("serialization_exclude_if"):
+        return True
+    serializer = schema.get("serialization")
+    if not isinstance(serializer, dict) or serializer.get("type") == "to-string":
+        return False
+    function = serializer.get("function")
+    module = getattr(getattr(function, "func", function), "__module__", None)
+    return not str(module).startswith("pydantic._internal.")
+
+
 def form(value: Any, way: dict[str, bool]) -> Any:
     """Return pydantic's JSON of a value, in one of the `WAYS`, for msgspec to write."""
     adapter, _ = _adapter(type(value))
@@ -47,7 +110,9 @@ def form(value: Any, way: dict[str, bool]) -> Any:
 def _settled(as_json: Any, value: Any) -> Any:
     """Return what pydantic wrote, with sets sorted, and dates and times with their zones."""
     if isinstance(value, set | frozenset) and isinstance(as_json, list):
-        return sets.in_order(as_json)
+        return sets.in_order(_sort_within_members(as_json, value))
+    if isinstance(value, deque):
+        return _sort_inner_sets(as_json, value)
     if isinstance(value, datetime | time) and isinstance(as_json, str) and not datetimes.is_plain(value):
         return datetimes.form(value)
     if isinstance(value, dict) and isinstance(as_json, dict) and len(value) == len(as_json):
@@ -57,10 +122,41 @@ def _settled(as_json: Any, value: Any) -> Any:
     return as_json
 
 
+def _sort_inner_sets(as_json: Any, value: Any) -> Any:
+    """Sort the sets below a deque or another set. A set of numbers stays as it is, because recorded digests depend on its order."""
+    if isinstance(value, set | frozenset) and isinstance(as_json, list):
+        return as_json if sets.has_fixed_order(value) else sets.in_order(_sort_within_members(as_json, value))
+    if isinstance(value, dict) and isinstance(as_json, dict) and len(value) == len(as_json):
+        return dict(zip(as_json, map(_sort_inner_sets, as_json.values(), value.values()), strict=True))
+    if isinstance(value, list | tuple | deque) and isinstance(as_json, list) and len(value) == len(as_json):
+        return list(map(_sort_inner_sets, as_json, value))
+    return as_json
+
+
+def _sort_within_members(as_json: list[Any], members: set[Any] | frozenset[Any]) -> list[Any]:
+    """Sort the sets inside the members of a set. pydantic's copy of the set has an order of its own, so contents pair the two."""
+    from pydantic_core import to_jsonable_python
+
+    by_contents = {}
+    for member in members:
+        if isinstance(member, tuple | frozenset):
+            with suppress(ValueError):  # only its model knows how to write it
+                by_contents[_unordered_text(to_jsonable_python(member))] = member
+    if not by_contents:
+        return as_json
+    return [_sort_inner_sets(item, by_contents.get(_unordered_text(item))) for item in as_json]
+
+
+def _unordered_text(as_json: Any) -> str:
+    if isinstance(as_json, list):
+        return f"[{','.join(sorted(map(_unordered_text, as_json)))}]"
+    return repr(as_json)
+
+
 def from_json(kind: Any, data: bytes) -> Any:
     """Raises pydantic's `ValidationError`, a `ValueError`."""
     adapter, by_name = _adapter(kind)
-    return adapter.validate_json(data, **by_name)
+    return adapter.validator.validate_json(data, **by_name)
 
 
 def from_python(kind: Any, value: Any) -> Any:
