@@ -92,7 +92,7 @@ class RemoteDesk(ByName):
         owners: returns the owner of each partition, as far as this node knows; None for a client.
         rpc_timeout_s: how long to keep retrying a request.
         replicas: how many replicas a partition has, used for `NoQuorum` if no node supplies the details.
-        refresh: awaited before a retry if no node could be reached, to update the list of members.
+        refresh: updates the list of members. It is awaited if no node could be reached, or if an owner is not on the ring.
     """
 
     def __init__(
@@ -284,6 +284,9 @@ class RemoteDesk(ByName):
             owned = self._owners() if node == self.router.me else await self._ask_node(node, Owners(), within_s)
         except DurableError:
             return None
+        has_unknown_owner = any(NodeId(owner) not in self.router.ring for _, owner, _ in owned)
+        if has_unknown_owner and self._refresh is not None:
+            await self._refresh()  # the router ignores an owner that is not on its ring
         for partition, owner, epoch in owned:
             self.router.learn(partition, NodeId(owner), epoch)
         return {partition for partition, _, _ in owned}

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from durable.cluster.replication.disk_rows import VOTER_SET_PARTITION
@@ -272,6 +273,28 @@ def _pause(storm: Storm) -> Undo | None:
     return lambda: storm.world.resume(name)
 
 
+def _stall_all(storm: Storm) -> Undo | None:
+    """Pause all nodes together, again and again, as an overloaded machine does with its guests."""
+    world = storm.world
+    pause_s = storm.random.choice([0.7, 4.0])
+    is_over = False
+
+    def pause() -> None:
+        if is_over or storm.healed:
+            return
+        for name in storm.running():
+            world.pause(name)
+            world.queue.at(world.now + pause_s, partial(world.resume, name))
+        world.queue.at(world.now + 1.5 * pause_s, pause)
+
+    def end() -> None:
+        nonlocal is_over
+        is_over = True
+
+    pause()
+    return end
+
+
 def _partition(storm: Storm) -> Undo | None:
     names = [name for name in storm.world.machines if name not in storm.left]
     if len(names) < 2:
@@ -400,3 +423,9 @@ FAULTS: dict[str, Fault] = {
     "grow": Fault(4, _grow, 0.0, 1.0),
     "shrink": Fault(3, _shrink, 0.0, 1.0),
 }
+GROWTH_FAULTS: dict[str, Fault] = {
+    **FAULTS,
+    "grow": Fault(60, _grow, 0.0, 1.0),
+    "stalls of all": Fault(40, _stall_all, 2.0, 30.0),
+}
+"""The faults of a cluster that grows on a machine which is too busy."""

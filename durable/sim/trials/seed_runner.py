@@ -15,10 +15,11 @@ from dataclasses import dataclass, field
 
 from durable.cluster.config import PRESETS
 from durable.os_compat import die_with_parent
-from durable.sim.faults import Fault, Storm
+from durable.sim.faults import GROWTH_FAULTS, Fault, Storm
 from durable.sim.invariants import Invariants, LawBroken, Membership, NothingUnhandled, hold_in_the_end
 from durable.sim.membership_monitor import Beliefs
 from durable.sim.trials.clients import Clients
+from durable.sim.trials.dashboard import Dashboard
 from durable.sim.trials.journal_invariants import Journals
 from durable.sim.trials.workloads import make_runner, partitions_in
 from durable.sim.world import SimWorld
@@ -82,6 +83,13 @@ def limits_too(world: SimWorld) -> Invariants:
     return [*members_only(world), Clients(world, journals, KINDS), WithinLimits(world), journals]
 
 
+def dashboard_too(world: SimWorld) -> Invariants:
+    """Like `workflows_too`, with a client that only reads."""
+    journals = Journals(world, partitions_in(world))
+    clients = Clients(world, journals)
+    return [*members_only(world), Dashboard(world, clients), clients, journals]
+
+
 def followers_of(world: SimWorld, name: str) -> Sequence[str]:
     """The followers of one of a node's partitions. Cut off from them, it loses its majority but still looks alive to others."""
     host = world.node(name)._host
@@ -102,6 +110,12 @@ SCENES: dict[str, Scene] = {
         lambda seed: SimWorld(seed, make_node=make_runner, drift=1e-3, config=preset(seed)), workflows_too, company=followers_of
     ),
     "limits": Scene(lambda seed: SimWorld(seed, make_node=make_runner, drift=1e-3), limits_too, company=followers_of),
+    "growth": Scene(
+        lambda seed: SimWorld(seed, make_node=make_runner, drift=1e-3, config=preset(seed)),
+        dashboard_too,
+        company=followers_of,
+        kinds=GROWTH_FAULTS,
+    ),
 }
 
 
