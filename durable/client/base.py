@@ -36,7 +36,7 @@ from durable.client.handle import WorkflowHandle
 from durable.client.limits import LimitQueues
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
 from durable.client.requests import Count, Declare, Export, Listing, Purge, Search, Submit, VersionsInUse, WorkersAtWork, survey
-from durable.client.submit_options import Inputs, SubmitKeywords, portions, with_options
+from durable.client.submit_options import Inputs, Submission, SubmitKeywords, note_stop, portions, with_options
 from durable.client.versions import Versions, summed
 from durable.client.workers import Workers
 from durable.errors import DurableError, NotRegistered, WorkflowError
@@ -153,8 +153,7 @@ class Client:
         request = with_options(
             request, workflow_id is not None, self._value_bytes_max, delay, at, timeout, labels, again, send, key
         )
-        if self._observers is not None:
-            request = replace(request, trace=self._observers.tell("submitted", request.workflow, request.workflow_id, ""))
+        request = self._with_trace(request)
         await self._desk.ask(request)  # calls `LocalDesk.submit` with the request's fields, here or on the owner's node
         return WorkflowHandle(self, request.workflow_id, result_type)
 
@@ -176,18 +175,43 @@ class Client:
 
         Args:
             workflow: the workflow, or its name.
-            inputs: the input for each workflow id, as a mapping or as pairs. An iterator is read a few hundred pairs at a time.
-            keywords: those of `submit`. They apply to every execution.
+            inputs: the input for each workflow id, as a mapping or as pairs. An iterator is read 500 pairs or 8 MB at a time.
+            keywords: those of `submit`. They apply to every execution. With ``again`` or ``send``, only a ``key`` makes the call
+                safe to repeat.
         """
         handles: list[WorkflowHandle[Any]] = []
-        for pairs in portions(inputs):
-            submits = [self.submit(workflow, input, workflow_id, **keywords) for workflow_id, input in pairs]
-            for (workflow_id, _), outcome in zip(pairs, await asyncio.gather(*submits, return_exceptions=True), strict=True):
-                if isinstance(outcome, BaseException):
-                    outcome.add_note(f"submit_many stopped at {workflow_id!r:.80}. All before it were accepted, maybe others.")
-                    raise outcome
-                handles.append(outcome)
+        for portion in portions(inputs, self._submit_encoder(workflow, keywords)):
+            handles += await self._submit_portion(portion)
         return handles
+
+    def _submit_encoder(self, workflow: Workflow[Any, Any] | str, keywords: SubmitKeywords) -> Callable[[Any, str], Submission]:
+        """Return a function that checks and encodes an input with its id. Any thread may call that function."""
+        unknown = {name: value for name, value in keywords.items() if name not in SubmitKeywords.__annotations__}
+        if unknown:
+            refuse_keywords(unknown)
+        needs_code = self._needs_code()
+
+        def encode(input: Any, workflow_id: str) -> Submission:
+            request, result_type = submission(workflow, input, workflow_id, self._entropy, self._value_bytes_max, needs_code)
+            return with_options(request, True, self._value_bytes_max, **keywords), result_type
+
+        return encode
+
+    async def _submit_portion(self, portion: Sequence[Submission]) -> Sequence[WorkflowHandle[Any]]:
+        async def submit(request: Submit) -> None:
+            await self._desk.ask(self._with_trace(request))
+
+        outcomes = await asyncio.gather(*(submit(request) for request, _ in portion), return_exceptions=True)
+        for (request, _), outcome in zip(portion, outcomes, strict=True):
+            if isinstance(outcome, BaseException):
+                note_stop(outcome, request.workflow_id)
+                raise outcome
+        return [WorkflowHandle(self, request.workflow_id, result_type) for request, result_type in portion]
+
+    def _with_trace(self, request: Submit) -> Submit:
+        if self._observers is None:
+            return request
+        return replace(request, trace=self._observers.tell("submitted", request.workflow, request.workflow_id, ""))
 
     def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
         """Return a handle, without checking that the execution exists. If it does not, the handle raises `WorkflowNotFound`.

@@ -17,7 +17,7 @@ from durable.client.following import Entries, Heartbeat, Position, Recorded, Sta
 from durable.client.handle import WorkflowHandle
 from durable.client.limits import LimitQueues
 from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals
-from durable.client.submit_options import Inputs, SubmitKeywords, portions
+from durable.client.submit_options import Inputs, Submission, SubmitKeywords, portions
 from durable.client.versions import Versions
 from durable.client.workers import Workers
 from durable.journal.codec import ANY, MISSING, ValueType
@@ -103,11 +103,17 @@ class BlockingClient(ABC):
     ) -> Sequence[BlockingHandle[Any]]:
         """Start many executions; returns when all are durable. See `NodeRuntime.submit_many`."""
 
-        def submit(pairs: Inputs[Any]) -> Sequence[WorkflowHandle[Any]]:
-            return self._wait(lambda client: client.submit_many(workflow, pairs, **keywords))
+        async def make_encoder(client: Client) -> Callable[[Any, str], Submission]:
+            return client._submit_encoder(workflow, keywords)
 
+        def submit(portion: Sequence[Submission]) -> Sequence[WorkflowHandle[Any]]:
+            return self._wait(lambda client: client._submit_portion(portion))
+
+        handles: list[BlockingHandle[Any]] = []
         # The inputs are read in the caller's thread, because they may come from a file or a query.
-        return [BlockingHandle(self, each.workflow_id, each._result_type) for pairs in portions(inputs) for each in submit(pairs)]
+        for portion in portions(inputs, self._wait(make_encoder)):
+            handles += [BlockingHandle(self, handle.workflow_id, handle._result_type) for handle in submit(portion)]
+        return handles
 
     def handle(self, workflow_id: str) -> BlockingHandle[Any]:
         """Return a handle, without checking that the execution exists. See `NodeRuntime.handle`."""

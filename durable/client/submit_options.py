@@ -10,16 +10,15 @@ True
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
-from itertools import islice
 from typing import Any, TypeAlias, TypedDict, TypeVar
 
 from msgspec.structs import replace
 
 from durable.client.arguments import check_name, checked_labels, checked_seconds
 from durable.client.requests import Options, Submit
-from durable.journal.codec import encode_value
+from durable.journal.codec import ValueType, encode_value
 from durable.journal.retry import LONGEST_DELAY_S
 
 I = TypeVar("I")  # noqa: E741
@@ -27,6 +26,10 @@ Inputs: TypeAlias = Mapping[str, I] | Iterable[tuple[str, I]]
 """The input for each workflow id."""
 SUBMITTED_AT_ONCE = 500
 """How many submits of ``submit_many`` are under way together."""
+SUBMITTED_BYTES = 8 << 20
+"""Fewer are under way together if their encoded inputs and messages reach this size."""
+Submission: TypeAlias = tuple[Submit, ValueType[Any]]
+"""A request, and the type of its execution's result."""
 
 
 class SubmitKeywords(TypedDict, total=False):
@@ -41,14 +44,39 @@ class SubmitKeywords(TypedDict, total=False):
     key: str | None
 
 
-def portions(inputs: Inputs[I]) -> Iterator[list[tuple[str, I]]]:
-    """Yield the pairs of ``submit_many``, `SUBMITTED_AT_ONCE` at a time. Raises `TypeError` for anything but an id and an input."""
-    pairs = iter(inputs.items() if isinstance(inputs, Mapping) else inputs)
-    while portion := list(islice(pairs, SUBMITTED_AT_ONCE)):
-        for pair in portion:
-            if not (isinstance(pair, tuple | list) and len(pair) == 2 and isinstance(pair[0], str)):
-                raise TypeError(f'submit_many needs a workflow id for each input, as in {{"order-1": order}}, but got {pair!r:.80}')
+def portions(inputs: Inputs[I], encode: Callable[[I, str], Submission]) -> Iterator[list[Submission]]:
+    """Read and encode the pairs of ``submit_many``, a bounded portion at a time.
+
+    Raises `TypeError` for anything but an id and an input. An error of ``encode`` is raised after the pairs before it were yielded.
+    """
+    portion: list[Submission] = []
+    portion_bytes = 0
+    for pair in inputs.items() if isinstance(inputs, Mapping) else inputs:
+        if not (isinstance(pair, tuple | list) and len(pair) == 2 and isinstance(pair[0], str)):
+            raise TypeError(f'submit_many needs a workflow id for each input, as in {{"order-1": order}}, but got {pair!r:.80}')
+        workflow_id, input = pair
+        try:
+            request, result_type = encode(input, workflow_id)
+        except Exception as error:
+            yield portion
+            note_stop(error, workflow_id)
+            raise
+        portion.append((request, result_type))
+        portion_bytes += len(request.input_json)
+        if request.options is not None and request.options.message is not None:
+            _, message_json = request.options.message
+            portion_bytes += len(message_json)
+        if len(portion) >= SUBMITTED_AT_ONCE or portion_bytes >= SUBMITTED_BYTES:
+            yield portion
+            portion = []
+            portion_bytes = 0
+    if portion:
         yield portion
+
+
+def note_stop(error: BaseException, workflow_id: str) -> None:
+    """Add to an error how far ``submit_many`` has come."""
+    error.add_note(f"submit_many stopped at {workflow_id!r:.80}. All before it were accepted, maybe others.")
 
 
 def with_options(

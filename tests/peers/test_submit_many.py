@@ -78,3 +78,41 @@ def test_it_raises_at_max_pending() -> None:
         with pytest.raises(durable.Overloaded, match="stopped at 'order-3'"):
             runtime.submit_many(waits, {f"order-{number}": number for number in range(5)})
         assert runtime.totals().all == 3
+
+
+@durable.workflow("many-length")
+async def length(ctx: Context, text: str) -> int:
+    return len(text)
+
+
+@pytest.mark.parametrize("large", ["input", "message"])
+def test_large_values_are_read_only_a_few_ahead(store, monkeypatch, large: str) -> None:
+    monkeypatch.setattr(submit_options, "SUBMITTED_BYTES", 2_000)
+    text = "x" * 1_000
+
+    def documents():
+        for number in range(5):
+            if number >= 2:
+                store.client.handle(f"{large}-{number - 2}").status()  # raises unless it has been submitted
+            yield f"{large}-{number}", text if large == "input" else ""
+
+    handles = store.client.submit_many(length, documents(), send=("note", text) if large == "message" else None)
+    assert len(handles) == 5
+
+
+def test_inputs_before_one_that_cannot_be_encoded_are_accepted(store) -> None:
+    with pytest.raises(durable.EncodingError, match="stopped at 'unfit'"):
+        store.client.submit_many(double, {"fit": 1, "unfit": object()})
+    assert store.client.handle("fit").result(PATIENCE_S) == 2
+
+
+def test_a_key_makes_a_repeat_with_again_start_nothing(store) -> None:
+    for _ in range(2):
+        [handle] = store.client.submit_many(double, {"keyed": 1}, again=True, key="monday")
+        handle.result(PATIENCE_S)
+    assert handle.metadata().run == 0
+
+
+def test_an_unknown_keyword_is_refused(store) -> None:
+    with pytest.raises(TypeError, match="submit has no argument 'colour'"):
+        store.client.submit_many(double, {"coloured": 1}, colour="red")
