@@ -17,6 +17,7 @@ from durable.cli.output import (
     counted,
     put_encoded,
     put_json,
+    put_lines,
     put_table,
 )
 from durable.cli.store_access import (
@@ -113,6 +114,7 @@ def _show(options: argparse.Namespace) -> int:
         ("workflow", f"{one.workflow} (version {one.version})"),
         ("status", one.status),
         *(("waits for", f"limit {name}") for name in one.waits_for_limits),
+        *([("cancel", "waits for a process with matching code")] if one.has_waiting_cancel else []),
         ("input", summarized(one.input_json)),
         ("result", summarized(one.output_json or "-")),
         ("error", error),
@@ -162,6 +164,8 @@ def _journal(options: argparse.Namespace) -> int:
     rows = [(*journal_words(entry, origin), entry.where) for entry in settled(journal, finished_ms)]
     title = f"{options.id}: {one.workflow}, {one.status.value}, began {when(origin)} UTC" + ("" if rows else "; no operations")
     put_table(title, (*JOURNAL_HEAD, "where"), rows, values=("with", "gave"), numbers=JOURNAL_NUMBERS)
+    if not any(entry.queued for entry in journal):  # a queued call names its limit in its own row
+        put_lines([f"waits for limit {name}" for name in one.waits_for_limits])
     return OK
 
 
@@ -207,11 +211,11 @@ def _metadata(options: argparse.Namespace) -> WorkflowMetadata:
         return storage.metadata(options.id, _row(storage, options.id))
 
 
-def _entries(options: argparse.Namespace) -> tuple[StatusRow, Journal]:
+def _entries(options: argparse.Namespace) -> tuple[WorkflowMetadata, Journal]:
     with read_folder(options.store) as storage:
         row = _row(storage, options.id)
         rows = storage.rows(options.id, row.incarnation, row.run)
-        return row, entries(rows, storage.attempts(options.id, row.incarnation, row.run))
+        return storage.metadata(options.id, row), entries(rows, storage.attempts(options.id, row.incarnation, row.run))
 
 
 def _row(storage: NodeStorage, workflow_id: str) -> StatusRow:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import shlex
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from durable.cli import operating
@@ -21,6 +22,7 @@ from durable.cli.store_access import (
     steer,
 )
 from durable.client.base import Client
+from durable.errors import DurableError
 from durable.journal.codec import MISSING, SUMMARIES
 from durable.workflows.registry import REGISTRY
 
@@ -99,7 +101,14 @@ def _submit(options: argparse.Namespace) -> int:
 
 
 def _cancel(options: argparse.Namespace) -> int:
-    steer(options, lambda client: client.handle(options.id).cancel())
+    async def cancel(client: Client) -> None:
+        handle = client.handle(options.id)
+        await handle.cancel()
+        with suppress(DurableError):  # the cancel is recorded, even if the execution cannot be read now
+            if (await handle.metadata()).has_waiting_cancel:
+                complain("the cancel waits for a process with matching code. To skip the clean-up, use `durable terminate`.")
+
+    steer(options, cancel)
     return OK
 
 

@@ -1,15 +1,19 @@
 """What becomes of a cancel, or of a deadline, while the code of an execution is missing or does not fit its journal.
 
-Only that code can clean up, so the execution waits for it. Only a terminate ends an execution without its clean-up.
+Only that code can clean up, so the execution waits for it:
 
-=========================================== ==========================================================================
-the execution                               then
-=========================================== ==========================================================================
-has not begun, is a schedule, or is corrupt it ends at once, because there is no clean-up to wait for
-is cancelled, and has done nothing but wait it ends at once, because it has no step to undo
-is cancelled otherwise                      the cancel goes into its journal, and the next replay that fits applies it
-is past its deadline                        nothing is written: the deadline is enforced when the code is loaded
-=========================================== ==========================================================================
+================================================= ====================================================================
+the execution                                     then
+================================================= ====================================================================
+is a schedule, or is corrupt                      it ends at once, because there is no clean-up to wait for
+has not begun, and has no message                 the same
+is cancelled, has only waited, and no wait is due it ends at once, because it has no step to undo
+is cancelled otherwise                            the cancel waits in its own outbox, with its time
+is past its deadline                              the deadline is enforced when the code is loaded
+================================================= ====================================================================
+
+Nothing enters the journal meanwhile. Only the code can take an earlier message or timer, so a cancel in the journal would overtake
+those: a workflow would hear of the cancel before the payment, and refund nothing.
 """
 
 from __future__ import annotations
@@ -17,44 +21,60 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Sequence
+from functools import partial
+from itertools import takewhile
+
+from msgspec.structs import replace
 
 from durable.errors import JournalCorrupted
-from durable.journal.entries import CANCEL, Command, Completion, EntryType, Row, Start
-from durable.runtime import deadlines
+from durable.journal import keys
+from durable.journal.codec import pack
+from durable.journal.entries import CANCEL, ENCODING, Command, Completion, EntryType, Envelope, EnvelopeKind, Row, Start
+from durable.runtime import deadlines, operations
 from durable.runtime.execution import Execution
+from durable.runtime.operations import FROM_OUTSIDE, Answer, StoredAnswer
 from durable.runtime.state import NodeState
 from durable.workflows.registry import SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
+_EARLIEST_MS = 1
+"""The stored time of an answer that goes before all others. In an envelope, 0 would mean "now"."""
 
 
 def postpone(engine: NodeState, execution: Execution) -> bool:
-    """Keep the cancels in an inbox until the code is back. Returns False if the execution should end at once instead.
+    """Keep the first cancel of an inbox until the code is back. Returns False if the execution should end at once instead.
 
-    The execution must have no machine, and all rows after its start must be durable.
+    The execution must have no machine, and all rows after its start must be durable. Call it again whenever the inbox has grown.
     """
-    if execution.rows == 1 or execution.workflow_name == SCHEDULE_WORKFLOW:
+    if execution.workflow_name == SCHEDULE_WORKFLOW:
         return False
+    inbox = sorted(execution.inbox, key=lambda answer: answer.at_ms)
+    cancels = [answer for answer in inbox if answer.sequence_number == CANCEL]
+    requests = [cancel for cancel in cancels if not deadlines.is_cause_of(cancel)]
     try:
-        rows = engine.storage.rows(execution.workflow_id, execution.incarnation, execution.run)
+        if not _may_have_to_clean_up(engine, execution, (requests or cancels)[0]):
+            return False
     except JournalCorrupted:
         return False
-    cancels = [answer for answer in execution.inbox if answer.sequence_number == CANCEL]
-    requests = [answer for answer in cancels if not deadlines.is_cause_of(answer)]
-    if not _has_begun(rows) or (requests and _has_only_waited(rows)):
-        return False
-    execution.inbox = deque(answer for answer in execution.inbox if answer.sequence_number != CANCEL)
-    execution.cancelled, execution.rows = False, len(rows)
-    batch = engine.put_down(execution)
-    if requests and not is_recorded(rows):
-        execution.record_only(requests.pop(0), batch, execution.now_ms())
-    batch.effects += [(answer.recorded,) for answer in requests]
-    log.warning(
-        "execution %r %s, and waits for code that fits its journal, so that it can clean up. To end it without that, terminate it.",
-        execution.workflow_id,
-        "is overdue: its timeout has passed" if all(map(deadlines.is_cause_of, cancels)) else "is cancelled",
-    )
+    execution.inbox = deque(answer for answer in inbox if answer.sequence_number != CANCEL)
+    execution.cancelled = bool(requests)
+    if requests:
+        _store_cancel(engine, execution, requests)
+    _store_earlier_answers(engine, execution, list(takewhile(lambda answer: answer.sequence_number != CANCEL, inbox)))
+    if not all(isinstance(cancel, StoredAnswer) for cancel in cancels):
+        engine.put_down(execution)
+        log.warning(
+            "execution %r %s, and waits for code that fits its journal, so that it can clean up. To end it without that, "
+            "terminate it.",
+            execution.workflow_id,
+            "is cancelled" if requests else "is overdue: its timeout has passed",
+        )
     return True
+
+
+def is_waiting(engine: NodeState, execution: Execution) -> bool:
+    """Whether a cancel waits in the execution's outbox, for its code or for a host."""
+    return engine.storage.has(keys.waiting_cancel(execution.workflow_id, execution.incarnation, execution.run))
 
 
 def is_recorded(rows: Sequence[Row]) -> bool:
@@ -62,15 +82,76 @@ def is_recorded(rows: Sequence[Row]) -> bool:
     return any(type(row) is Completion and row.sequence_number == CANCEL for row in rows)
 
 
-def _has_begun(rows: Sequence[Row]) -> bool:
-    """Whether the workflow's code has made an operation. The sleep of a delayed start does not count."""
-    start = rows[0]
-    assert isinstance(start, Start)
-    return sum(type(row) is Command for row in rows) > bool(start.begins_at)
+def _store_cancel(engine: NodeState, execution: Execution, requests: Sequence[Answer]) -> None:
+    """Put the earliest of these cancels into the outbox and the inbox, and acknowledge all of them once that is durable."""
+    first = requests[0]
+    if isinstance(first, StoredAnswer) and first.at_ms:  # a cancel that has just ended a pause has lost its time
+        execution.inbox.append(first)
+    else:
+        key = keys.waiting_cancel(execution.workflow_id, execution.incarnation, execution.run)
+        envelope = Envelope(EnvelopeKind.CANCEL, execution.address(FROM_OUTSIDE), execution.workflow_id, 0)
+        _store(engine, execution, first, key, envelope)
+    for request in requests:
+        if not isinstance(request, StoredAnswer):
+            engine.batch(execution).effects.append((request.recorded,))
 
 
-def _has_only_waited(rows: Sequence[Row]) -> bool:
-    """Whether a first run has made no operation but sleeps and receives, and none of those has ended."""
-    start, *others = rows
+def _store_earlier_answers(engine: NodeState, execution: Execution, answers: Sequence[Answer]) -> None:
+    """Copy the answers that came before a cancel, such as a child's result, into the outbox.
+
+    After a restart, their senders deliver them again, but the execution may have heard the cancel by then.
+    """
+    if engine.storage.encoding < ENCODING:
+        return  # the next owner may be of a release that cannot read an OUTCOME
+    stored_numbers = {answer.sequence_number for answer in execution.inbox if isinstance(answer, StoredAnswer)}
+    for answer in answers:
+        has_sender = answer.recorded is not None
+        if not has_sender or answer.sequence_number in stored_numbers:
+            continue
+        assert execution.start is not None
+        envelope = Envelope(
+            kind=EnvelopeKind.OUTCOME,
+            sender=execution.address(FROM_OUTSIDE),
+            receiver=execution.workflow_id,
+            number=execution.start.retries,
+            body_json=answer.output_json or b"null",
+            error=answer.error,
+            target=execution.address(answer.sequence_number),
+        )
+        engine.batch(execution).cut()
+        _store(engine, execution, answer, operations.outbox_key(execution, envelope.kind, answer.sequence_number), envelope)
+
+
+def _store(engine: NodeState, execution: Execution, answer: Answer, key: bytes, envelope: Envelope) -> None:
+    """Write the envelope from which the next owner gets an answer. Its row is deleted once the answer is in the journal."""
+    at_ms = answer.at_ms or _EARLIEST_MS
+    engine.batch(execution).writes.append((key, pack(replace(envelope, at_ms=at_ms))))
+    delete_row = partial(engine.post.forget, key)
+    execution.inbox.append(StoredAnswer(answer.sequence_number, answer.output_json, answer.error, delete_row, at_ms))
+
+
+def _may_have_to_clean_up(engine: NodeState, execution: Execution, cancel: Answer) -> bool:
+    """Raises `JournalCorrupted`."""
+    if execution.rows == 1 and execution.start is not None:
+        rows: Sequence[Row] = [execution.start]  # that row may not be readable yet
+    else:
+        rows = engine.storage.rows(execution.workflow_id, execution.incarnation, execution.run)
+    start, *later_rows = rows
     assert isinstance(start, Start)
-    return not start.run and all(type(row) is Command and row.entry_type in (EntryType.SLEEP, EntryType.RECEIVE) for row in others)
+    execution.start = start
+    commands = [row for row in later_rows if type(row) is Command]
+    has_begun = len(commands) > bool(start.begins_at)  # the sleep of a delayed start does not count
+    if not has_begun:
+        return start.begins_at < cancel.at_ms and execution.open_mailbox().unread > 0
+    has_only_waited = all(type(row) is Command and row.entry_type in (EntryType.SLEEP, EntryType.RECEIVE) for row in later_rows)
+    if start.run or not has_only_waited or deadlines.is_cause_of(cancel):
+        return True
+    return any(_was_due(execution, command, number, cancel.at_ms) for number, command in enumerate(commands))
+
+
+def _was_due(execution: Execution, wait: Command, number: int, at_ms: int) -> bool:
+    """Whether a sleep or a receive would have ended by this time, if the code had been there."""
+    if wait.entry_type is EntryType.SLEEP:
+        return keys.fire_at_ms(operations.sleep_key(execution, wait, number)) < at_ms
+    mail = execution.open_mailbox().oldest([wait.name])
+    return mail is not None and mail.received_at_ms <= at_ms

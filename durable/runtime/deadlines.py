@@ -39,7 +39,8 @@ def arm(execution: Execution, batch: PartitionBatch) -> None:
 
 def enforce(engine: NodeState, execution: Execution, at_ms: int) -> None:
     """Cancel an execution whose deadline, ``at_ms``, has passed. The cancel takes its turn by that time, however late this is."""
-    is_cancelled = execution.cancelled or (execution.machine is not None and execution.machine.cancel_requested)
+    has_earlier_cancel = any(answer.sequence_number == CANCEL and answer.at_ms <= at_ms for answer in execution.inbox)
+    is_cancelled = has_earlier_cancel or (execution.machine is not None and execution.machine.cancel_requested)
     if not is_cancelled:
         engine.answer(execution, Answer(CANCEL, recorded=_tell_nobody, at_ms=at_ms))
         execution.inbox = deque(sorted(execution.inbox, key=lambda answer: answer.at_ms))

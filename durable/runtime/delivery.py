@@ -32,6 +32,8 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
+from msgspec.structs import replace
+
 from durable.errors import (
     DurableError,
     MailRefused,
@@ -45,16 +47,15 @@ from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Fai
 from durable.runtime import creation, manual_retry, message_acceptance, other_executions, purging
 from durable.runtime.execution import Execution
 from durable.runtime.mailbox import Mailbox, sender_row_key
-from durable.runtime.operations import RUN_AGAIN, Answer
+from durable.runtime.operations import FROM_OUTSIDE, RUN_AGAIN, Answer, StoredAnswer
 from durable.runtime.other_executions import DONE, OnAnswer, Unwritten, failure_of
 from durable.runtime.remote_delivery import Carrier
 from durable.runtime.state import NodeState, Ownership
 from durable.runtime.time_slices import Slices
+from durable.workflows.registry import SCHEDULE_ID
 from durable.world import outcome_of
 
 log = logging.getLogger("durable")
-FROM_OUTSIDE = 2**32 - 1
-"""The sequence number of a CANCEL that `durable.runtime.offline` has left in an execution's own outbox."""
 _COMPLETED = Status.COMPLETED.value
 
 
@@ -80,6 +81,8 @@ class PostOffice:
         self._left: dict[int, None] = {}
         self._slice: Slices | None = None
         self._later: deque[tuple[bytes, Envelope]] = deque()
+        self.held_results: dict[str, dict[bytes, Envelope]] = {}
+        """For each finished run of a schedule that still has stragglers: the envelopes that report its end, by their keys."""
 
     # --- the sender's side
 
@@ -96,13 +99,18 @@ class PostOffice:
             self._deliver(key, envelope)
 
     def recover(self, key: bytes, envelope: Envelope) -> None:
-        """Deliver an envelope that an earlier owner has left. A cancel from outside must arrive before the execution runs."""
+        """Deliver an envelope that an earlier owner has left. One `FROM_OUTSIDE` must arrive before its execution runs."""
         if envelope.kind is EnvelopeKind.TICKET:
             self._engine.limits.recover(envelope)
         elif envelope.sender.sequence_number == FROM_OUTSIDE:
             self._deliver(key, envelope)
         else:
             self._engine.loop.call_soon(self.deliver, key, envelope)
+
+    def release_results(self, workflow_id: str) -> None:
+        """The last function of a finished run has ended. For its schedule, the run has lasted until now."""
+        for key, envelope in self.held_results.pop(workflow_id, {}).items():
+            self.deliver(key, replace(envelope, at_ms=self._engine.now_ms(keys.partition_of(workflow_id))))
 
     def _deliver_later(self) -> None:
         self._slice = None
@@ -117,6 +125,9 @@ class PostOffice:
         engine = self._engine
         ownership = engine.ownerships.get(int.from_bytes(key[:2], "big"))
         if ownership is None or engine.is_stopped:
+            return
+        if envelope.sender.workflow_id in engine.winding_down and _reports_to_schedule(envelope):
+            self.held_results.setdefault(envelope.sender.workflow_id, {})[key] = envelope
             return
         partition = keys.partition_of(envelope.receiver)
         if partition in self._left:
@@ -155,12 +166,12 @@ class PostOffice:
             sender = engine.find(address.workflow_id)
             if sender is not None and (sender.incarnation, sender.run) == (address.incarnation, address.run):
                 output_json = b"null" if failure is None else None
-                forget = partial(self._forget, key)
+                forget = partial(self.forget, key)
                 engine.answer(sender, Answer(address.sequence_number, output_json, failure, forget))
                 return
-        self._forget(key)
+        self.forget(key)
 
-    def _forget(self, key: bytes) -> None:
+    def forget(self, key: bytes) -> None:
         """Delete the outbox row of an envelope that has done its work."""
         if not self._engine.is_stopped:
             self._engine.batches.of(int.from_bytes(key[:2], "big")).writes.append((key, None))
@@ -337,7 +348,8 @@ class PostOffice:
         is_own = child is not None and (sender.sequence_number, sender.incarnation) == (FROM_OUTSIDE, child.incarnation)
         if child is None or start is None or not (start.parent == sender or is_own):
             return DONE  # it has finished, or it is not this sender's child
-        self._engine.answer(child, Answer(CANCEL, recorded=partial(on_answer, None), at_ms=child.time_of(envelope.at_ms)))
+        answer_type = StoredAnswer if is_own else Answer
+        self._engine.answer(child, answer_type(CANCEL, recorded=partial(on_answer, None), at_ms=child.time_of(envelope.at_ms)))
         return None
 
     def _ticket(self, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
@@ -374,6 +386,10 @@ class PostOffice:
             child.report(row, engine.batch(child))
         engine.batches.after(keys.partition_of(child_id), on_answer, None)
         return None
+
+
+def _reports_to_schedule(envelope: Envelope) -> bool:
+    return envelope.kind in (EnvelopeKind.RESULT, EnvelopeKind.OUTCOME) and envelope.receiver.startswith(SCHEDULE_ID)
 
 
 def mailbox_full(mailbox: Mailbox, channel: str) -> MailRefused:

@@ -34,9 +34,9 @@ from msgspec.structs import replace
 from durable.client.requests import Options, Submit
 from durable.errors import JournalCorrupted, NotRegistered, ReplayError
 from durable.journal import keys
-from durable.journal.entries import EnvelopeKind, Mail, Status, StatusRow
+from durable.journal.entries import Mail, Status, StatusRow
 from durable.runtime import cancellation, creation, deadlines, message_acceptance, operations, purging, submits, time_index
-from durable.runtime.delivery import FROM_OUTSIDE, PostOffice, mailbox_full
+from durable.runtime.delivery import PostOffice, mailbox_full
 from durable.runtime.execution import Execution, child_base
 from durable.runtime.mailbox import Mailbox
 from durable.runtime.state import NodeState
@@ -128,8 +128,8 @@ def _when_to_follow(engine: NodeState, execution: Execution) -> bytes | None:
         return _ALWAYS
     if execution.machine is not None:
         return by_code(execution.machine)
-    if engine.storage.has(operations.outbox_key(execution, EnvelopeKind.CANCEL, FROM_OUTSIDE)):
-        return _ALWAYS  # it was cancelled while its folder had no host
+    if cancellation.is_waiting(engine, execution):
+        return _ALWAYS
     with suppress(NotRegistered, ReplayError):
         if execution.rows != 1 and len(rows := engine.storage.rows(workflow_id, execution.incarnation, execution.run)) > 1:
             if cancellation.is_recorded(rows):

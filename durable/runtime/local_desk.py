@@ -49,6 +49,7 @@ from durable.journal.entries import (
     WorkflowMetadata,
 )
 from durable.runtime import (
+    cancellation,
     creation,
     id_reuse,
     inspection,
@@ -273,10 +274,12 @@ class LocalDesk:
         if execution is None:
             await self._settled(partition)
             raise WorkflowError(f"{workflow_id!r} has finished: there is nothing to pause")
-        if not execution.paused:
-            if execution.status is Status.DIVERGED:
-                await self._settled(partition)
-                raise WorkflowError(f"{workflow_id!r} has stopped because its code does not match its journal")
+        if not execution.paused and execution.status is Status.DIVERGED:
+            await self._settled(partition)
+            raise WorkflowError(f"{workflow_id!r} has stopped because its code does not match its journal")
+        # A cancel that waits would end the pause, and so overtake earlier messages.
+        is_cancel_waiting = execution.machine is None and (execution.cancelled or cancellation.is_waiting(engine, execution))
+        if not execution.paused and not is_cancel_waiting:
             execution.paused = True
             execution.move(Trigger.PAUSE)
             engine.calls.pause(execution)
@@ -351,7 +354,7 @@ class LocalDesk:
                 return replace(row, status=status)
             await asyncio.sleep(REST_LOOK_S)
         raise WorkflowError(
-            f"{workflow_id!r} still has a function running, which holds its place in a limit. Nothing was changed."
+            f"{workflow_id!r} still has a function running, for which a limit or a schedule waits. Nothing was changed."
             if workflow_id in engine.winding_down
             else f"{workflow_id!r} has a result or a message that has not arrived yet; its receiver may be paused. Nothing was "
             "changed."

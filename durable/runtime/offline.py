@@ -21,10 +21,10 @@ from durable.client.workers import WorkerReport
 from durable.errors import JournalCorrupted, NotRegistered, StoreError
 from durable.journal import keys
 from durable.journal.entries import ENCODING, Envelope, EnvelopeKind
-from durable.runtime import message_acceptance, operations
+from durable.runtime import cancellation, message_acceptance, operations
 from durable.runtime.config import NodeConfig
-from durable.runtime.delivery import FROM_OUTSIDE
 from durable.runtime.local_desk import LocalDesk
+from durable.runtime.operations import FROM_OUTSIDE
 from durable.runtime.state import Ownership
 from durable.runtime.worker import Worker
 from durable.storage import open_store
@@ -95,8 +95,9 @@ class _Desk(LocalDesk):
         partition = self._check(workflow_id)
         if (execution := await self._found(workflow_id)) is not None:
             message_acceptance.withdraw_submits(self._engine, execution)
-            envelope = Envelope(EnvelopeKind.CANCEL, execution.address(FROM_OUTSIDE), workflow_id, 0, at_ms=execution.now_ms())
-            operations.post(execution, envelope, self._engine.batch(execution))
+            if not cancellation.is_waiting(self._engine, execution):  # the first cancel keeps its time
+                envelope = Envelope(EnvelopeKind.CANCEL, execution.address(FROM_OUTSIDE), workflow_id, 0, at_ms=execution.now_ms())
+                operations.post(execution, envelope, self._engine.batch(execution))
         await self._recorded(partition, workflow_id)
 
     async def declare(self, workflow_id: str, plan_json: bytes | None, overrides: bool) -> None:

@@ -28,7 +28,7 @@ from durable.journal import failures, keys
 from durable.journal.codec import pack
 from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Status, StatusRow
 from durable.runtime import message_acceptance
-from durable.runtime.operations import Answer
+from durable.runtime.operations import FROM_OUTSIDE, Answer, StoredAnswer
 from durable.storage.queries import ENVELOPE_ROW
 
 if TYPE_CHECKING:
@@ -125,7 +125,8 @@ def outcome(engine: NodeState, envelope: Envelope, on_answer: OnAnswer) -> Unwri
         return DONE  # that number may be another operation's by now
     output_json = envelope.body_json if envelope.error is None else None
     at_ms = waiter.time_of(envelope.at_ms)
-    engine.answer(waiter, Answer(target.sequence_number, output_json, envelope.error, partial(on_answer, None), at_ms))
+    answer_type = StoredAnswer if envelope.sender.sequence_number == FROM_OUTSIDE else Answer
+    engine.answer(waiter, answer_type(target.sequence_number, output_json, envelope.error, partial(on_answer, None), at_ms))
     return None
 
 

@@ -278,6 +278,9 @@ class NodeStorage:
             waits_for_limits=awaited_limits(row for _, row in tickets),
             labels={} if start.terms is None else start.terms.labels,
             times_out_at=None if start.terms is None else start.terms.deadline_at or None,
+            has_waiting_cancel=(
+                not status.status.finished and self.has(keys.waiting_cancel(workflow_id, status.incarnation, status.run))
+            ),
         )
 
     def all_keys(self, workflow_id: str, tables: Iterable[bytes] = keys.OF_ONE_EXECUTION) -> list[bytes]:

@@ -10,14 +10,15 @@ from collections import Counter
 from histories.deploy_trial import FEATURES, DeployTrial
 from histories.stores import STORES
 from histories.trial import Trial
+from histories.twin_trial import TwinTrial
 
-TRIALS = {"model": Trial, "deploys": DeployTrial}
+TRIALS = {"model": Trial, "deploys": DeployTrial, "twins": TwinTrial}
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m histories", description=__doc__)
     parser.add_argument("--store", choices=STORES, action="append", help="may be given several times (default: all three)")
-    parser.add_argument("--trial", choices=TRIALS, action="append", help="may be given several times (default: both)")
+    parser.add_argument("--trial", choices=TRIALS, action="append", help="may be given several times (default: all three)")
     parser.add_argument("--first", type=int, default=0, help="the first seed (default: 0)")
     parser.add_argument("--seeds", type=int, default=6, help="how many seeds on each store (default: 6)")
     parser.add_argument("--orders", type=int, default=100, help="how many orders in each seed (default: 100)")

@@ -71,6 +71,10 @@ class Store(ExitStack, ABC):
     @abstractmethod
     def engines(self) -> list[Engine]: ...
 
+    def pass_a_moment(self) -> None:
+        """Settle, and let the next event have a later time than all so far. Call it at most twice in a tick."""
+        next(self.settling())
+
     def crash(self) -> None:
         config = self.engines()[0].config
         self.stop(kill=True)
@@ -272,9 +276,14 @@ class Postgres(Store):
             await worker._assignment.read_timers()
             worker._engine.alarm._ring()
 
-        self._now_ms += TICK_S * 1000
+        tick_ms = TICK_S * 1000
+        self._now_ms = (self._now_ms // tick_ms + 1) * tick_ms + tick_ms // 2
         for worker in self._workers:
             self._run(ring(worker))
+
+    def pass_a_moment(self) -> None:
+        super().pass_a_moment()
+        self._now_ms += 10_000  # a request is dated back by its age in real time
 
     def settling(self) -> Iterator[None]:
         def is_busy(worker: Any) -> bool:

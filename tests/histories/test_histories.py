@@ -7,6 +7,7 @@ import pytest
 from histories.deploy_trial import DeployTrial
 from histories.stores import STORES
 from histories.trial import Trial
+from histories.twin_trial import TwinTrial
 
 
 @pytest.mark.parametrize(
@@ -27,4 +28,11 @@ def test_every_order_does_what_the_model_says(name: str, seed: int) -> None:
 def test_every_invariant_holds_through_deploys(seed: int) -> None:
     with STORES["folder"](seed) as store:
         problems = DeployTrial(store, seed, size=42).play()
+    assert not problems, "\n".join(problems)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_bad_deploy_changes_no_clean_up(seed: int) -> None:
+    with STORES["folder"](seed) as store:
+        problems = TwinTrial(store, seed, size=60).play()
     assert not problems, "\n".join(problems)

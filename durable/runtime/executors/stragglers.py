@@ -1,8 +1,8 @@
 """`Stragglers`: the bodies that still work although their attempt is over.
 
 A cancel or a timeout cannot stop a thread, and an async body may take its time to clean up. The execution goes on without them,
-and may finish. But its places in limits, and the next run under its id, wait until they have ended. A parent inherits the
-stragglers of an attached child on the same node.
+and may finish. But its places in limits, the next run under its id, and its schedule wait until they have ended. A parent inherits
+the stragglers of an attached child on the same node.
 """
 
 from __future__ import annotations

@@ -392,3 +392,94 @@ async def test_the_cancel_of_a_later_run_waits_for_the_code_although_that_run_ha
         durable.workflow(ORDER)(order)
         await asyncio.sleep(10)
         assert (await handle.status(), DONE) == (Status.CANCELLED, ["charge", "refund"])
+
+
+async def prepaid_order(ctx: Context) -> None:
+    async with ctx.saga() as saga:
+        await ctx.receive("paid")
+        saga.on_rollback(do, "refund")
+        await ctx.receive("in stock")
+
+
+@pytest.mark.parametrize("has_begun", [True, False])
+@pytest.mark.parametrize("restarts", [True, False])
+@pytest.mark.parametrize(
+    ("events", "clean_ups"),
+    [
+        ("pay cancel", ["refund"]),
+        ("pay cancel cancel", ["refund"]),
+        ("pay cancel pause", ["refund"]),
+        ("pay cancel terminate", []),
+        ("pause pay cancel", []),
+    ],
+)
+@in_virtual_time
+async def test_a_cancel_without_code_keeps_its_turn(events: str, clean_ups: list[str], restarts: bool, has_begun: bool) -> None:
+    store = InMemoryStore.open()
+    node = await opened(store, park_after=0)
+    durable.workflow(ORDER, version=2 if has_begun else 1)(prepaid_order)
+    await node._desk.ask(Submit(ORDER, 2, b"null", "order"))
+    await asyncio.sleep(10)
+    withdraw(ORDER)
+    for event in events.split():
+        handle = node.handle("order")
+        await (handle.send("paid") if event == "pay" else getattr(handle, event)())
+        await asyncio.sleep(10)
+        if restarts:
+            await node.close()
+            node = await opened(store)
+    async with node:
+        assert not node._engine.busy()  # that would delay the handover of its partition
+        durable.workflow(ORDER, version=2)(prepaid_order)
+        await asyncio.sleep(10)
+        assert await node.handle("order").status() is Status.CANCELLED
+        assert clean_ups == DONE
+        assert await node.purge() == ["order"]  # a row that is left in its outbox would prevent that
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "it is made again", "the run is retried"])
+@in_virtual_time
+async def test_a_schedule_waits_for_a_function_that_outlasts_its_run(meanwhile: str) -> None:
+    @durable.function("deploys-slow-to-stop", timeout=1)
+    async def export() -> None:
+        try:
+            await asyncio.sleep(60)
+        finally:
+            await asyncio.sleep(2.5 * HOUR)
+
+    @durable.workflow(ORDER)
+    async def exports(ctx: Context) -> None:
+        await ctx.call(export)
+
+    async with await open_node() as node:
+        await node.schedule("s", exports, every=HOUR)
+        while not (runs := await node.list(status=Status.FAILED)):
+            await asyncio.sleep(60)
+        if meanwhile == "it is made again":
+            await node.schedule("s", None)
+            await node.schedule("s", exports, every=HOUR)
+        elif meanwhile == "the run is retried":
+            await node.handle(runs[0].workflow_id).retry()
+        await asyncio.sleep(2.75 * HOUR)
+        assert len(await node.list(workflow=ORDER)) == 1
+        await asyncio.sleep(0.5 * HOUR)
+        assert len(await node.list(workflow=ORDER)) == 2
+
+
+@in_virtual_time
+async def test_a_long_patch_id_is_refused_unless_the_journal_has_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    @durable.workflow(ORDER)
+    async def order(ctx: Context) -> bool:
+        is_patched = ctx.patched("p" * 100_000)
+        await ctx.receive("go", timeout=HOUR)
+        return is_patched
+
+    async with await open_node(park_after=0) as node:
+        with monkeypatch.context() as earlier_release:
+            earlier_release.setattr("durable.workflows.context.check_name", lambda *_: None)
+            earlier = await node.submit(order)
+            await asyncio.sleep(10)
+        await earlier.send("go")
+        assert await earlier is True
+        with pytest.raises(durable.WorkflowFailed, match="patch_id takes 100,000 bytes"):
+            await (await node.submit(order))
