@@ -95,6 +95,8 @@ def _migrate(options: argparse.Namespace) -> int:
         before, after = migrate(options.store)
     done = "is up to date" if before == after else f"was upgraded from version {before}" if before else "was created"
     sys.stdout.write(f"the schema {done}: version {after}\n")
+    if 0 < before < after:
+        complain("restart any client of an earlier release that is still connected: it would misread new values")
     return 0
 
 

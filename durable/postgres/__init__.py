@@ -21,8 +21,8 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 8. `transactions`, `pool`, `orm_sqlalchemy` and `orm_django`: steps that commit together with their result.
 9. `move`: from a folder to a schema; `sealing`: from old keys to the newest.
 
-`connection_string`, `database`, `reconnecting`, `poolers` and `query_batching` are the plumbing: addresses, connections that
-reconnect, and background tasks.
+`connection_string`, `database`, `reconnecting`, `pipeline`, `poolers` and `query_batching` are the plumbing: addresses, connections
+that reconnect, and background tasks.
 """
 
 try:

@@ -22,7 +22,6 @@ import time
 from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from datetime import datetime, timedelta
 from hashlib import blake2b
-from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from durable.client import downgrades
@@ -38,6 +37,7 @@ from durable.postgres.columns import LOAD
 from durable.postgres.database import SYNCHRONOUS, in_schema
 from durable.postgres.driver_adapters import Run, RunAsync, async_runner, demand_await, runner
 from durable.postgres.encryption import PROOFS, Cipher
+from durable.postgres.id_reservations import LOCK_ID
 from durable.postgres.query_batching import PAUSE_MAX_S, PAUSE_MIN_S
 from durable.postgres.request_queue import INSERT, QueuedRequest
 from durable.postgres.schema import check_version
@@ -59,9 +59,15 @@ _ENTROPY = SystemEntropy()
 _INSERT_DURABLY = f"with added as ({INSERT}) select set_config('synchronous_commit', {SYNCHRONOUS}, true)"
 """One statement, because on a connection in autocommit mode that is the whole transaction."""
 _CLAIM_DURABLY = f"""
-    with added as ({INSERT} on conflict (token) do nothing returning 1)
-    select count(*), set_config('synchronous_commit', {SYNCHRONOUS}, true) from added"""
-"""It waits for the end of a transaction that has inserted the same token."""
+    with rivals as (
+        select from durable.executions where workflow_id = %s and status is not null
+        union all
+        select from durable.requests where workflow_id = %s and (
+            (workflow is not null and answer is null) or (answer = '' and at > clock_timestamp() - interval '5 seconds'))),
+    added as ({INSERT} where not exists (select from rivals) on conflict (token) do nothing returning 1)
+    select count(*), exists (select from rivals), set_config('synchronous_commit', {SYNCHRONOUS}, true) from added"""
+"""It waits for the end of a transaction that has inserted the same token. A row with an empty answer is a worker's reservation.
+That counts only for a while, because the worker may be dead."""
 _WOULD_HANG = """
     select current_setting('transaction_isolation') <> 'read committed' and now() <> statement_timestamp() as is_frozen,
            pg_current_xact_id_if_assigned() is not null as has_written"""
@@ -104,8 +110,9 @@ def submit(
     - A request changes nothing else in your session, so it works through a pooler in transaction mode. Only asyncpg prepares its
       statements, as it does yours.
     - Like an insert into a unique index, it waits for another open transaction that has submitted the same id.
-    - ``runtime.submit`` cannot see the submit until its transaction commits. If it takes the same id with another input meanwhile,
-      both are accepted. One runs, and the worker logs the other.
+    - ``runtime.submit`` waits for this transaction too, if it wants the same id. That holds for a transaction's first 64 ids (the
+      server's ``max_locks_per_transaction``). If a later id is submitted meanwhile with another input, both submits are accepted:
+      one runs, and the worker logs the other. The same can happen in autocommit mode, and above the level "read committed".
     - Passing an async connection raises a `TypeError` that names `submit_async`. If you forget to await that, the commit of a step
       or of SQLAlchemy raises `NotAllowedHere`; with a bare driver, you get only Python's warning.
     """
@@ -312,12 +319,24 @@ def _claim(request: Submit, cipher: Cipher) -> Script[None]:
     That is not the token of `durable.postgres.id_reservations`, or an open transaction could hold up a worker's whole log.
     """
     workflow_id = request.workflow_id
-    for attempt in count():  # the row of a refused submit keeps its token
+    yield LOCK_ID, [workflow_id]  # a statement of its own, so that the claim sees a rival for which it has waited
+    attempt = 0
+    while True:
         token = blake2b(f"{attempt} {workflow_id}".encode(), digest_size=16, person=b"transaction").digest()
         queued = QueuedRequest.of(request, token, keys.partition_of(workflow_id), workflow_id)
-        [(is_added, _)] = yield _CLAIM_DURABLY, queued.sealed(cipher)
-        if is_added or (yield from _read(workflow_id, cipher)).knows(request):
+        [(is_added, has_rival, _)] = yield _CLAIM_DURABLY, [workflow_id, workflow_id, *queued.sealed(cipher)]
+        if is_added:
             return
+        reading = yield from _read(workflow_id, cipher)
+        if reading.knows(request):
+            return
+        if reading.exists(workflow_id):  # an equal submit has won, and this one still has a message for it
+            yield from _leave(request, cipher)
+            return
+        if has_rival:
+            yield PAUSE_MIN_S  # a worker has reserved the id, and its own submit may yet fail
+        else:
+            attempt += 1  # the row of a refused submit keeps its token
 
 
 def _check_name(request: Submit) -> Script[None]:

@@ -4,8 +4,12 @@ The row of a submit in ``durable.requests`` has a token that depends only on its
 therefore changes nothing, and the rival then reads who has won.
 
 A worker gives its own submits straight to its engine, without such a row. Until the execution has committed, it holds the token
-with a *reservation*: a row that counts as answered, so that nobody serves it. That costs no round trip, because the statement that
-loads the id also makes it.
+with a *reservation*: a row that counts as answered, so that nobody serves it. That costs no round trip, because it travels with the
+statement that loads the id.
+
+A submit in the application's own transaction is invisible until that commits. It must not take the token, or the insert of a rival
+would wait, and hold up everything else on a shared connection. It takes an advisory lock on the id instead (`LOCK_ID`). Rivals only
+try that lock (`IS_ID_FREE`), and come back later.
 """
 
 from __future__ import annotations
@@ -28,12 +32,18 @@ TAKE_OVER = """
         select from durable.workers
         where session = r.asker and greatest(renewed_at, pg_postmaster_start_time()) + lease > clock_timestamp()))"""
 """Takes a token from a submit that was refused, or from the reservation of a worker that is gone or whose lease has run out."""
-_RESERVE_AND_LOAD = f"""
-    with reserved as (
-        insert into durable.requests as r (token, partition, workflow_id, body, asker, answer)
-        select token, 0, id, '', %s, '' from unnest(%s::bytea[], %s::text[]) as wanted (token, id) {TAKE_OVER}
-        returning workflow_id)
-    {LOAD} union all select null, workflow_id from reserved where {LIGHTLY} is not null"""
+_LOCK_KEY = "hashtextextended(wanted.id, 'durable.requests'::regclass::oid::bigint)"
+LOCK_ID = f"""
+    select pg_advisory_xact_lock({_LOCK_KEY})::text, set_config('durable_library.id_locks', (locks + 1)::text, true)
+    from (select %s::text as id, concat('0', current_setting('durable_library.id_locks', true))::int as locks) as wanted
+    where locks < current_setting('max_locks_per_transaction')::int"""
+"""A transaction takes no more than its share of the server's table of locks, which a bulk import would otherwise fill."""
+IS_ID_FREE = f"pg_try_advisory_xact_lock_shared({_LOCK_KEY})"
+"""Whether no open transaction has submitted ``wanted.id``. If so, none can until this one has ended."""
+_RESERVE = f"""
+    insert into durable.requests as r (token, partition, workflow_id, body, asker, answer)
+    select token, 0, id, '', %s, '' from unnest(%s::bytea[], %s::text[]) as wanted (token, id) where {IS_ID_FREE} {TAKE_OVER}
+    returning workflow_id, {LIGHTLY}"""
 _RELEASE = f"""
     with released as (delete from durable.requests where token = any(%s::bytea[]) and asker = %s) select {LIGHTLY}"""
 
@@ -72,9 +82,10 @@ class Reservations:
         session, wanted = self._log.session, [each for each in ids if each in self._wanted]
         if session is None or not wanted:
             return await self._connection.run(LOAD, [ids, True])
-        rows = await self._connection.run(_RESERVE_AND_LOAD, [session, list(map(token_of, wanted)), wanted, ids, True])
-        self._held.update({workflow_id: session for source, workflow_id in rows if source is None})
-        return [row for row in rows if row[0] is not None]
+        reserve = _RESERVE, [session, list(map(token_of, wanted)), wanted]
+        reservations, rows = await self._connection.write_and_read(reserve, (LOAD, [ids, True]))
+        self._held.update({workflow_id: session for workflow_id, _ in reservations})
+        return rows
 
     async def release(self) -> None:
         """Delete the reservations that are no longer wanted. Those of an earlier session are left for anybody to take."""

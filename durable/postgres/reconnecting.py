@@ -1,7 +1,7 @@
 """`ReconnectingConnection`: a connection that outlives restarts of the server, failovers and poolers.
 
 Each statement is a transaction of its own, which must not depend on the defaults of the database or the role. A direct connection
-sets what it needs once. Behind a pooler, the settings travel in the same message as each statement, and end with its transaction.
+sets what it needs once. Behind a pooler, the settings travel together with each statement, and end with its transaction.
 Either way, a statement takes one round trip.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, TypeVar
 
@@ -19,7 +19,9 @@ from psycopg.adapt import Buffer, Dumper
 from psycopg.pq import TransactionStatus
 
 from durable.errors import ClusterError, Unreachable
+from durable.postgres import pipeline
 from durable.postgres.database import SYNCHRONOUS, VERSION, Arguments, AsyncConnection, Database, Silence, cut, deadline, reason
+from durable.postgres.pipeline import Statement
 from durable.postgres.query_batching import PAUSE_MAX_S, PAUSE_MIN_S, closed
 from durable.world import monotonic_s
 
@@ -43,19 +45,6 @@ def _may_pass(error: psycopg.Error) -> bool:
     """Whether a statement may succeed later: after a restart, a failover or a deadlock, or once the disk has room."""
     is_beyond_limits = (error.sqlstate or "").startswith("54")
     return isinstance(error, psycopg.OperationalError | errors.ReadOnlySqlTransaction) and not is_beyond_limits
-
-
-async def _rows(cursor: psycopg.AsyncCursor[Any]) -> list[Any]:
-    return await cursor.fetchall() if cursor.rownumber is not None else []
-
-
-async def _answers(connection: AsyncConnection, statements: str, arguments: Arguments) -> list[list[Any]]:
-    """Send several statements in one message, and return the rows of each."""
-    cursor = await psycopg.AsyncClientCursor(connection).execute(statements, arguments)
-    answers = [await _rows(cursor)]
-    while cursor.nextset():
-        answers.append(await _rows(cursor))
-    return answers
 
 
 class _Hex(Dumper):
@@ -92,17 +81,21 @@ class ReconnectingConnection:
         self._failing_since_s: float | None = None
         self._warned_s = 0.0
         self._closed = False
-        self._for_session, self._for_transaction = self._settings(is_local=False), self._settings(is_local=True)
+        self._for_session = "; ".join(self._settings(is_local=False))
+        self._for_transaction: list[Statement] = [(setting, ()) for setting in self._settings(is_local=True)]
 
-    def _settings(self, *, is_local: bool) -> str:
+    def _settings(self, *, is_local: bool) -> list[str]:
         # The server ends a wait for a lock before the deadline does. Otherwise each try would leave a waiting process behind.
         values = {"lock_timeout": round(500 * self.database.deadline_s), "tcp_user_timeout": 5_000, "array_nulls": "on"}
         values["durable_library.schema"] = VERSION  # the schema refuses requests from releases that do not set it
         if not self._of_client:
             values["statement_timeout"] = 0
         calls = [f"set_config('{name}', '{value}', {is_local})" for name, value in values.items()]
-        return f"""set {"transaction_isolation" if is_local else "default_transaction_isolation"} = 'read committed';
-            select set_config('synchronous_commit', {SYNCHRONOUS}, {is_local}), {", ".join(calls)};"""
+        isolation = "transaction_isolation" if is_local else "default_transaction_isolation"
+        return [
+            f"set {isolation} = 'read committed'",
+            f"select set_config('synchronous_commit', {SYNCHRONOUS}, {is_local}), {', '.join(calls)}",
+        ]
 
     @property
     def failing_s(self) -> float:
@@ -137,16 +130,22 @@ class ReconnectingConnection:
 
         async def send(connection: AsyncConnection) -> list[Any]:
             if not self.is_direct:
-                return (await _answers(connection, self._for_transaction + statement, arguments))[-1]
-            return await _rows(await connection.execute(statement, arguments, binary=True))
+                return (await pipeline.run(connection, [*self._for_transaction, (statement, arguments)]))[-1]
+            return await pipeline.rows_of(await connection.execute(statement, arguments, binary=True))
 
         return await self._insist(send)
 
-    async def write_and_read(self, write: str, read: str, arguments: Sequence[Any]) -> tuple[list[Any], list[Any]]:
-        """Like `run` for ``write`` and then for ``read``, in one round trip. ``read`` begins when ``write`` has committed."""
-        script = self.database.sql(f"begin; {self._for_transaction} {write}; commit; {self._for_transaction} {read}")
-        _begin, _isolation, _settings, written, *_, found = await self._insist(lambda each: _answers(each, script, arguments))
-        return written, found
+    async def write_and_read(self, write: Statement, *reads: Statement) -> tuple[list[Any], list[Any]]:
+        """Commit ``write`` and then run ``reads``, in one round trip. Returns the rows of the write and of the last read."""
+
+        async def send(connection: AsyncConnection) -> tuple[list[Any], list[Any]]:
+            settings = [] if self.is_direct else self._for_transaction
+            before_write: list[Statement] = [("begin", ()), *settings]
+            statements = [*before_write, write, ("commit", ()), *settings, *reads]
+            rows = await pipeline.run(connection, [(self.database.sql(text), arguments) for text, arguments in statements])
+            return rows[len(before_write)], rows[-1]
+
+        return await self._insist(send)
 
     @contextmanager
     def paused(self) -> Iterator[None]:

@@ -24,9 +24,9 @@ from durable.errors import ClusterError, OutcomeUnknown, Overloaded, StoreClosed
 from durable.net.rpc.wire import ANSWERS, AnyRequest, Response, error_of, fault_of
 from durable.postgres.columns import ANSWER, LOAD, request_place, text
 from durable.postgres.encryption import PROOFS, Cipher
-from durable.postgres.id_reservations import TAKE_OVER
+from durable.postgres.id_reservations import IS_ID_FREE, TAKE_OVER
 from durable.postgres.log import GROUP_BYTES, PostgresLog
-from durable.postgres.query_batching import AT_ONCE_MAX, BackgroundTasks, Gathering, Watch, nap
+from durable.postgres.query_batching import AT_ONCE_MAX, PAUSE_MAX_S, PAUSE_MIN_S, BackgroundTasks, Gathering, Watch, nap
 from durable.postgres.reconnecting import LIGHTLY, ReconnectingConnection
 from durable.postgres.row_cache import RowCache
 from durable.postgres.startup_checks import NEARLY_FULL, refresh_keys
@@ -38,17 +38,25 @@ log = logging.getLogger("durable")
 LOOK_S = 0.1
 """How often an owner looks for requests that came without a notification."""
 
-_INTO = "insert into durable.requests as r (token, partition, workflow_id, workflow, body, asker)"
-INSERT = f"{_INTO} values (%s, %s, %s, %s, %s, %s)"
+INSERT = """
+    insert into durable.requests (token, partition, workflow_id, workflow, body, asker)
+    select %s::bytea, %s::smallint, %s::text, %s::text, %s::bytea, %s::bigint"""
 """For the application's connection. It takes no arrays, because settings such as ``array_nulls`` change their meaning."""
-_INSERT_MANY = f"""
-    {_INTO} select * from unnest(%s::bytea[], %s::smallint[], %s::text[], %s::text[], %s::bytea[], %s::bigint[])
-    as wanted (token, partition, id) where ({PROOFS}) is not distinct from %s"""
+_WANTED = f"""
+    wanted as materialized (
+        select *, workflow is null or {IS_ID_FREE} as is_free
+        from unnest(%s::bytea[], %s::smallint[], %s::text[], %s::text[], %s::bytea[], %s::bigint[])
+            as wanted (token, partition, id, workflow, body, asker))"""
+_INSERT_WANTED = f"""
+    insert into durable.requests as r (token, partition, workflow_id, workflow, body, asker)
+    select token, partition, id, workflow, body, asker from wanted where is_free and ({PROOFS}) is not distinct from %s"""
 """It inserts nothing if the schema's keys have changed since the requests were sealed."""
 # On a conflict this locks the row even if it changes nothing. That is a write, so the commit waits for synchronous replicas.
-_LEAVE = f"{_INSERT_MANY} {TAKE_OVER} and excluded.workflow is not null"
+_LEAVE = f"""
+    with {_WANTED}, added as ({_INSERT_WANTED} {TAKE_OVER} and excluded.workflow is not null)
+    select token from wanted where not is_free"""
 # Unlike NOT EXISTS, these subqueries cannot become a join that reads a whole table.
-_OFFER = f"""{_INSERT_MANY}
+_OFFER = f"""with {_WANTED} {_INSERT_WANTED}
     and (select true from durable.executions where workflow_id = wanted.id) is null
     and (select true from durable.rows where workflow_id = wanted.id limit 1) is null
     and (select true from durable.requests where workflow_id = wanted.id limit 1) is null
@@ -123,12 +131,12 @@ def _portions(requests: list[QueuedRequest]) -> Iterator[list[QueuedRequest]]:
 
 
 class Asking:
-    """The asker's side. ``leave(queued)`` is done when a row with its token has committed."""
+    """The asker's side."""
 
     def __init__(self, connection: ReconnectingConnection, background: BackgroundTasks) -> None:
         self._connection = connection
         self._answers = Watch(background, self._hear)
-        self.leave = Gathering(background, self._insert).add
+        self._inserts = Gathering(background, self._insert)
         self.bell = self._answers.bell
 
     async def ask(self, queued: QueuedRequest) -> bytes:
@@ -138,17 +146,28 @@ class Asking:
             if (answer := await self._answers.wait(queued.token)) is not None:
                 return self._connection.database.cipher.open(ANSWER, answer)
 
-    async def _insert(self, requests: list[QueuedRequest]) -> None:
+    async def leave(self, queued: QueuedRequest) -> None:
+        """Return when a row with this token has committed. A submit first waits for any open transaction that holds its id."""
+        pause_s = PAUSE_MIN_S
+        while queued.token in await self._inserts.add(queued):
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, PAUSE_MAX_S)
+
+    async def _insert(self, requests: list[QueuedRequest]) -> set[bytes]:
+        """Return the tokens of the submits that were not inserted, because an open transaction holds their ids."""
+        blocked_tokens: set[bytes] = set()
         firsts: dict[bytes, QueuedRequest] = {}
         for queued in requests:
             firsts.setdefault(queued.token, queued)
         for portion in _portions(list(firsts.values())):
             while True:
                 sealed_for = await self._current_proofs()
-                _, [(proofs,)] = await self._send(portion, _LEAVE, [sealed_for], PROOFS, [])
+                blocked_rows, [(proofs,)] = await self._send(portion, _LEAVE, [sealed_for], PROOFS, [])
                 if proofs == sealed_for:
                     break
                 await refresh_keys(self._connection)
+            blocked_tokens.update(token for (token,) in blocked_rows)
+        return blocked_tokens
 
     async def offer(self, submits: list[QueuedRequest]) -> tuple[set[str], list[Any]]:
         """Leave the submits that need no check: their ids are unused, and no worker is nearly full. Returns those ids, and the
@@ -173,7 +192,7 @@ class Asking:
         """Insert the requests, commit, notify their owners and read, in one round trip."""
         rows = columns([each.sealed(self._connection.database.cipher) for each in requests])
         partitions = list({each.partition for each in requests})
-        return await self._connection.write_and_read(insert, f"{_NOTIFY}; {read}", [*rows, *conditions, partitions, *wanted])
+        return await self._connection.write_and_read((insert, [*rows, *conditions]), (_NOTIFY, [partitions]), (read, wanted))
 
     async def _hear(self, tokens: list[bytes]) -> dict[bytes, bytes | None]:
         """Collect answers. None means that the row is gone, because its answer was lost on the way here."""

@@ -60,6 +60,7 @@ from durable.postgres.submit_checks import ANNOUNCED_S, WorkersCache
 from durable.runtime import inspection, streams, time_index, watchers
 from durable.runtime.engine import Engine
 from durable.runtime.local_desk import LocalDesk
+from durable.runtime.submits import check_same
 from durable.runtime.time_slices import Slices
 from durable.storage.queries import awaited_limits
 from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
@@ -82,9 +83,10 @@ _QUEUED = "select workflow_id from durable.requests where workflow_id = any(%s::
 _PATCHES = """
     select workflow_id, array_agg(name) from durable.executions join durable.journal using (workflow_id, incarnation, run)
     where workflow_id = any(%s::text[]) and operation = 'PATCH' group by 1"""
-_TICKETS = """
-    select workflow_id, array_agg(key), array_agg(value) from durable.rows
-    where workflow_id = any(%s::text[]) and get_byte(key, 2) = ascii('o') and position(%s in key) > 0 group by 1"""
+_WAITS = """
+    select workflow_id, key, value from durable.rows
+    where workflow_id = any(%s::text[]) and get_byte(key, 2) = ascii('o')
+      and (position(%s in key) > 0 or position(%s in key) > 0)"""
 _OWNERS = """
     select partition, name, epoch from durable.partitions join durable.workers using (session)
     where partition = any(%s::smallint[])"""
@@ -127,7 +129,7 @@ class PostgresDesk:
         self._offers = Gathering(background, self._offer_all)
         self._followed = FollowedRows(connection, background)
         self._owners = Gathering(background, self._load_owners)
-        self._tickets = Gathering(background, self._load_tickets)
+        self._waits = Gathering(background, self._load_waits)
         self._endings = Watch(background, self._ended)
         self._workers = WorkersCache(connection, background)
 
@@ -354,8 +356,11 @@ class PostgresDesk:
     async def _with_owner(self, found: WorkflowMetadata) -> WorkflowMetadata:
         partition = keys.partition_of(found.workflow_id)
         owner, epoch = (await self._owners.add(partition)).get(partition, (found.owner, 0))
-        tickets = () if found.status.finished else (await self._tickets.add(found.workflow_id)).get(found.workflow_id, ())
-        return replace(found, owner=owner, epoch=epoch, waits_for_limits=awaited_limits(tickets))
+        workflow_id = found.workflow_id
+        waits = {} if found.status.finished else (await self._waits.add(workflow_id)).get(workflow_id, {})
+        limits = awaited_limits(row for key, row in waits.items() if key.startswith(keys.tickets(workflow_id)))
+        cancel_key = keys.waiting_cancel(workflow_id, bytes.fromhex(found.incarnation), found.run)
+        return replace(found, owner=owner, epoch=epoch, waits_for_limits=limits, has_waiting_cancel=cancel_key in waits)
 
     async def _own_writes(self, partitions: Iterable[int] = range(keys.PARTITIONS)) -> None:
         """Wait until this process's writes have committed, so that a query sees them. A client has none under way."""
@@ -367,9 +372,12 @@ class PostgresDesk:
     async def _load_owners(self, partitions: list[int]) -> dict[int, tuple[str, int]]:
         return {partition: (name, epoch) for partition, name, epoch in await self._connection.run(_OWNERS, [partitions])}
 
-    async def _load_tickets(self, ids: list[str]) -> dict[str, list[bytes]]:
-        found = await self._connection.run(_TICKETS, [ids, keys.TICKETS])
-        return {workflow_id: list(map(self._cipher.open, *rows)) for workflow_id, *rows in found}
+    async def _load_waits(self, ids: list[str]) -> dict[str, dict[bytes, bytes]]:
+        """Return the rows of each execution's tickets and of its waiting cancel, by key."""
+        waits: dict[str, dict[bytes, bytes]] = {}
+        for workflow_id, key, value in await self._connection.run(_WAITS, [ids, keys.TICKETS, keys.WAITING_CANCEL]):
+            waits.setdefault(workflow_id, {})[key] = self._cipher.open(key, value)
+        return waits
 
     async def _ended(self, ids: list[str]) -> dict[str, None]:
         return {workflow_id: None for (workflow_id,) in await self._connection.run(_ENDED, [ids])}
@@ -467,6 +475,9 @@ class PostgresDesk:
                     await self._ask(request, partition, workflow_id, token)
                     return
         await self.asking.leave(QueuedRequest.of(request, token, partition, workflow_id, asker))
+        reading = await self._heads.add(workflow_id)
+        if (row := reading.status(workflow_id)) is not None:  # it may have waited for a transaction, which has taken the id
+            check_same(request, reading.start(workflow_id, row))
 
     async def _leave_submit(self, request: Submit) -> None:
         """Return when this submit or an equal one has the id. Raises `WorkflowAlreadyExists` if a rival has won it."""
@@ -520,8 +531,8 @@ class PostgresDesk:
             if request_id is None:
                 raise Unreachable(silence) from None
             raise OutcomeUnknown(
-                f"{silence}: the database is away, or no worker is running. The request may still take effect. It is safe to "
-                f"repeat with the same id, {request_id!r}.",
+                f"{silence}: the database is away, no worker is running, or an open transaction has submitted this id. The "
+                f"request may still take effect. It is safe to repeat with the same id, {request_id!r}.",
                 request_id,
             ) from None
 

@@ -29,9 +29,9 @@ _MISSING = """
     where relnamespace = (select oid from pg_namespace where nspname = %s) and privilege || ' ' || relname = any(%s::text[])
       and not has_table_privilege(oid, privilege)"""
 _NEEDED = {
-    "select": "workers logs partitions executions journal rows requests outputs",
+    "select": "workers logs partitions executions journal rows requests outputs totals",
     "insert": "workers logs executions journal rows requests",
-    "update": "workers logs partitions executions rows requests",
+    "update": "workers logs partitions executions rows requests totals",
     "delete": "workers executions journal rows requests outputs",
 }
 _OTHERS = """

@@ -41,8 +41,10 @@ REGISTER = """
     with worker as (insert into durable.workers (session, name, lease) values (%s, %s, %s) on conflict do nothing returning session)
     insert into durable.logs select session from worker"""
 _RENEW = """
-    with renewed as (update durable.workers set renewed_at = clock_timestamp() where session = %s)
-    select version from durable.durable_version"""
+    with schema as (select version from durable.durable_version),
+    renewed as (update durable.workers set renewed_at = clock_timestamp() where session = %s)
+    select version from schema"""
+"""It names the tables in the order in which an upgrade locks them."""
 _SURVEY = f"""
     select session, to_json(renewed_at), (select count(*) from durable.partitions p where p.session = w.session),
            greatest(renewed_at, pg_postmaster_start_time()) + lease < clock_timestamp(),

@@ -30,7 +30,7 @@ def link(db: Schema) -> Iterator[SlowLink]:
 
 
 @pytest.mark.parametrize("kind", ["blocking", "async"])
-def test_a_transaction_takes_two_round_trips_besides_its_own_and_the_journals(db: Schema, link: SlowLink, kind: str) -> None:
+def test_a_transaction_takes_three_round_trips_besides_its_own_and_the_journals(db: Schema, link: SlowLink, kind: str) -> None:
     @durable.transaction(database=link.before(db.url), isolation="repeatable read")  # only the steps go through the proxy
     def blocking(connection: Any) -> int:
         connection.execute("select 1")
@@ -47,7 +47,7 @@ def test_a_transaction_takes_two_round_trips_besides_its_own_and_the_journals(db
 
     with durable.open(db.url) as worker:
         first, *_, last = worker.submit(pg_counts_trips).result(90)
-    assert last - first == 3 * (STEPS - 1)
+    assert last - first == 4 * (STEPS - 1)
 
 
 @pytest.mark.parametrize("keyring", [None, durable.Keyring({1: bytes(32)})], ids=["plain", "encrypted"])

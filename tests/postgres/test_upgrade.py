@@ -14,6 +14,7 @@ from support.memory_nodes import asynchronous, until
 from support.postgres_servers import Schema, require, wait_for
 
 import durable
+from durable.cli import main
 
 require()
 import psycopg
@@ -126,3 +127,64 @@ def test_an_upgraded_folder_is_not_moved_to_where_an_earlier_release_can_work(ol
     durable.open(tmp_path).start().close()
     with pytest.raises(durable.StoreError, match=r"has version 2.*durable migrate"):
         move(tmp_path, Database(old.url), progress=print)
+
+
+def url_as(db: Schema, role: str) -> str:
+    return db.url.replace("//app@", f"//{db.name}_{role}@")
+
+
+@pytest.mark.parametrize("migrator", ["owner", "member", "administrator", "stranger"])
+@pytest.mark.parametrize("worker_role", ["owner", "grantee"])
+def test_a_worker_keeps_its_rights_whoever_migrates(migrator: str, worker_role: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    db = Schema(migrated=False)
+    name = db.name
+    db.sql(f"""
+        create role {name}_owner login;
+        create role {name}_grantee login;
+        create role {name}_stranger login;
+        create role {name}_member login in role {name}_owner;
+        create role {name}_administrator login superuser;
+        alter default privileges for role {name}_administrator revoke execute on functions from public;
+        create schema {name} authorization {name}_owner;
+        grant usage on schema {name} to public""")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(schema, "VERSION", 2)
+        postgres.migrate(url_as(db, "owner"))
+    if worker_role == "grantee":
+        db.sql(f"grant select, insert, update, delete on all tables in schema {name} to {name}_grantee, {name}_stranger")
+    with durable.open(url_as(db, worker_role)) as worker:
+        if migrator == "stranger":
+            with pytest.raises(durable.StoreError, match=r"permission denied|must be owner"):
+                postgres.migrate(url_as(db, migrator))
+            assert db.one(VERSION) == 2
+        else:
+            assert postgres.migrate(url_as(db, migrator)) == (2, 3)
+        owners = db.sql("select distinct relowner::regrole::text from pg_class where relnamespace = %s::regnamespace", name)
+        assert owners == [(f"{name}_owner",)]
+        assert worker.submit(app.pg_echo, 1).result(90) == 1
+
+
+def test_a_worker_that_may_not_count_executions_says_so_at_its_start(db: Schema) -> None:
+    role = f"{db.name}_worker"
+    db.sql(f"""
+        create role {role} login;
+        grant usage on schema {db.name} to {role};
+        grant all on all tables in schema {db.name} to {role};
+        revoke update on durable.totals from {role}""")
+    with pytest.raises(durable.StoreError, match="lacks update on totals"), durable.open(url_as(db, "worker")):
+        pass
+
+
+def test_an_upgrade_that_waits_for_a_submit_holds_no_table_that_the_submit_needs(old: Schema) -> None:
+    is_awaited = "select from pg_locks where relation = 'durable.requests'::regclass and not granted"
+    with ThreadPoolExecutor() as threads, old.server.connect() as submit:
+        submit.execute(f"lock table {old.name}.requests in row exclusive mode")
+        upgrade = threads.submit(postgres.migrate, old.url)
+        wait_for(lambda: old.one(f"select exists ({is_awaited})"), "the upgrade to wait")
+        submit.execute(f"lock table {old.name}.workers in access share mode nowait")
+    assert upgrade.result() == (2, 3)
+
+
+def test_the_command_says_that_earlier_clients_must_be_restarted(old: Schema, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["migrate", old.url]) == 0
+    assert "restart any client of an earlier release" in capsys.readouterr().err
