@@ -1,7 +1,8 @@
-"""Real processes of the release before encoding 2 beside new ones: the earlier ones go on or refuse, and never misread."""
+"""Real processes of earlier releases beside new ones: the earlier ones go on or refuse, and never misread."""
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import socket
@@ -16,7 +17,9 @@ from support.postgres_servers import Schema, require, wait_for
 
 pytestmark = pytest.mark.slow
 TESTS = Path(__file__).parents[1]
-OLD, NEW = True, False
+OLD = earlier_release.BEFORE_ENCODING_2
+PREVIOUS = earlier_release.PREVIOUS
+NEW = None
 FORGOTTEN, REMEMBERED = [["email", "name"]] * 2, [["name"], ["email"]]
 ARRAY = "array([0, 1, 2])"
 HOST = "127.0.0.77" if sys.platform == "linux" else "127.0.0.1"
@@ -24,8 +27,8 @@ HOST = "127.0.0.77" if sys.platform == "linux" else "127.0.0.1"
 
 
 class Process:
-    def __init__(self, is_old: bool, *arguments: object, keys: str = "", log=None) -> None:
-        source = earlier_release.source() if is_old else TESTS.parent
+    def __init__(self, commit: str | None, *arguments: object, keys: str = "", log=None) -> None:
+        source = earlier_release.source(commit) if commit else TESTS.parent
         environment = os.environ | {"PYTHONPATH": str(source)} | ({"DURABLE_KEYS": keys} if keys else {})
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
         command = [sys.executable, "-P", TESTS / "support/upgrade_app.py", *map(str, arguments)]
@@ -115,14 +118,20 @@ def test_postgresql_switches_when_it_is_migrated(start) -> None:
     assert "upgrade durable" in start(OLD, "open", db.url).hear()
 
 
-def test_a_cluster_switches_when_its_last_voter_is_upgraded(start, tmp_path: Path) -> None:
+@pytest.fixture
+def node(start, tmp_path: Path):
+    """``node(commit, number)`` starts one of four nodes. The first three are the seeds."""
     with ExitStack() as held:
         listeners = [held.enter_context(socket.create_server((HOST, 0))) for _ in range(4)]
         addresses = [f"{HOST}:{each.getsockname()[1]}" for each in listeners]
 
-    def node(is_old: bool, number: int, **keywords) -> Process:
-        return start(is_old, "node", tmp_path / str(number), f"node-{number}", addresses[number], *addresses[:3], **keywords)
+    def start_node(commit: str | None, number: int, **keywords) -> Process:
+        return start(commit, "node", tmp_path / str(number), f"node-{number}", addresses[number], *addresses[:3], **keywords)
 
+    return start_node
+
+
+def test_a_cluster_switches_when_its_last_voter_is_upgraded(node, tmp_path: Path) -> None:
     with (tmp_path / "log").open("w") as log:
         old, new, other = node(OLD, 0), node(NEW, 1, log=log), node(NEW, 2)
     old.ready(), new.ready(), other.ready()
@@ -131,6 +140,8 @@ def test_a_cluster_switches_when_its_last_voter_is_upgraded(start, tmp_path: Pat
     assert [asker("finish", each) for asker, each in zip([new, other, old] * 2, ids, strict=False)] == [FORGOTTEN] * 6
     assert "needs encoding 2" in new("array", "refused")
     old.kill()
+    wait_for(lambda: new("is_live", "node-0") is False, "one survivor to notice")
+    wait_for(lambda: other("is_live", "node-0") is False, "the other survivor to notice")
     assert new("begin", "while it is down") == 1  # it may come back as it was
     last, numbers = node(NEW, 0).ready(), iter(range(1_000))
     wait_for(lambda: new("begin", f"try-{next(numbers)}") == 2, "the cluster has switched")
@@ -141,3 +152,45 @@ def test_a_cluster_switches_when_its_last_voter_is_upgraded(start, tmp_path: Pat
     newcomer.kill()
     last.kill()
     assert "has format 2" in node(OLD, 0).hear()
+
+
+def work_side_by_side(previous: Process, new: Process) -> list[str]:
+    """Let each release finish what the other has begun. Returns the ids of further executions, which are still open."""
+    for number in range(4):
+        assert previous("begin", f"a-{number}") == 2
+        assert new("finish", f"a-{number}") == REMEMBERED
+        assert new("begin", f"b-{number}") == 2
+        assert previous("finish", f"b-{number}") == REMEMBERED
+    open_ids = [f"open-{number}" for number in range(12)]
+    for workflow_id in open_ids:
+        assert new("begin", workflow_id) == 2
+    return open_ids
+
+
+def test_workers_of_the_previous_release_work_beside_new_ones_and_take_over(start) -> None:
+    db = Schema()
+    new = start(NEW, "open", db.url).ready()
+    assert new("pay_and_cancel", "prepaid") is None
+    new.kill()
+    previous = start(PREVIOUS, "open", db.url, "--with-prepaid").ready()
+    assert previous("result", "prepaid") == "'refunded'"
+    new = start(NEW, "open", db.url).ready()
+    wait_for(lambda: db.one("select count(distinct session) from durable.partitions") == 2, "both workers own partitions")
+    open_ids = work_side_by_side(previous, new)
+    assert len({new("owner", workflow_id) for workflow_id in open_ids}) == 2
+    previous.kill()
+    for workflow_id in open_ids:
+        assert new("finish", workflow_id) == REMEMBERED
+
+
+def test_nodes_of_the_previous_release_work_beside_new_ones_and_take_over(node) -> None:
+    previous, new, other = nodes = [node(PREVIOUS, 0), node(NEW, 1), node(NEW, 2)]
+    for process in nodes:
+        process.ready()
+    numbers = itertools.count()
+    wait_for(lambda: new("begin", f"try-{next(numbers)}") == 2, "the cluster has switched")
+    open_ids = work_side_by_side(previous, new)
+    wait_for(lambda: len({new("owner", workflow_id) for workflow_id in open_ids}) == 3, "every node owns an execution")
+    other.kill()  # every commit now needs both releases
+    for workflow_id in open_ids:
+        assert previous("finish", workflow_id) == REMEMBERED

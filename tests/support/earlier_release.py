@@ -1,4 +1,4 @@
-"""The code of commit a46d820, the last without encoding 2, taken from this repository's history."""
+"""The code of earlier releases, taken from this repository's history."""
 
 from __future__ import annotations
 
@@ -17,16 +17,19 @@ from types import ModuleType
 
 import pytest
 
-COMMIT = "a46d8201"
+BEFORE_ENCODING_2 = "a46d8201"
+"""The commit of the last release without encoding 2."""
+PREVIOUS = "5b87bc34"
+"""The commit of the release before this one."""
 
 
 @cache
-def source() -> Path:
-    """Return a folder that holds its package ``durable``. Skips the test in a copy that lacks the history."""
+def source(commit: str = BEFORE_ENCODING_2) -> Path:
+    """Return a folder that holds a commit's package ``durable``. Skips the test in a copy that lacks the history."""
     git = shutil.which("git")
-    done = git and subprocess.run([git, "archive", COMMIT, "durable"], cwd=Path(__file__).parents[2], capture_output=True)
+    done = git and subprocess.run([git, "archive", commit, "durable"], cwd=Path(__file__).parents[2], capture_output=True)
     if not done or done.returncode:
-        pytest.skip(f"needs git, and the commit {COMMIT}")
+        pytest.skip(f"needs git, and the commit {commit}")
     folder = Path(tempfile.mkdtemp())
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
@@ -38,7 +41,7 @@ def source() -> Path:
 
 @cache
 def codec() -> ModuleType:
-    """Return its ``durable.journal.codec``, imported into this process under another name."""
+    """Return the ``durable.journal.codec`` before encoding 2, imported into this process under another name."""
     old, renamed = source() / "durable", source() / "renamed"
     for path in [*old.glob("*.py"), *old.glob("journal/*.py")]:
         text = re.sub(r"(?m)^from durable\b", "from earlier_durable", path.read_text(encoding="utf-8"))

@@ -67,6 +67,36 @@ async def result(workflow_id):
     return repr(await client.handle(workflow_id).result(timeout=120))
 
 
+async def is_live(node_id):
+    """Whether this node's replication still counts on a peer."""
+    return client._host.core.shared.is_live(node_id)
+
+
+async def owner(workflow_id):
+    return (await client.handle(workflow_id).metadata()).owner
+
+
+async def prepaid(ctx):
+    await ctx.receive("paid")
+    try:
+        await ctx.receive("in stock")
+    except asyncio.CancelledError:
+        return "refunded"
+
+
+if "--with-prepaid" in sys.argv:
+    durable.workflow(prepaid)
+
+
+async def pay_and_cancel(name):
+    """Do that to an execution whose code no process has yet."""
+    from durable.client.requests import Submit
+
+    await client._desk.ask(Submit(name, 1, b"null", name))
+    await client.handle(name).send("paid")
+    await client.handle(name).cancel()
+
+
 def opened(kind, where, *more):
     if kind == "node":
         from durable.cluster import ClusterConfig, ClusterNode
