@@ -14,7 +14,7 @@ import psycopg
 from psycopg import errors, generators
 from psycopg.abc import PQGen
 from psycopg.adapt import PyFormat, Transformer
-from psycopg.pq import ExecStatus, Format
+from psycopg.pq import ConnStatus, ExecStatus, Format
 from psycopg.pq.abc import PGconn, PGresult
 
 from durable.postgres.database import Arguments, AsyncConnection
@@ -31,7 +31,7 @@ async def run(connection: AsyncConnection, statements: Sequence[Statement]) -> l
     if not psycopg.Pipeline.is_supported():
         return await _run_as_text(connection, statements)
     transformer = Transformer(connection)
-    requests = [_encode(Transformer(connection), *statement) for statement in statements]
+    requests = [_encode(connection, *statement) for statement in statements]
     results = await connection.wait(_exchange(connection.pgconn, requests))
     rows = []
     for result in results:
@@ -42,7 +42,7 @@ async def run(connection: AsyncConnection, statements: Sequence[Statement]) -> l
     return rows
 
 
-def _encode(transformer: Transformer, text: str, arguments: Arguments) -> tuple[Any, ...]:
+def _encode(connection: AsyncConnection, text: str, arguments: Arguments) -> tuple[Any, ...]:
     """Return the arguments of libpq's ``PQsendQueryParams``."""
     placeholders = tuple(f"${number + 1}" for number in range(len(arguments)))
     if isinstance(arguments, Mapping):
@@ -52,6 +52,7 @@ def _encode(transformer: Transformer, text: str, arguments: Arguments) -> tuple[
     else:
         text %= placeholders
         values = list(arguments)
+    transformer = Transformer(connection)
     parameters = transformer.dump_sequence(values, [PyFormat.AUTO] * len(values))
     return text.encode(transformer.encoding), parameters, transformer.types, transformer.formats, Format.BINARY
 
@@ -65,7 +66,7 @@ def _exchange(pgconn: PGconn, requests: Sequence[tuple[Any, ...]]) -> PQGen[list
     results: list[PGresult] = []
     while not results or results[-1].status != ExecStatus.PIPELINE_SYNC:
         results += yield from generators.fetch_many(pgconn)
-        if pgconn.status == psycopg.pq.ConnStatus.BAD:
+        if pgconn.status == ConnStatus.BAD:
             raise psycopg.OperationalError(pgconn.get_error_message())
     pgconn.exit_pipeline_mode()
     return results[:-1]

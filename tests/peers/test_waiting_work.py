@@ -12,7 +12,7 @@ from durable.cli import main
 
 
 def run_command(store, *words: str) -> None:
-    assert main([*words, "--cluster" if store.kind == "cluster" else "--store", store.address]) == 0
+    assert main([*words, "--seeds" if store.kind == "cluster" else "--store", store.address]) == 0
 
 
 @durable.workflow("waiting-import", limit=durable.Limit("importer", at_once=1))

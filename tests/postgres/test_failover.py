@@ -21,7 +21,9 @@ from support import postgres_app as app
 from durable import postgres
 from durable.postgres import database
 
-WAITING_FOR_STANDBY = "select count(*) from pg_stat_activity where wait_event = 'SyncRep' and query ~ '[.](append|requests)'"
+WAITING_FOR_STANDBY = (
+    "select count(*) from pg_stat_activity where wait_event = 'SyncRep' and query ~ '[.](append|requests)|^commit'"
+)
 
 
 def one(server: Server, statement: str) -> Any:
