@@ -8,6 +8,7 @@ the execution                                     then
 is a schedule, or is corrupt                      it ends at once, because there is no clean-up to wait for
 has not begun, and has no message                 the same
 is cancelled, has only waited, and no wait is due it ends at once, because it has no step to undo
+is cancelled, has only waited, and is unknown     the same, even if a wait is due: no version of it is registered
 is cancelled otherwise                            the cancel waits in its own outbox, with its time
 is past its deadline                              the deadline is enforced when the code is loaded
 ================================================= ====================================================================
@@ -34,7 +35,7 @@ from durable.runtime import deadlines, operations
 from durable.runtime.execution import Execution
 from durable.runtime.operations import FROM_OUTSIDE, Answer, StoredAnswer
 from durable.runtime.state import NodeState
-from durable.workflows.registry import SCHEDULE_WORKFLOW
+from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 
 log = logging.getLogger("durable")
 _EARLIEST_MS = 1
@@ -146,6 +147,8 @@ def _may_have_to_clean_up(engine: NodeState, execution: Execution, cancel: Answe
     has_only_waited = all(type(row) is Command and row.entry_type in (EntryType.SLEEP, EntryType.RECEIVE) for row in later_rows)
     if start.run or not has_only_waited or deadlines.is_cause_of(cancel):
         return True
+    if execution.workflow_name not in REGISTRY.workflows:
+        return False  # programs of the first release cancel a deleted workflow that has a message, and wait for its end
     return any(_was_due(execution, command, number, cancel.at_ms) for number, command in enumerate(commands))
 
 

@@ -420,7 +420,7 @@ async def test_a_cancel_without_code_keeps_its_turn(events: str, clean_ups: list
     durable.workflow(ORDER, version=2 if has_begun else 1)(prepaid_order)
     await node._desk.ask(Submit(ORDER, 2, b"null", "order"))
     await asyncio.sleep(10)
-    withdraw(ORDER)
+    deploy(1)
     for event in events.split():
         handle = node.handle("order")
         await (handle.send("paid") if event == "pay" else getattr(handle, event)())
