@@ -1,0 +1,70 @@
+"""Reads nbgrader's marks: the metadata of a cell, and the regions of solutions, hidden tests and mark schemes in its text.
+
+The result is that of `nbgrader generate_assignment` with its default options. A region also counts in a cell without the metadata,
+which nbgrader would refuse.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from typing import Any
+
+from bookstitch.notebooks.regions import PublicCell, replace_regions, source_of, without_listings
+
+MARK = re.compile(r"^[ \t]*[#%/*=<!;-]*[ \t]*(BEGIN|END) (SOLUTION|HIDDEN TESTS?|MARK SCHEME)\b", re.MULTILINE)
+TEXT_STUB = "YOUR ANSWER HERE"
+CODE_STUBS = {
+    "python": "# YOUR CODE HERE\nraise NotImplementedError()",
+    "r": "# YOUR CODE HERE\nfail()",
+    **dict.fromkeys(("matlab", "octave"), "% YOUR CODE HERE"),
+    **dict.fromkeys(("java", "javascript", "c", "c++", "rust", "scala"), "// YOUR CODE HERE"),
+}
+
+
+def grading_of(cell: Any) -> dict[str, Any]:
+    grading = cell.get("metadata", {}).get("nbgrader")
+    return grading if isinstance(grading, dict) else {}
+
+
+def is_marked(cell: Any) -> bool:
+    if any(grading_of(cell).get(kind) for kind in ("solution", "grade", "task")):
+        return True
+    return bool(MARK.search(source_of(cell) if cell["cell_type"] == "code" else without_listings(source_of(cell))))
+
+
+def read(cell: Any, public: PublicCell, language: str, *, solutions: bool) -> PublicCell:
+    """Apply the marks to ``public``, what remains of the cell so far. Raises `ValueError` for a mark without its partner."""
+    if not is_marked(cell):
+        return public
+    grading = grading_of(cell)
+    stub = CODE_STUBS.get(language, "# YOUR CODE HERE") if cell["cell_type"] == "code" else TEXT_STUB
+    visible_source = public.source
+    for name in ("HIDDEN TESTS", "HIDDEN TEST", "MARK SCHEME"):
+        visible_source = replace_regions(visible_source, name)
+    has_secret_output = public.has_secret_output or visible_source != public.source
+    source = replace_regions(visible_source, "SOLUTION", None if solutions else stub)
+    if source != visible_source:
+        return PublicCell(source, "gap", has_secret_output)
+    if grading.get("solution"):  # without a region, the whole cell is the solution
+        return PublicCell(source if solutions or is_unanswered(cell) else stub, "gap", has_secret_output)
+    is_test = grading.get("grade") or visible_source != public.source
+    return PublicCell(source, "test" if is_test and has_code(source) else public.role, has_secret_output)
+
+
+def has_code(source: str) -> bool:
+    """Whether there is more than comments and a docstring. A test that has only those would pass every answer."""
+    return bool(re.sub(r'(?s)""".*?"""|#[^\n]*', "", source).strip())
+
+
+def is_unanswered(cell: Any) -> bool:
+    """Whether an answer's cell is already the students' version: it has the usual stub, or the checksum of its release."""
+    if re.search(r"# YOUR CODE HERE\s+raise NotImplementedError", source_of(cell)):
+        return True
+    grading = grading_of(cell)
+    is_graded = bool(grading.get("grade"))
+    fields = [source_of(cell), cell["cell_type"], is_graded, True, False, grading.get("grade_id")]  # a solution, and not locked
+    if is_graded:
+        fields.append(float(grading.get("points") or 0))
+    checksum = hashlib.md5("".join(map(str, fields)).encode(errors="replace"), usedforsecurity=False).hexdigest()
+    return checksum == grading.get("checksum")

@@ -1,0 +1,168 @@
+"""Reads the marks of Otter Assign: raw cells that begin and end blocks of cells, and comments such as `# SOLUTION` in code.
+
+The gaps are those that `otter assign` makes. Otter moves the tests out of the notebook; here the visible ones stay, as cells that
+need no otter. The format of Otter 3 and earlier, which has no raw cells, is read too.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+import textwrap
+from dataclasses import dataclass, field
+from typing import Any
+
+from bookstitch.notebooks.regions import PublicCell, indentation, replace_regions, source_of
+
+BOUNDARY = re.compile(r"\s*#+\s*(?:(?P<side>begin|end)\s+(?P<block>question|prompt|solution|tests)|assignment\s+config)\b", re.I)
+FENCED_BOUNDARY = re.compile(r"^ *```otter\s*\n(.*?)^ *``` *$", re.MULTILINE | re.DOTALL)  # for Colab, which has no raw cells
+SOLUTION_TAG = "otter_assign_solution_cell"  # in the autograder's copy, which has no boundaries left
+SOLUTION_LINE = re.compile(r"# ?SOLUTION")
+SOLVED_STATEMENT = re.compile(r"^[ \t]*[^#\s].*# ?SOLUTION( NO PROMPT)?[ \t]*$", re.MULTILINE)
+ASSIGNMENT_TARGET = re.compile(r"\s*[\w.$]+(?:, *[\w.]+|\[[^\]]*\])* *(?:=(?!=)|<-)")
+REMOVED_LINES = ("# SOLUTION NO PROMPT", "# BEGIN PROMPT", "# END PROMPT", "# SEED")
+IGNORED_CELL = re.compile(r"##?\s*ignore\b", re.I)
+HIDDEN_TEST = re.compile(r"\s*#.*\bhidden\b", re.I)
+HIDDEN_OPTION = re.compile(r"^\s*hidden\s*:\s*(true|yes|on)\b", re.I | re.MULTILINE)
+TEXT_STUB = "_Type your answer here, replacing this text._"
+
+OLD_CONFIG = re.compile(r"^``` *\n *BEGIN (?:QUESTION|ASSIGNMENT)\b.*?^```", re.MULTILINE | re.DOTALL)
+OLD_TEST = re.compile(r"##?\s*(hidden\s*)?test\b|.*# BEGIN TEST CONFIG", re.I)
+OLD_TEXT_SOLUTION = re.compile(r"^(<strong>|\*\*)solution:?(</strong>|\*\*)", re.I | re.MULTILINE)
+
+
+def is_marked(cell: Any) -> bool:
+    source = source_of(cell)
+    if has_solution_tag(cell):
+        return True
+    if cell["cell_type"] == "markdown":
+        return bool(FENCED_BOUNDARY.search(source) or OLD_CONFIG.search(source))
+    return bool(BOUNDARY.match(source) if cell["cell_type"] == "raw" else SOLVED_STATEMENT.search(source))
+
+
+def has_solution_tag(cell: Any) -> bool:
+    return SOLUTION_TAG in cell.get("metadata", {}).get("tags", ())
+
+
+@dataclass
+class Reader:
+    """Reads the cells of one notebook, in order. Its methods raise `ValueError` for a mark without its partner."""
+
+    language: str
+    solutions: bool  # whether the solutions stay
+    blocks: list[str] = field(default_factory=list)  # those that have begun and not ended, outermost first
+    has_prompt: bool = False  # the current question already has a place for a written answer
+    is_old_format: bool = False
+
+    def read(self, cell: Any) -> PublicCell:
+        source = source_of(cell)
+        if IGNORED_CELL.match(source):
+            return PublicCell("")
+        if cell["cell_type"] == "raw" and BOUNDARY.match(source):
+            self.cross_boundary(source)
+            return PublicCell("")
+        visible_source = without_lines(replace_regions(replace_regions(source, "IGNORE"), "PLUGIN"), ("# IGNORE",))
+        if cell["cell_type"] != "code":
+            return PublicCell(self.read_markdown(visible_source, is_solution=has_solution_tag(cell)))
+        if "TESTS" in self.blocks or (self.is_old_format and OLD_TEST.match(source)):
+            return self.read_test(visible_source, cell.get("outputs", []))
+        with_gaps = self.make_gaps(visible_source)
+        is_gap = with_gaps != visible_source or "SOLUTION" in self.blocks
+        return PublicCell(visible_source if self.solutions else with_gaps, "gap" if is_gap else None, visible_source != source)
+
+    def finish(self) -> None:
+        if self.blocks:
+            raise ValueError(f"BEGIN {self.blocks[-1]} has no END {self.blocks[-1]} after it")
+
+    def cross_boundary(self, source: str) -> None:
+        boundary = BOUNDARY.match(source)
+        if not boundary or not boundary["block"]:
+            return
+        block = boundary["block"].upper()
+        if boundary["side"].upper() == "BEGIN":
+            self.blocks.append(block)
+            if block in ("QUESTION", "PROMPT"):
+                self.has_prompt = block == "PROMPT"
+        elif block not in self.blocks:
+            raise ValueError(f"END {block} has no BEGIN {block} before it")
+        elif block != self.blocks[-1]:
+            raise ValueError(f"END {block} comes before END {self.blocks[-1]}")
+        else:
+            self.blocks.pop()
+
+    def read_markdown(self, source: str, *, is_solution: bool) -> str:
+        self.is_old_format |= bool(OLD_CONFIG.search(source))
+        is_solution |= self.is_old_format and bool(OLD_TEXT_SOLUTION.search(source))
+        if is_solution and not self.solutions:
+            return TEXT_STUB
+        first_text, *rest = FENCED_BOUNDARY.split(OLD_CONFIG.sub("", source))
+        texts = [self.public_text(first_text)]
+        for boundary, text in zip(rest[::2], rest[1::2], strict=True):
+            self.cross_boundary(boundary)
+            texts.append(self.public_text(text))
+        return "\n".join(texts)
+
+    def public_text(self, text: str) -> str:
+        if "TESTS" in self.blocks:
+            return ""
+        if self.solutions or "SOLUTION" not in self.blocks or not text.strip():
+            return text
+        stub = "" if self.has_prompt else TEXT_STUB
+        self.has_prompt = True
+        return stub
+
+    def read_test(self, source: str, outputs: list[Any]) -> PublicCell:
+        if HIDDEN_TEST.match(source) or HIDDEN_OPTION.search(source):
+            return PublicCell("")
+        code = replace_regions(source, "TEST CONFIG").strip()
+        return PublicCell(with_assertions(code, outputs) if self.language == "python" else code, "test", has_secret_output=True)
+
+    def make_gaps(self, source: str) -> str:
+        stub = "# YOUR CODE HERE" if self.language == "r" else "..."
+        value_stub = f"NULL {stub}" if self.language == "r" else stub
+        lines = []
+        for line in replace_regions(without_lines(source, REMOVED_LINES), "SOLUTION", stub).split("\n"):
+            if SOLUTION_LINE.search(line):
+                target = ASSIGNMENT_TARGET.match(line)
+                lines.append(f"{target[0]} {value_stub}" if target else indentation(line) + stub)
+            else:
+                lines.append(line)
+        return "\n".join(lines)
+
+
+def without_lines(source: str, endings: tuple[str, ...]) -> str:
+    return "\n".join(line for line in source.split("\n") if not line.rstrip().endswith(endings))
+
+
+def with_assertions(code: str, outputs: list[Any]) -> str:
+    """Return a test that raises an exception where otter would find that its output differs from the teacher's."""
+    printed_text = "".join("".join(output["text"]) for output in outputs if output.get("name") == "stdout")
+    results = [output["data"] for output in outputs if output.get("output_type") == "execute_result"]
+    try:
+        statements = ast.parse(code).body
+    except SyntaxError:  # it has magics, which otter refuses
+        return code
+    if not statements or not (results or printed_text):
+        return code
+    lines = [ast.unparse(statement) for statement in statements]
+    if results and isinstance(statements[-1], ast.Expr):
+        lines[-1] = assertion(lines[-1], "".join(results[-1].get("text/plain", "")))
+    if printed_text:
+        lines = [
+            "import contextlib, io",
+            "with contextlib.redirect_stdout(io.StringIO()) as _printed:",
+            textwrap.indent("\n".join(lines), "    "),
+            f"assert _printed.getvalue() == {printed_text!r}",
+        ]
+    return "\n".join(lines)
+
+
+def assertion(expression: str, expected_repr: str) -> str:
+    if expected_repr in ("True", "np.True_"):
+        is_comparison = isinstance(ast.parse(expression, mode="eval").body, ast.Compare)
+        return f"assert {expression}" if is_comparison else f"assert ({expression}) == True"  # the stub `...` is true as well
+    try:
+        ast.literal_eval(expected_repr)
+    except (SyntaxError, ValueError):
+        return f"assert repr({expression}) == {expected_repr!r}"
+    return ast.unparse(ast.parse(f"assert ({expression}) == ({expected_repr})"))

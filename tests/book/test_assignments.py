@@ -1,0 +1,161 @@
+"""The public version of a notebook has nothing that nbgrader's or otter's marks call secret."""
+
+from __future__ import annotations
+
+import copy
+import json
+import random
+from contextlib import suppress
+from typing import Any
+
+import nbformat
+import pytest
+from bookmaker import code, displayed, markdown, printed, ran
+from bookstitch.notebooks.assignments import is_assignment, is_gap, is_visible_test, public_version
+
+Cell = dict[str, Any]
+SOLVED = "def f():\n    ### BEGIN SOLUTION\n    return secret\n    ### END SOLUTION"
+UNSOLVED = "def f():\n    # YOUR CODE HERE\n    raise NotImplementedError()"
+TESTS = "assert f()\n### BEGIN HIDDEN TESTS\nassert secret\n### END HIDDEN TESTS"
+
+
+def notebook(*cells: Cell, **metadata: Any) -> dict[str, Any]:
+    return {"cells": list(cells), "metadata": metadata, "nbformat": 4, "nbformat_minor": 4}
+
+
+def graded(cell: Cell, **grading: Any) -> Cell:
+    return {**cell, "metadata": {"nbgrader": grading}}
+
+
+def raw(source: str) -> Cell:
+    return {**markdown(source), "cell_type": "raw"}
+
+
+def block(name: str, *cells: Cell) -> list[Cell]:
+    return [raw(f"# BEGIN {name}"), *cells, raw(f"# END {name}")]
+
+
+def public_sources(*cells: Cell, solutions: bool = False) -> list[str]:
+    return [cell["source"] for cell in public_version(notebook(*cells), solutions=solutions)["cells"]]
+
+
+SECRETS = {
+    "region": [code(SOLVED)],
+    "windows lines": [code(SOLVED.replace("\n", "\r\n"))],
+    "list of lines": [{**code(""), "source": SOLVED.splitlines(keepends=True)}],
+    "whole cell": [graded(code("secret"), solution=True)],
+    "answer below the stub's comment": [graded(code("# YOUR CODE HERE\nsecret"), solution=True, checksum="0")],
+    "written answer": [graded(markdown("secret"), solution=True, grade=True)],
+    "hidden test": [ran(TESTS, printed("secret"))],
+    "mark scheme": [markdown("Prove it.\n=== BEGIN MARK SCHEME ===\nsecret\n=== END MARK SCHEME ===")],
+    "attachment": [{**graded(markdown("![](attachment:a.png)"), solution=True), "attachments": {"a.png": {"image/png": "secret"}}}],
+    "later output": [code(SOLVED), ran("f()", printed("secret"))],
+    "otter line": [code("x = secret # SOLUTION")],
+    "otter text": block("SOLUTION", markdown("secret")),
+    "otter hidden test": block("TESTS", code("# HIDDEN\nsecret")),
+    "otter test config": block("TESTS", code('""" # BEGIN TEST CONFIG\nhidden: true\n""" # END TEST CONFIG\nsecret')),
+    "otter config": [raw("# ASSIGNMENT CONFIG\ntoken: secret")],
+    "otter ignored": block("QUESTION", code("## Ignore ##\nsecret"), code("secret # IGNORE\nseed(secret) # SEED")),
+    "otter on colab": [markdown("Why?\n```otter\n# BEGIN SOLUTION\n```\nsecret"), markdown("```otter\n# END SOLUTION\n```")],
+    "otter 3": [markdown("```\nBEGIN QUESTION\nname: a\n```"), markdown("**SOLUTION:** secret"), code("## Hidden Test ##\nsecret")],
+}
+
+
+@pytest.mark.parametrize("cells", SECRETS.values(), ids=SECRETS)
+def test_secret_is_nowhere_in_the_public_version(cells: list[Cell]) -> None:
+    teachers = nbformat.from_dict(notebook(*cells, widgets={"state": "secret"}, otter={"tests": "secret"}))
+    original = copy.deepcopy(teachers)
+    public = public_version(teachers)
+    assert "secret" not in json.dumps(public)
+    assert teachers == original
+    assert public_version(public) == public
+    nbformat.validate(public)
+
+
+@pytest.mark.parametrize(
+    "cell",
+    [
+        code("# SOLUTION\nx = 1"),
+        code("# ignore warnings\nx = 1"),
+        code("print('### BEGIN SOLUTION')"),
+        markdown("Write `### BEGIN SOLUTION` first."),
+        markdown(f"```python\n{SOLVED}\n```"),
+    ],
+)
+def test_lecture_that_only_resembles_an_assignment_is_unchanged(cell: Cell) -> None:
+    lecture = notebook(cell, ran("1", printed("1")), widgets={})
+    assert not is_assignment(lecture)
+    assert public_version(lecture) == lecture
+
+
+def test_nbgrader_sheet_keeps_its_scaffold_its_tests_and_its_earlier_outputs() -> None:
+    cells = public_version(notebook(ran("1", printed("1")), code(SOLVED), graded(code(TESTS), grade=True)))["cells"]
+    assert [cell["source"] for cell in cells] == ["1", UNSOLVED, "assert f()"]
+    assert cells[0]["outputs"] == [printed("1")]
+    assert list(map(is_gap, cells)) == [False, True, False]
+    assert list(map(is_visible_test, cells)) == [False, False, True]
+
+
+def test_cell_with_only_hidden_tests_judges_nothing() -> None:
+    (cell,) = public_version(notebook(graded(code(TESTS.replace("assert f()", '"""Checks f."""')), grade=True)))["cells"]
+    assert not is_visible_test(cell)
+
+
+def test_released_sheet_keeps_its_scaffold() -> None:
+    assert public_sources(graded(code(UNSOLVED), solution=True)) == [UNSOLVED]
+    own_stub = graded(code("x = ..."), solution=True, grade_id="a", checksum="9274c5270b6bdec19348ba73adc42d8d")
+    assert public_sources(own_stub) == ["x = ..."]
+
+
+def test_solutions_on_request_come_without_hidden_tests() -> None:
+    assert public_sources(code(SOLVED), code(TESTS), solutions=True) == ["def f():\n    return secret", "assert f()"]
+
+
+@pytest.mark.parametrize(
+    ("solution", "gap"),
+    [
+        ("a, b = f(x=1) # SOLUTION", "a, b = ..."),
+        ("d['k'] = 1 # SOLUTION", "d['k'] = ..."),
+        ("    return x == 1 # SOLUTION", "    ..."),
+        ("    return x <-1 # SOLUTION", "    ..."),
+        ("y = 1 # SOLUTION NO PROMPT\ny", "y"),
+        ("if x:\n    # BEGIN SOLUTION\n    y\n    # END SOLUTION", "if x:\n    ..."),
+        ('# BEGIN SOLUTION NO PROMPT\ny = 1\n# END SOLUTION\n""" # BEGIN PROMPT\ny = ___\n"""; # END PROMPT', "y = ___"),
+    ],
+)
+def test_otter_solution_becomes_a_gap(solution: str, gap: str) -> None:
+    assert public_sources(*block("SOLUTION", code(solution))) == [gap]
+
+
+@pytest.mark.parametrize(
+    ("source", "shown", "answer"),
+    [("x == 3", "True", 3), ("x", "True", True), ("x, 1", "(3, 1)", 3), ("x", "range(0, 3)", range(3)), ("print(x)", "3\n", 3)],
+)
+def test_otter_test_accepts_only_the_output_of_the_teacher(source: str, shown: str, answer: object) -> None:
+    output = printed(shown) if "print" in source else displayed({"text/plain": shown}, "execute_result")
+    (check,) = public_sources(*block("TESTS", ran(source, output)))
+    exec(check, {"x": answer})
+    with pytest.raises(AssertionError):
+        exec(check, {"x": ...})
+
+
+@pytest.mark.parametrize(
+    "cell",
+    [code("### BEGIN SOLUTION\nx"), code("### BEGN SOLUTION\nx\n### END SOLUTION"), raw("# BEGIN TESTS"), raw("# END TESTS")],
+)
+def test_mark_without_its_partner_is_refused(cell: Cell) -> None:
+    with pytest.raises(ValueError, match=r"cell 2: (BEGIN|END) \w+ has no"):
+        public_version(notebook(code("1"), cell))
+
+
+def test_region_stays_secret_among_random_marks() -> None:
+    chance = random.Random(1)
+    names = ("SOLUTION", "HIDDEN TESTS", "MARK SCHEME", "IGNORE", "PROMPT")
+    lines = ["x = 1", "", "```", "y = 2 # SOLUTION", *(f"# {side} {name}" for side in ("BEGIN", "END") for name in names)]
+    accepted_count = 0
+    for _ in range(2000):
+        source = "\n".join([*chance.choices(lines, k=2), chance.choice([SOLVED, TESTS]), *chance.choices(lines, k=2)])
+        with suppress(ValueError):
+            assert "secret" not in "".join(public_sources(code(source))), source
+            accepted_count += 1
+    assert accepted_count > 50
