@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from importlib.util import find_spec
 from pathlib import Path
@@ -19,11 +20,31 @@ def create(folder: Path, engine: str = "sphinx", *, course: bool = False) -> Non
     """Copy the template for an engine into a new or empty folder. A course shows every feature, and needs Sphinx."""
     if course and engine != "sphinx":
         raise BookError(["--course: its editable cell, exercise and figures work only in Sphinx; leave out --engine"])
-    if folder.exists() and (not folder.is_dir() or any(not each.name.startswith(".") for each in folder.iterdir())):
+    if folder.is_file() or has_files(folder):
         raise BookError([f"{folder}: already exists and is not an empty folder"])
     for part, target in [(engine, folder), ("course", folder) if course else ("demos", folder / "demos")]:
         shutil.copytree(TEMPLATE / part, target, ignore=shutil.ignore_patterns("__pycache__"), dirs_exist_ok=True)
     github_pages.set_up(folder, "live" if course else "" if engine == "sphinx" else engine)
+
+
+def has_files(folder: Path) -> bool:
+    """Whether a folder exists, and has more than hidden files such as `.git`."""
+    return any(folder.glob("[!.]*"))
+
+
+def loads_bookstitch(configuration: Path) -> bool:
+    return configuration.is_file() and bool(re.search(rb"(?m)^[^#\n]*\bbookstitch\b", configuration.read_bytes()))
+
+
+def book_folder(folder: Path) -> Path:
+    """Return the folder itself, unless it has no book and exactly one of its subfolders has, such as `docs` or `docs/source`."""
+    names = ("conf.py", "_config.yml", MYST)
+    is_book = any((folder / name).exists() for name in ("conf.py", "_toc.yml", MYST)) or loads_bookstitch(folder / "_config.yml")
+    if is_book:
+        return folder
+    configurations = [path for depth in (1, 2) for name in names for path in folder.glob("[!._]*/" * depth + name)]
+    books = {path.parent for path in configurations if loads_bookstitch(path)}
+    return books.pop() if len(books) == 1 else folder
 
 
 def configuration_file(root: Path) -> str:
@@ -31,6 +52,8 @@ def configuration_file(root: Path) -> str:
 
     A book for Sphinx may have a `myst.yml` only to stop Jupyter Book 2, so that file comes last.
     """
+    if loads_bookstitch(root / "conf.py") and not loads_bookstitch(root / "_config.yml"):  # that one may be Jekyll's
+        return "conf.py"
     if (root / "_config.yml").exists() and find_spec("jupyter_book") and find_spec("jupyter_book.config"):
         return "_config.yml"
     if (root / "conf.py").exists():

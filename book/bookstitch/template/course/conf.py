@@ -12,3 +12,4 @@ bookstitch_results = "_results"  # commit this folder, and other checkouts execu
 # These two need the extra `publish`, here and in requirements.txt. The PDF also needs Chromium.
 # bookstitch_launch = ["jupyterlite"]
 # bookstitch_pdf = "primes.pdf"
+bookstitch_chapters = True  # a notebook may be a page too

@@ -5,3 +5,4 @@ exclude_patterns = [".*", "venv", "README.md"]
 html_theme = "sphinx_book_theme"
 myst_enable_extensions = ["amsmath", "colon_fence", "dollarmath"]
 numfig = True
+bookstitch_chapters = True  # a notebook may be a page too

@@ -1,0 +1,9 @@
+"""Makes a book of a folder that already has notebooks. No notebook is changed, and the author's other files are only added to.
+
+In reading order:
+
+- `course` is what `bookstitch new` does in such a folder.
+- `pages` decides which files are pages, and `outline` puts them in parts and in order, by their `names` and the course's own links.
+- `toc_file` writes `_toc.yml`, and adds new pages to it later.
+- `projects` adds bookstitch to a Jupyter Book or a Sphinx project, with the help of `yaml_edits`.
+"""

@@ -1,0 +1,96 @@
+"""Adopts a course: writes `conf.py` and `_toc.yml` beside its notebooks. Run again, it adds the new pages to `_toc.yml`."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from string import Template
+
+from bookstitch.adoption import pages, projects, toc_file
+from bookstitch.adoption.names import OPENINGS, readable_name
+from bookstitch.adoption.outline import Outline, first_page, title_of
+from bookstitch.config.config_files import TEMPLATE, loads_bookstitch
+from bookstitch.files import files, replace
+from bookstitch.notebooks.assignments import is_assignment
+from bookstitch.notebooks.discovery import load
+from bookstitch.problems import BookError
+from bookstitch.publishing import github_pages
+
+SOLUTIONS_NAME = re.compile(r"(?<![a-z])(sol|soln|solutions?|solved|answers?|exams?)(?![a-z])", re.IGNORECASE)
+
+
+def adopt(root: Path) -> list[str]:
+    """Make a book of a folder, and return what there is to tell its author. Raises `BookError` before it writes anything."""
+    notebooks = [path for path in files(root) if pages.is_notebook(path)]
+    if not notebooks and not projects.configuration_in(root):
+        raise BookError([f"{root}: already exists and is not an empty folder, and it has no notebooks to make a book of"])
+    project = projects.find(root, notebooks)
+    if project is None:
+        return start(root)
+    configuration, source = project
+    if not loads_bookstitch(configuration):
+        return projects.join(configuration, source)
+    if b"bookstitch.toc" not in configuration.read_bytes():
+        raise BookError([f"{root}: already exists and is a book; add new pages to its own table of contents"])
+    return write_contents(source, pages.survey(source))
+
+
+def start(root: Path) -> list[str]:
+    if (root / "conf.py").exists():
+        raise BookError([f"{root / 'conf.py'}: is not for Sphinx, and the book needs that name; adopt the folder above this one"])
+    survey = pages.survey(root)
+    notes = [f"Kept your {toc_file.NAME}."] if (root / toc_file.NAME).exists() else write_contents(root, survey)
+    template = Template((TEMPLATE / "adopted" / "conf.txt").read_text("utf8"))
+    title = json.dumps(course_title(root, survey), ensure_ascii=False)
+    github_pages.set_up(root, is_strict=False)
+    replace(root / "conf.py", template.substitute(title=title) + projects.option_lines())  # last, since it marks the work as done
+    return [*notes, "Wrote conf.py, with the title and the options, and the files that publish the book on GitHub."]
+
+
+def course_title(root: Path, survey: pages.Survey) -> str:
+    page = first_page(survey.pages)
+    title = title_of(root / page) if page else ""
+    names_course = title.lower() not in ("", "about", *OPENINGS)
+    return title if names_course else readable_name(root.resolve().name)
+
+
+def write_contents(root: Path, survey: pages.Survey) -> list[str]:
+    """Write the table of contents, or add the pages that it lacks."""
+    toc = root / toc_file.NAME
+    old_text = toc.read_bytes().decode("utf8") if toc.exists() else ""
+    omissions = [f"Left out {path.as_posix()}: {survey.left_out[path]}" for path in toc_file.unlisted(old_text, survey.left_out)]
+    if not survey.pages:
+        raise BookError([f"{root}: none of its files can be a page", *omissions])
+    parts = list(Outline(root, survey.pages).parts())
+    new_pages = toc_file.unlisted(old_text, survey.pages)
+    if not old_text:
+        front_page = first_page(survey.pages) or write_front_page(root, course_title(root, survey))
+        replace(toc, toc_file.new_text(front_page, parts, survey.left_out))
+        notes = [f"Wrote {toc.name}, the table of contents, with {len(new_pages)} of your files. Edit it as you like."]
+    elif new_pages:
+        replace(toc, toc_file.with_pages(old_text, parts, new_pages))
+        notes = [f"Added {page.as_posix()} to {toc.name}." for page in new_pages]
+    else:
+        notes = [f"There are no new pages for {toc.name}."]
+    revealing_pages = [page.as_posix() for page in new_pages if may_reveal_solutions(root, page)]
+    cautions = [
+        f"{name} will be published whole. If it is secret, put # before its line in {toc.name}." for name in revealing_pages
+    ]
+    return [*omissions, *notes, *cautions]
+
+
+def write_front_page(root: Path, title: str) -> Path:
+    page = Path("index.md")
+    while any(path.stem.lower() == page.stem for path in root.iterdir()):  # an empty or unreadable file may have the name
+        page = page.with_stem(f"{page.stem}-page")
+    heading = re.sub(r"[\\`*_\[\]<>&$#]", r"\\\g<0>", title)
+    replace(root / page, f"# {heading}\n\n```{{tableofcontents}}\n```\n")
+    return page
+
+
+def may_reveal_solutions(root: Path, page: Path) -> bool:
+    """Whether a page's name suggests solutions, and it has no marks that would keep them out of the site."""
+    if not SOLUTIONS_NAME.search(page.as_posix()):
+        return False
+    return not (pages.is_notebook(root / page) and is_assignment(load(root / page)))

@@ -1,0 +1,69 @@
+"""Reads the names of files and folders as a person does: `week2` comes before `week10`, and is called "Week 2"."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+
+INDEXES = ("readme", "index", "contents", "toc", "syllabus")
+OPENINGS = (*INDEXES, "welcome", "preface", "foreword", "overview", "intro", "introduction", "installation", "setup", "getting")
+ENDINGS = (
+    "summary",
+    "conclusion",
+    "conclusions",
+    "appendix",
+    "appendices",
+    "glossary",
+    "references",
+    "bibliography",
+    "archive",
+    "old",
+)
+UNITS = {"part", "chapter", "week", "day", "lecture", "lesson", "unit", "module", "session", "lab"}  # a number follows these
+SPELLINGS = (
+    "one two three four five six seven eight nine ten eleven twelve thirteen fourteen fifteen",
+    "i ii iii iv v vi vii viii ix x xi xii xiii xiv xv xvi xvii xviii xix xx",
+)
+SPELLED_NUMBERS = {word: number for spelling in SPELLINGS for number, word in enumerate(spelling.split(), 1)}
+TOKEN = re.compile(r"(\d+)([a-z](?![a-z]))?|([^\W\d_]+)")  # a number, with the letter of `6b`, or a word
+NO_NUMBER = -1
+
+Token = tuple[int, str]
+
+
+def tokens(name: str) -> list[Token]:
+    """Return the numbers and words of a name, without case, accents and punctuation."""
+    plain_name = "".join(letter for letter in unicodedata.normalize("NFKD", name) if not unicodedata.combining(letter))
+    result = []
+    previous_word = ""
+    for digits, letter, word in TOKEN.findall(plain_name.casefold()):
+        if digits:
+            result.append((int(digits), letter))
+        elif previous_word in UNITS and word in SPELLED_NUMBERS:
+            result.append((SPELLED_NUMBERS[word], ""))
+        else:
+            result.append((NO_NUMBER, word))
+        previous_word = word
+    return result
+
+
+def is_numbered(name: str) -> bool:
+    return any(number != NO_NUMBER for number, _ in tokens(name))
+
+
+def sort_key(name: str) -> tuple[int, list[Token], str]:
+    """An introduction comes first, then the names that begin with a number, then the others, and an appendix last."""
+    name_tokens = tokens(name)
+    number, word = name_tokens[0] if name_tokens else (NO_NUMBER, "")
+    ranks = [*OPENINGS, "a number", "a word", *ENDINGS]
+    if word not in ranks:
+        word = "a word" if number == NO_NUMBER else "a number"
+    return ranks.index(word), name_tokens, name
+
+
+def readable_name(name: str) -> str:
+    """Return a heading for a folder, or for a file's stem: `week01_basics` gives "Week 1 basics"."""
+    text = re.sub(r"_+" if " " in name else r"[_-]+", " ", name)
+    text = re.sub(r"^([^\W\d]{3,})(?=\d)", r"\1 ", text)
+    text = " ".join(re.sub(r"(?<!\S)0+(?=\d)", "", text).split())
+    return re.sub(r"[^\W\d]{2,}", lambda word: word[0].capitalize() if word[0].islower() else word[0], text, count=1) or name

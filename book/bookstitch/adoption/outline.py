@@ -1,0 +1,116 @@
+"""Puts a course's pages in order, with a part for each folder, and finds its first page and its title.
+
+Numbers in the names decide the order. Where most names have none, the course's own list of links does: that of its README, index or
+syllabus.
+"""
+
+from __future__ import annotations
+
+import html
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import groupby
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import unquote
+
+from markdown_it import MarkdownIt
+
+from bookstitch.adoption.names import INDEXES, is_numbered, readable_name, sort_key
+from bookstitch.adoption.pages import is_notebook, prose_of
+
+TOP = Path()
+LIST_LINE = re.compile(r"^[ \t]*(?:[-*+] |\d+[.)] |[|#]|<li|<td).*|^.+(?=\n(?:---|===))", re.MULTILINE)
+HEADING = re.compile(r"<h([1-6])\b[^>]*>(.*?)</h\1>", re.DOTALL | re.IGNORECASE)
+
+
+class Part(NamedTuple):
+    caption: str  # empty for the pages at the top
+    pages: list[Path]
+
+
+def first_page(pages: list[Path]) -> Path | None:
+    top_pages = {page.stem.lower(): page for page in pages if page.parent == TOP}
+    return top_pages.get("readme") or top_pages.get("index")
+
+
+def title_of(page: Path) -> str:
+    """Return the words of the heading that opens a page, or else of its first large heading. Returns "" if it has neither."""
+    prose = re.sub(r"(?s)\A---\n.*?\n---\n|<!--.*?-->", "", prose_of(page))
+    prose = re.sub(r"\A\s*=+\n", "", prose)  # reStructuredText may have a line above the title too
+    markup = MarkdownIt().render(re.sub(r"\A\s*(#+)(?=\w)", r"\1 ", prose))
+    for heading in HEADING.finditer(markup):
+        opens_page = heading[1] <= "3" and not words_of(markup[: heading.start()])
+        if (heading[1] == "1" or opens_page) and words_of(heading[2]):
+            return words_of(heading[2])
+    return ""
+
+
+def words_of(markup: str) -> str:
+    return " ".join(html.unescape(re.sub(r"<[^>]*>", "", re.sub(r"<br\b", " <br", markup))).split())
+
+
+class Outline:
+    """The pages of a course as a tree. All paths start from the course's folder."""
+
+    def __init__(self, root: Path, pages: list[Path]) -> None:
+        self.children: dict[Path, set[Path]] = defaultdict(set)  # the pages and folders in each folder
+        for page in pages:
+            for path in (page, *page.parents[:-1]):
+                self.children[path.parent].add(path)
+        self.indexes = {page: unquote(prose_of(root / page)) for page in pages if page.stem.lower() in INDEXES}
+        ancestors = [set(page.parents) for page in pages if is_notebook(root / page)] or [{TOP}]
+        self.notebook_folders = set.union(*ancestors)
+        self.wrappers = set.intersection(*ancestors)  # folders such as `lessons`, which hold all notebooks
+
+    def parts(self, folder: Path = TOP) -> Iterator[Part]:
+        """Yield the parts in and below a folder. Its own pages come first, unless they are numbered along with its subfolders."""
+        pages = [path for path in self.children[folder] if path not in self.children]
+        subfolders = [path for path in self.children[folder] if path in self.children]
+        if all(any(path.name[0].isdigit() for path in paths) for paths in (pages, subfolders)):
+            entries = self.in_order(folder, pages + subfolders)
+        else:
+            entries = self.in_order(folder, pages) + self.in_order(folder, subfolders)
+        for are_folders, paths in groupby(entries, lambda path: path in self.children):
+            if are_folders:
+                for subfolder in paths:
+                    yield from self.parts(subfolder)
+            else:
+                yield Part(self.caption(folder), list(paths))
+
+    def caption(self, folder: Path) -> str:
+        outer_folders = [each for each in reversed(folder.parents) if each not in self.wrappers and each.name != "source"]
+        return " / ".join(readable_name(each.name) for each in (*outer_folders, folder))
+
+    def name(self, path: Path) -> str:
+        return path.name if path in self.children else path.stem
+
+    def is_supplement(self, path: Path) -> bool:
+        """Whether it is a folder with neither notebooks nor a number."""
+        return path in self.children and path not in self.notebook_folders and not is_numbered(path.name)
+
+    def in_order(self, folder: Path, paths: list[Path]) -> list[Path]:
+        paths = sorted(paths, key=lambda path: (self.is_supplement(path), sort_key(self.name(path))))
+        indexes = [path for path in paths if path in self.indexes]
+        lessons = [path for path in paths if path not in self.indexes]
+        if 2 * sum(is_numbered(self.name(path)) for path in lessons) > len(lessons):
+            return paths
+        texts = [text for index, text in self.indexes.items() if folder.is_relative_to(index.parent)]
+        linked_lessons = max((self.linked_from(text, lessons) for text in texts), key=len, default=[])
+        if len(linked_lessons) < max(2, len(lessons) / 3):  # a few links are no table of contents
+            return paths
+        other_lessons = [path for path in lessons if path not in linked_lessons]
+        sequence = []
+        for lesson in linked_lessons:  # `loops_lab` follows `loops`
+            sequence += [lesson, *(path for path in other_lessons if path.name.startswith(self.name(lesson)))]
+        return list(dict.fromkeys([*indexes, *sequence, *other_lessons]))
+
+    def linked_from(self, text: str, paths: list[Path]) -> list[Path]:
+        """Return the paths that a text links to, in its order. A link counts even if it leads to a copy on Colab or nbviewer."""
+        text = "\n".join([*LIST_LINE.findall(text), text])  # a list outranks a link in the introduction
+        positions = {}
+        for path in paths:
+            if link := re.search(rf"""(?:[(/<"'`]|: ){re.escape(path.name)}(?![\w.-])""", text):
+                positions[path] = link.start()
+        return sorted(positions, key=positions.__getitem__)

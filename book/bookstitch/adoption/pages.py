@@ -1,0 +1,110 @@
+"""Decides which files of a course are pages. Students' work, and the copies that graders and Jupytext make, are not."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from bookstitch.adoption.names import is_numbered
+from bookstitch.files import files
+from bookstitch.notebooks.discovery import SIGNS, load
+
+SUFFIXES = (".ipynb", ".md", ".rst")  # of two files with one stem, the earlier kind is the page
+FOREIGN_FOLDERS = {"submitted", "autograded", "submissions", "__MACOSX", "_site", "site-packages"}
+NBGRADER_COPIES = {"release", "feedback", "solution", "source_with_tests", "exchange"}  # these lie beside `source`
+HOUSEKEEPING = re.compile(
+    r"licen[cs]e([-_.].*)?|copying|contributing|code.of.conduct|changelog|(issue|pull_request)_template", re.I
+)
+
+
+@dataclass
+class Survey:
+    """The files that could be pages, by their paths from the course's folder."""
+
+    pages: list[Path] = field(default_factory=list)
+    left_out: dict[Path, str] = field(default_factory=dict)  # with the reason
+
+
+def is_notebook(path: Path) -> bool:
+    if path.name.startswith(".") or not path.is_file():
+        return False
+    if path.suffix == ".md":
+        return bool(SIGNS[".md"].search(path.read_text("utf-8-sig", "replace")))
+    return path.suffix == ".ipynb"
+
+
+def candidates(root: Path) -> list[Path]:
+    """Return the author's own notebooks and texts, without reading them."""
+    paths = [path.relative_to(root) for path in files(root) if path.suffix in SUFFIXES and not path.name.startswith(".")]
+    folders = {folder for path in paths for folder in path.parents[:-1]}
+    foreign_folders = {folder for folder in folders if is_foreign(root / folder)}
+    return [path for path in paths if foreign_folders.isdisjoint(path.parents)]
+
+
+def is_foreign(folder: Path) -> bool:
+    """Whether students or a tool have filled a folder."""
+    if folder.name in NBGRADER_COPIES:
+        return any(folder.parent.glob("source/**/*.ipynb"))
+    if folder.name == "autograder":
+        return folder.with_name("student").is_dir()
+    if folder.name == "student" and folder.with_name("autograder").is_dir():  # `otter assign x.ipynb dist` makes both
+        return any((folder.parent.parent / copy.name).exists() for copy in folder.glob("*.ipynb"))
+    return folder.name in FOREIGN_FOLDERS
+
+
+def survey(root: Path) -> Survey:
+    paths = candidates(root)
+    ignored_paths = ignored_by_git(root, paths)
+    lesson_folders = {folder for path in paths if not is_readme(path) for folder in path.parents}
+    result = Survey()
+    by_stem: dict[Path, Path] = {}
+    for path in sorted(paths, key=lambda path: SUFFIXES.index(path.suffix)):
+        if path in ignored_paths:
+            result.left_out[path] = "git ignores it"
+        elif path.suffix != ".ipynb" and HOUSEKEEPING.fullmatch(path.stem):
+            result.left_out[path] = "it is about the repository"
+        elif path.parent not in lesson_folders and not is_numbered(path.parent.name):
+            result.left_out[path] = "its folder has no lessons"
+        elif path.parent.name == "source" and path.name in ("header.ipynb", "footer.ipynb"):
+            result.left_out[path] = "nbgrader adds it to other notebooks"
+        elif twin := by_stem.get(path.with_suffix("")):
+            result.left_out[path] = f"the {twin.suffix} file of that name is the page"
+        elif fault := fault_of(root / path):
+            result.left_out[path] = fault
+        else:
+            result.pages.append(path)
+            by_stem[path.with_suffix("")] = path
+    return result
+
+
+def is_readme(path: Path) -> bool:
+    return path.stem.lower() == "readme" and path.suffix != ".ipynb"
+
+
+def fault_of(path: Path) -> str | None:
+    """Return why a file cannot be a page, if there is a reason."""
+    try:
+        texts = [cell["source"] for cell in load(path)["cells"]] if is_notebook(path) else [path.read_text("utf-8-sig")]
+    except (OSError, ValueError) as error:
+        return f"it cannot be read: {' '.join(str(error).split())}"
+    return None if any(text.strip() for text in texts) else "it is empty"
+
+
+def prose_of(path: Path) -> str:
+    """Return the text of a page, without a notebook's code."""
+    if path.suffix != ".ipynb":
+        return path.read_text("utf-8-sig")
+    return "\n\n".join(cell["source"] for cell in load(path)["cells"] if cell["cell_type"] == "markdown")
+
+
+def ignored_by_git(root: Path, paths: list[Path]) -> set[Path]:
+    """Return the paths that the author keeps out of the repository, and so hardly wants in the site."""
+    if not (root / ".git").exists() or not shutil.which("git"):
+        return set()
+    names = b"\0".join(map(os.fsencode, paths))
+    answer = subprocess.run(["git", "check-ignore", "-z", "--stdin"], input=names, cwd=root, capture_output=True, check=False)
+    return {Path(os.fsdecode(name)) for name in answer.stdout.split(b"\0") if name}

@@ -1,0 +1,100 @@
+"""Adds bookstitch to a course that is already a Jupyter Book or a Sphinx project. Its table of contents and its options stay."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from pathlib import Path
+from typing import Any
+
+from bookstitch.adoption import toc_file
+from bookstitch.adoption.yaml_edits import with_value
+from bookstitch.config.config_files import LOADER, MYST, TEMPLATE, loads_bookstitch, read_yaml
+from bookstitch.files import PAGE_SUFFIXES, files
+from bookstitch.problems import BookError
+
+OPTIONS: dict[str, Any] = {"bookstitch_chapters": True, "bookstitch_on_error": "saved", "bookstitch_timeout": 600}
+SPHINX_OPTION = re.compile(rb"^(project|extensions|html_theme|master_doc|root_doc)\b", re.MULTILINE)
+SPHINX_LINES = """
+# bookstitch reads the Markdown pages and the notebooks, so it takes the place of other extensions that do.
+_readers = ("myst_parser", "nbsphinx", "recommonmark", "m2r2")
+extensions = [*(name for name in globals().get("extensions", ()) if name not in _readers), "bookstitch"]
+"""
+SUFFIX_LINES = """\
+source_suffix = {**source_suffix, ".md": "myst-nb", ".ipynb": "myst-nb"}
+"""
+
+
+def configuration_in(folder: Path) -> Path | None:
+    """Return the file that makes a folder a project. A `_config.yml` without a table of contents is Jekyll's."""
+    if loads_bookstitch(folder / "conf.py"):
+        return folder / "conf.py"
+    if (folder / "_config.yml").is_file() and (folder / toc_file.NAME).is_file():
+        return folder / "_config.yml"
+    if (folder / "conf.py").is_file() and SPHINX_OPTION.search((folder / "conf.py").read_bytes()):
+        return folder / "conf.py"
+    return folder / MYST if (folder / MYST).is_file() else None
+
+
+def find(root: Path, notebooks: list[Path]) -> tuple[Path, Path] | None:
+    """Return a project's configuration file, and the folder of its pages. Below ``root``, it must have most of the notebooks."""
+    if configuration := configuration_in(root):
+        return configuration, root
+    folders = sorted({path.parent for path in files(root)})
+    for configuration in filter(None, map(configuration_in, folders)):
+        source = source_folder(configuration, folders)
+        if 2 * sum(notebook.is_relative_to(source) for notebook in notebooks) >= len(notebooks):
+            return configuration_in(source) or configuration, source
+    return None
+
+
+def source_folder(configuration: Path, folders: list[Path]) -> Path:
+    """Return the folder with the first page. It differs from the configuration's in a book built with `--config` and `--toc`."""
+    if configuration.name == "_config.yml":
+        first_page = read_yaml(configuration.with_name(toc_file.NAME)).get("root")
+        for folder in (configuration.parent, *folders):
+            if any((folder / f"{first_page}{suffix}").is_file() for suffix in ("", *PAGE_SUFFIXES)):
+                return folder
+    return configuration.parent
+
+
+def join(configuration: Path, source: Path) -> list[str]:
+    """Add bookstitch to a project, and return what there is to tell its author."""
+    notes = []
+    if configuration.parent != source:
+        for name in (configuration.name, toc_file.NAME):
+            if not (source / name).exists():
+                shutil.copyfile(configuration.with_name(name), source / name)
+                notes.append(f"Copied {configuration.with_name(name)} to {source}, where its pages are.")
+        configuration = source / configuration.name
+    text = configuration.read_bytes().decode("utf8", "surrogateescape")
+    new_text = extended_python(text) if configuration.name == "conf.py" else extended_yaml(configuration, text)
+    configuration.write_bytes(new_text.encode("utf8", "surrogateescape"))
+    if configuration.name == MYST and not (source / LOADER).exists():
+        shutil.copyfile(TEMPLATE / "jupyter-book-2" / LOADER, source / LOADER)
+    notes.append(f"Added bookstitch to {configuration}. The table of contents is still your own.")
+    notes.append("`bookstitch workflow` adds the files that install bookstitch and publish the book on GitHub.")
+    return notes
+
+
+def option_lines() -> str:
+    return "".join(f"{name} = {value!r}\n" for name, value in OPTIONS.items())
+
+
+def extended_python(text: str) -> str:
+    names_parsers = re.search(r"^source_suffix *= *\{", text, re.MULTILINE)
+    addition = SPHINX_LINES + (SUFFIX_LINES if names_parsers else "") + option_lines()
+    return text + (addition.replace("\n", "\r\n") if "\r\n" in text else addition)
+
+
+def extended_yaml(configuration: Path, text: str) -> str:
+    additions = {"sphinx.extra_extensions": ["bookstitch"], **{f"sphinx.config.{name}": value for name, value in OPTIONS.items()}}
+    if configuration.name == MYST:
+        additions = {"project.plugins": [LOADER]}
+    try:
+        for keys, value in additions.items():
+            text = with_value(text, keys.split("."), value)
+    except ValueError as error:
+        advice = [f"  {keys}: {value}" for keys, value in additions.items()]
+        raise BookError([f"{configuration}: cannot be added to ({error}); add these yourself:", *advice]) from error
+    return text

@@ -1,0 +1,120 @@
+"""Writes the text of `_toc.yml`, in Jupyter Book's format, and adds pages to it without changing a line that is there."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+import yaml
+from sphinx_external_toc.parsing import MalformedError, parse_toc_data
+
+from bookstitch.adoption.outline import Part
+from bookstitch.notebooks.regions import indentation
+from bookstitch.problems import BookError
+
+NAME = "_toc.yml"
+HEADER = """\
+# The table of contents. Move lines, change captions, or add `title: Another title` below a file.
+# To leave a page out, put # before its line. `bookstitch new .` adds the pages that this file does not name.
+"""
+ENTRY = re.compile(r"[\s#]*(?:- +)?(?P<key>file|root|glob) *:(?P<value>.*)")
+
+
+def scalar(text: str) -> str:
+    """Return a text as one line of YAML."""
+    style = None if text.isprintable() else '"'
+    return yaml.safe_dump(text, allow_unicode=True, width=float("inf"), default_style=style).split("\n")[0]
+
+
+def entry(page: Path) -> str:
+    return f"- file: {scalar(page.as_posix())}"
+
+
+def part_lines(part: Part, indent: str = "  ") -> list[str]:
+    opening = [f"- caption: {scalar(part.caption)}", "  chapters:"] if part.caption else ["- chapters:"]
+    return [indent + line for line in (*opening, *(f"    {entry(page)}" for page in part.pages))]
+
+
+def new_text(first_page: Path, parts: Iterable[Part], left_out: dict[Path, str]) -> str:
+    body = []
+    for part in parts:
+        if pages := [page for page in part.pages if page != first_page]:
+            body += part_lines(Part(part.caption, pages))
+    lines = ["format: jb-book", f"root: {scalar(first_page.as_posix())}"]
+    if body:
+        lines += ["parts:", *body]
+    if left_out:
+        lines += ["", "# Left out:", *(f"      # {entry(page)}  # {reason}" for page, reason in left_out.items())]
+    return HEADER + "\n".join(lines) + "\n"
+
+
+def named_in(line: str) -> str:
+    """Return the file or pattern of a line, even if the line is commented out, or "" if it has none."""
+    match = ENTRY.match(line)
+    try:
+        return str(yaml.load(match["value"], yaml.BaseLoader) or "") if match else ""
+    except yaml.YAMLError:
+        return ""
+
+
+def unlisted(text: str, pages: Iterable[Path]) -> list[Path]:
+    """Return the pages that the table of contents does not name, not even in a comment."""
+    names = {named_in(line) for line in text.splitlines()}
+    patterns = [name for name in names if "*" in name or "?" in name]
+    unnamed_pages = [page for page in pages if names.isdisjoint({page.as_posix(), page.with_suffix("").as_posix()})]
+    return [page for page in unnamed_pages if not any(page.with_suffix("").match(pattern) for pattern in patterns)]
+
+
+def with_pages(text: str, parts: list[Part], new_pages: list[Path]) -> str:
+    """Return the text with each new page beside its neighbour in its folder. A new folder becomes a new part."""
+    lines = text.splitlines()
+    for number, part in enumerate(parts, 1):
+        for page in part.pages:
+            if page in new_pages:
+                insert_page(lines, page, part, later_parts=parts[number:])
+    newline = "\r\n" if "\r\n" in text else "\n"
+    extended_text = newline.join([*lines, ""])
+    try:
+        parse_toc_data(yaml.safe_load(extended_text))
+    except (yaml.YAMLError, MalformedError):
+        raise BookError(
+            f"{NAME}: cannot be extended as it is laid out; add `{entry(page)}` yourself" for page in new_pages
+        ) from None
+    return extended_text
+
+
+def insert_page(lines: list[str], page: Path, part: Part, later_parts: list[Part]) -> None:
+    rows = {Path(named_in(line)): row for row, line in enumerate(lines) if line.lstrip().startswith("- file")}
+    position = part.pages.index(page)
+    earlier_rows = [rows[each] for each in part.pages[:position] if each in rows]
+    later_rows = [rows[each] for each in part.pages[position:] if each in rows]
+    if earlier_rows:
+        lines.insert(end_of_item(lines, earlier_rows[-1]), indentation(lines[earlier_rows[-1]]) + entry(page))
+    elif later_rows:
+        lines.insert(later_rows[0], indentation(lines[later_rows[0]]) + entry(page))
+    else:
+        next_rows = (rows[each] for later_part in later_parts for each in later_part.pages if each in rows)
+        insert_part(lines, Part(part.caption, [page]), next(next_rows, None))
+
+
+def insert_part(lines: list[str], part: Part, next_row: int | None) -> None:
+    """Put a part before the one that has ``next_row``, or last."""
+    part_rows = [row for row, line in enumerate(lines) if line.lstrip().startswith(("- caption", "- chapters"))]
+    if part_rows:
+        rows_above = [row for row in part_rows if next_row is not None and row < next_row]
+        place = rows_above[-1] if rows_above else end_of_item(lines, part_rows[-1])
+        lines[place:place] = part_lines(part, indentation(lines[part_rows[-1]]))
+    else:
+        lines += ["parts:", *part_lines(part)]
+
+
+def end_of_item(lines: list[str], start: int) -> int:
+    """Return the row after a list's item, with its title and its sections."""
+    end = start + 1
+    for row in range(start + 1, len(lines)):
+        if lines[row].strip() and not lines[row].lstrip().startswith("#"):
+            if len(indentation(lines[row])) <= len(indentation(lines[start])):
+                break
+            end = row + 1
+    return end

@@ -1,0 +1,259 @@
+"""`bookstitch new FOLDER` makes a book of the notebooks that are there, and loses nothing of their author's."""
+
+from __future__ import annotations
+
+import json
+import random
+import runpy
+import subprocess
+import tomllib
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from bookmaker import REPOSITORY, Book, markdown
+from bookstitch.__main__ import main
+from bookstitch.adoption import toc_file
+from bookstitch.adoption.names import sort_key
+from bookstitch.config.config_files import book_folder, configuration_file
+from bookstitch.publishing.github_pages import WORKFLOW
+from sphinx_external_toc.parsing import parse_toc_yaml
+
+OWN_TOC = "format: jb-book\nroot: intro\n"
+
+
+class Course(Book):
+    def add(self, *names: str, text: str = "# Lesson") -> None:
+        notebook = {"cells": [markdown(text)], "metadata": {}, "nbformat": 4, "nbformat_minor": 0}
+        for name in names:
+            self.write(name, json.dumps(notebook) if name.endswith(".ipynb") else text)
+
+    def adopt(self) -> None:
+        assert main(["new", str(self.root)]) == 0
+
+    def read(self, name: str) -> str:
+        return (self.root / name).read_bytes().decode()
+
+    def pages(self) -> list[str]:
+        return list(parse_toc_yaml(self.root / "_toc.yml"))
+
+    def options(self) -> dict[str, Any]:
+        return runpy.run_path(str(self.root / "conf.py"))
+
+    def snapshot(self) -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in self.root.rglob("*") if path.is_file()}
+
+
+@pytest.fixture
+def course(tmp_path: Path) -> Course:
+    return Course(tmp_path / "my_course")
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ["week1", "Week 2", "week_10"],
+        ["002-types", "002b-libraries", "010-arrays", "1000_more"],
+        ["1_lists", "1.2_slices", "1.10_loops"],
+        ["README", "Preface", "Introduction", "01calc", "Chapter 1", "Appendix A"],
+        ["Part IV", "Part V", "Part IX"],
+        ["day_one", "day_two", "day_three"],
+        ["Álgebra", "bucles", "Cadenas"],
+        ["Overview", "setup", "day1"],
+    ],
+)
+def test_names_are_in_the_order_that_a_person_expects(names: list[str]) -> None:
+    backwards = names[::-1]
+    assert sorted(backwards, key=sort_key) == names
+
+
+def test_readme_comes_first_and_folders_are_parts(course: Course) -> None:
+    lessons = ["00_start/git.md", "week2/README.md", "week2/a.ipynb", "week2/labs/a.ipynb", "week10/a.ipynb"]
+    pages = ["README.md", "faq.md", *(f"lessons/{name}" for name in lessons), "docs/style.md"]
+    course.add(*pages)
+    course.adopt()
+    assert course.pages() == pages
+    captions = [part.get("caption") for part in yaml.safe_load(course.read("_toc.yml"))["parts"]]
+    assert captions == [None, "0 Start", "Week 2", "Week 2 / Labs", "Week 10", "Docs"]
+
+
+def test_numbered_files_and_folders_share_one_order(course: Course) -> None:
+    pages = ["README.md", "1.ipynb", "2/a.ipynb", "3.ipynb"]
+    course.add(*pages)
+    course.adopt()
+    assert course.pages() == pages
+
+
+def test_links_of_the_readme_order_names_without_numbers(course: Course) -> None:
+    course.add("classes.ipynb", "extra.ipynb", "for loops.ipynb", "values.ipynb", "values_lab.ipynb")
+    links = "- [a](https://example.org/x/values.ipynb)\n- [b](for%20loops.ipynb#top)\n- [c](classes.ipynb)"
+    course.write("README.md", f"New: [classes](classes.ipynb)\n\n{links}")
+    course.adopt()
+    assert course.pages() == ["README.md", "values.ipynb", "values_lab.ipynb", "for loops.ipynb", "classes.ipynb", "extra.ipynb"]
+
+
+@pytest.mark.parametrize(
+    ("readme", "title"),
+    [
+        ('# *Física* & "más" \\ $x [![badge](b.svg)](c)', 'Física & "más" \\ $x'),
+        ("Waves\n---", "Waves"),
+        ("#Waves", "Waves"),
+        ('<h1 align="center">Waves</h1>', "Waves"),
+        ("###### Licence\n```\n# comment\n```\n# Waves", "Waves"),
+        ("Welcome.\n\n## Installing", "My course"),
+        ("# Introduction", "My course"),
+        ("", "My course"),
+    ],
+)
+def test_title_comes_from_the_readme_or_the_folder(course: Course, readme: str, title: str) -> None:
+    course.add("a.ipynb")
+    course.write("README.md", readme)
+    course.adopt()
+    assert course.options()["project"] == title
+
+
+def test_copies_and_the_work_of_students_are_no_pages(course: Course) -> None:
+    pages = ["README.md", "hw/hw.ipynb", "source/ps1/a.ipynb"]
+    course.add(*pages, "hw/hw.md", "hw/._hw.ipynb", "source/header.ipynb", "LICENSE.md", "data/README.md", "env/pyvenv.cfg")
+    for folder in (
+        ".ipynb_checkpoints",
+        "release/ps1",
+        "submitted/id7",
+        "autograded/id7",
+        "hw/dist/student",
+        "hw/dist/autograder",
+        "env",
+    ):
+        course.add(f"{folder}/hw.ipynb")
+    course.adopt()
+    assert course.pages() == pages
+    assert "id7" not in course.read("_toc.yml")
+
+
+def test_author_is_told_of_omissions_and_of_unmarked_solutions(course: Course, capsys: pytest.CaptureFixture[str]) -> None:
+    course.add("a_sol.ipynb", "private.ipynb")
+    course.add("Untitled.ipynb", text="")
+    course.write("merge.ipynb", "<<<<<<< HEAD")
+    course.write(".gitignore", "private*")
+    subprocess.run(["git", "init", "-q"], cwd=course.root, check=True)
+    course.adopt()
+    assert course.pages() == ["index.md", "a_sol.ipynb"]
+    output = capsys.readouterr().out
+    assert "merge.ipynb: it cannot be read" in output
+    assert "Untitled.ipynb: it is empty" in output
+    assert "private.ipynb: git ignores it" in output
+    assert "a_sol.ipynb will be published whole" in output
+
+
+def test_files_of_the_author_are_only_added_to(course: Course) -> None:
+    course.add("a.ipynb", ".gitignore", WORKFLOW)
+    course.write("_config.yml", "theme: jekyll-theme-minimal")
+    (course.root / "index.md").write_bytes("Café".encode("latin-1"))
+    (course.root / "requirements.txt").write_text("numpy", "utf-16")
+    before = course.snapshot()
+    course.adopt()
+    assert {path.name for path in before if path.read_bytes() != before[path]} == {".gitignore", "requirements.txt"}
+    assert all(path.read_bytes().startswith(content) for path, content in before.items())
+    assert "\n./vendor/bookstitch" in (course.root / "requirements.txt").read_text("utf-16")
+    assert configuration_file(course.root) == "conf.py"
+
+
+@pytest.mark.parametrize("names", [["a.ipynb", "conf.py"], ["notes.txt"], ["submitted/a.ipynb"]])
+def test_folder_that_cannot_be_adopted_is_untouched(course: Course, names: list[str]) -> None:
+    course.add(*names)
+    before = course.snapshot()
+    assert main(["new", str(course.root)]) == 1
+    assert course.snapshot() == before
+
+
+def test_second_run_adds_only_the_new_pages(course: Course) -> None:
+    course.add("README.md", "w1/2.ipynb", "w1/4.ipynb", "w3/1.ipynb", "LICENSE.md")
+    course.adopt()
+    edited_toc = (
+        course.read("_toc.yml").replace("2.ipynb", "2.ipynb\n        title: Mine").replace("- file: w1/4", "# - file: w1/4")
+    )
+    course.write("_toc.yml", edited_toc)
+    before = course.snapshot()
+    course.adopt()
+    assert course.snapshot() == before
+    course.add("w1/1.ipynb", "w1/3.ipynb", "w2/1.ipynb", "w4/1.ipynb", "w4/2.ipynb")
+    course.adopt()
+    assert course.pages()[1:] == [f"{name}.ipynb" for name in ("w1/1", "w1/2", "w1/3", "w2/1", "w3/1", "w4/1", "w4/2")]
+    assert parse_toc_yaml(course.root / "_toc.yml")["w1/2.ipynb"].title == "Mine"
+    assert set(edited_toc.splitlines()) <= set(course.read("_toc.yml").splitlines())
+
+
+def test_any_name_survives_the_table_of_contents() -> None:
+    chance = random.Random(1)
+    for _ in range(500):
+        name = "".join(chance.choices(" #:-'\"[]{}&*!%@é早\\\n\t1", k=4)) + ".ipynb"
+        assert toc_file.named_in(f"# {toc_file.entry(Path(name))}  # why") == name
+
+
+@pytest.mark.parametrize(
+    "configuration",
+    [
+        "# mine",
+        "\ufefftitle: 早  # mine\r\n",
+        "sphinx:\n#  mine\n",
+        "sphinx:\n  extra_extensions   :   # mine\n  config:\n    language: ja\n",
+        "sphinx:\n  extra_extensions:\n  - mine\n",
+        "sphinx:\n    extra_extensions:\n      - mine\n",
+        "sphinx: {extra_extensions: [mine], config: {}}",
+        "sphinx:\n  extra_extensions: mine\n",
+    ],
+)
+def test_jupyter_book_keeps_its_contents_and_its_comments(course: Course, configuration: str) -> None:
+    course.add("intro.md", "a.ipynb")
+    course.write("_toc.yml", OWN_TOC)
+    course.write("_config.yml", configuration)
+    course.adopt()
+    assert "bookstitch" in yaml.safe_load(course.read("_config.yml"))["sphinx"]["extra_extensions"]
+    new_characters = iter(course.read("_config.yml"))
+    assert all(character in new_characters for character in configuration)
+    assert course.read("_toc.yml") == OWN_TOC
+    assert not (course.root / "conf.py").exists()
+
+
+@pytest.mark.parametrize("place", ["book", "settings"])
+def test_jupyter_book_is_found_in_a_subfolder(course: Course, place: str) -> None:
+    course.add("README.md", "book/intro.md", "book/a.ipynb")
+    course.write(f"{place}/_toc.yml", OWN_TOC)
+    course.write(f"{place}/_config.yml", "title: Mine\n")
+    course.adopt()
+    assert book_folder(course.root) == course.root / "book"
+    assert course.read("book/_toc.yml") == OWN_TOC
+
+
+@pytest.mark.parametrize("name", ["pyproject.toml", "book/pyproject.toml"])
+def test_distribution_has_the_command(name: str) -> None:
+    assert tomllib.loads((REPOSITORY / name).read_text("utf8"))["project"]["scripts"]["bookstitch"] == "bookstitch.__main__:main"
+
+
+@pytest.mark.slow
+def test_sphinx_project_builds_with_its_own_contents(course: Course) -> None:
+    course.add("a.ipynb", "b.md")
+    course.write("index.rst", "Mine\n====\n\n.. toctree::\n\n   b\n   a\n")
+    course.write(
+        "conf.py", 'extensions = ["nbsphinx", "myst_parser"]\nsource_suffix = {".rst": "restructuredtext", ".md": "markdown"}'
+    )
+    course.adopt()
+    built = course.run("bookstitch.__main__", "build", "-W")
+    assert built.status == 0, built.text
+    assert "Lesson" in course.html("a")
+
+
+@pytest.mark.slow
+def test_site_has_exactly_the_listed_pages_whatever_their_names(course: Course) -> None:
+    names = ["search", "Week [1]/2D.Laplace & más (a, b)", "demos/plain"]
+    course.add("README.md", *(f"{name}.ipynb" for name in names), text="# Lesson\n\nIts words.")
+    course.adopt()
+    course.add("exam [draft].ipynb")
+    built = course.run("bookstitch.__main__", "build", "-W")
+    assert built.status == 0, built.text
+    for name in names:
+        assert "Its words." in course.html(name)
+    assert "README.html" in course.html("index")
+    assert not list(course.root.glob("_build/html/**/exam*"))
+    assert "exam [draft].ipynb is not in _toc.yml" in built.text
