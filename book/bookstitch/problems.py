@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 DEPENDENCIES = {"sphinx", "docutils", "myst_nb", "myst_parser", "markdown_it", "mdit_py_plugins", "yaml", "tqdm", "filelock"}
-DEPENDENCIES |= {"nbformat", "nbclient", "papermill", "jupytext", "jupyter_client", "ipykernel", "traitlets"}
+DEPENDENCIES |= {"nbformat", "nbclient", "papermill", "jupytext", "jupyter_client", "ipykernel", "traitlets", "sphinx_external_toc"}
 """The dependencies that `durable-book` installs only with the extra `book`."""
 
 

@@ -113,7 +113,7 @@ def described(error: BaseException) -> str:
 def as_a_notebook(folder: Path) -> Iterator[dict[str, Any]]:
     """Yield the variables of a new `__main__`, which runs in a folder and can import from it."""
     main, before = ModuleType("__main__"), sys.modules["__main__"]
-    folder.mkdir(exist_ok=True)
+    folder.mkdir(parents=True, exist_ok=True)
     sys.modules["__main__"] = main
     sys.path.insert(0, str(folder))
     os.environ.setdefault("MPLBACKEND", "agg")
@@ -155,4 +155,14 @@ async def answer(message: str) -> str:
         on_demand.unpack(told["files"], FOLDER)
     for cell in told["cells"]:  # this does nothing without `bookstitch_distribution`
         await importlib.import_module("pyodide_js").loadPackagesFromImports(SET_UP.sub("", cell["code"]))
-    return json.dumps(await run(told["cells"], FOLDER))
+    folder = FOLDER / told["cells"][-1].get("folder", "")  # a chapter's place in the book
+    forget_other_folders(folder)
+    return json.dumps(await run(told["cells"], folder))
+
+
+def forget_other_folders(folder: Path) -> None:
+    """Forget the modules that lie beside other notebooks, since each week of a course may have its own `helpers.py`."""
+    for name, module in list(sys.modules.items()):
+        file = str(getattr(module, "__dict__", {}).get("__file__"))
+        if file.startswith(f"{FOLDER}/") and not file.startswith(str(folder / name.partition(".")[0])):
+            del sys.modules[name]

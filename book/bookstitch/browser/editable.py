@@ -1,6 +1,6 @@
 """Collects the code and files that an editable cell needs in a browser: the notebook's earlier cells, and the files that they use.
 
-A file in the folder of notebooks is published only if the code imports it, or names it in a string.
+A file is published only if the code imports it, or names it in a string.
 """
 
 from __future__ import annotations
@@ -17,6 +17,9 @@ from bookstitch.browser.cell_runner import SET_UP
 from bookstitch.caching.fingerprints import digest, fingerprints
 from bookstitch.config.settings import Settings
 from bookstitch.files import files, zipped
+from bookstitch.notebooks import named_files
+from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.public import public_file
 from bookstitch.notebooks.runner import NUMBER
 from bookstitch.stitching.build_state import Program
 from bookstitch.stitching.outputs import has_tag
@@ -27,15 +30,22 @@ IPYTHON = {  # Matplotlib and pandas ask any IPython that they find for these tw
 }
 
 
-def program(settings: Settings, where: str, cells: list[Any]) -> Program:
+def program(settings: Settings, demo: Demo, where: str, cells: list[Any]) -> Program:
     """Return the program that a page runs for the last of these cells."""
     earlier = [cell for cell in cells[:-1] if cell.cell_type == "code" and not has_tag(cell, "skip-execution", "skip-in-browser")]
     code = [
         {"number": cell.metadata.get(NUMBER, 0), "code": cell.source.rstrip(), "may_raise": has_tag(cell, "raises-exception")}
         for cell in (*earlier, cells[-1])
     ]
-    used = used_files(settings.notebooks, [each["code"] for each in code])
-    return Program(where, code, used, digest(code, fingerprints(settings, used)))
+    sources = [each["code"] for each in code]
+    if demo.is_chapter:  # the browser gets the book's layout, so that `../data` leads to the same files
+        top = settings.root
+        used = named_files.publishable(top, named_files.in_code(demo.path.parent, sources))
+        code[-1]["folder"] = settings.name(demo.path.parent)
+    else:
+        top = settings.notebooks
+        used = used_files(top, sources)
+    return Program(where, code, used, digest(code, fingerprints(settings, used)), top)
 
 
 def used_files(folder: Path, sources: list[str]) -> list[Path]:
@@ -67,10 +77,11 @@ def mentions(source: str, package: str) -> Iterator[str]:
 
 def archive(settings: Settings, wanted: Program) -> Path | None:
     """Return a zip in the cache with a program's files, or None if it needs none."""
-    content = {path.relative_to(settings.notebooks).as_posix(): path.read_bytes() for path in wanted.files}
+    content = {path.relative_to(wanted.top).as_posix(): public_file(settings, path).read_bytes() for path in wanted.files}
     code = [*(cell["code"].encode() for cell in wanted.cells), *(data for name, data in content.items() if name.endswith(".py"))]
     if any(b"IPython" in each for each in code):
-        content |= IPYTHON
+        folder = Path(wanted.cells[-1].get("folder", ""))
+        content |= {(folder / name).as_posix(): data for name, data in IPYTHON.items()}
     if not content:
         return None
     path = settings.cache / "cell-files" / f"{digest(list(content), fingerprints(settings, wanted.files))}.zip"

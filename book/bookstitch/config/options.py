@@ -15,6 +15,9 @@ from typing import Any
 
 DEFAULTS: dict[str, Any] = {
     "notebooks": "demos",
+    "chapters": False,
+    "on_error": "stop",
+    "assignments": "student",
     "timeout": 60.0,
     "workers": 0,
     "parameters": {},
@@ -39,6 +42,7 @@ DEFAULTS: dict[str, Any] = {
 }
 SERVICES = ("jupyterlite", "colab", "binder")
 REPOSITORY = re.compile(r"https://github\.com/(?P<name>[\w.-]+/[\w.-]+)(/tree/(?P<branch>[\w.-]+)(?P<folder>/[^?#]*)?)?/?")
+ASSIGNMENTS = ("student", "exercises", "solutions")
 LEAKS = ("addresses", "paths", "pids")
 
 
@@ -64,6 +68,10 @@ def is_texts(value: Any) -> bool:
 
 def is_text(value: Any) -> bool:
     return isinstance(value, str) and bool(value.strip())
+
+
+def is_path(value: Any) -> bool:
+    return is_text(value) and not value.isdecimal()
 
 
 def is_number(value: Any) -> bool:
@@ -97,6 +105,9 @@ def list_of(fits: Callable[[Any], bool]) -> Callable[[Any], bool]:
 
 KINDS: dict[str, tuple[str, Callable[[Any], bool]]] = {
     "notebooks": ("the name of a folder", is_text),
+    "chapters": ("true or false", lambda value: isinstance(value, bool)),
+    "on_error": ("stop or saved", lambda value: value in ("stop", "saved")),
+    "assignments": ("student, exercises or solutions", lambda value: value in ASSIGNMENTS),
     "timeout": ("a number of seconds above 0", lambda value: is_number(value) and value > 0),
     "workers": ("a non-negative integer", lambda value: isinstance(value, int) and is_number(value) and value >= 0),
     "parameters": ("a mapping of variable names to values", is_parameters),
@@ -108,7 +119,7 @@ KINDS: dict[str, tuple[str, Callable[[Any], bool]]] = {
     "packages": ("a list of requirements, such as numpy==2.6.0rc1", list_of(matches(r"\w.*"))),
     "distribution": ("an address that begins with https://", matches(r"(https?://\w[^\s?#]*)?")),
     "results": ("the name of a folder", lambda value: isinstance(value, str)),
-    "saved": ("a list of demo numbers", list_of(lambda value: type(value) is int)),
+    "saved": ("a list of demo numbers and paths", list_of(lambda value: type(value) is int or is_path(value))),
     "leaks": (f"a list of {', '.join(LEAKS)} and /regular expressions/", list_of(is_leak)),
     "lookalikes": ("close, broad or none", lambda value: value in ("close", "broad", "none")),
     "wrap": ("a list of languages", list_of(is_text)),

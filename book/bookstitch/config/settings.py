@@ -33,7 +33,7 @@ class Settings:
     web: Path | None = None
     live: Path | None = None
     committed: Path | None = None  # the folder of results, if they are meant to be committed
-    saved: tuple[int, ...] = ()
+    saved: tuple[int | str, ...] = ()  # numbers, paths and patterns
     leaks: tuple[str, ...] = ()
     lookalikes: str = "close"
     label: str = "Demo"
@@ -46,6 +46,9 @@ class Settings:
     repository: str = ""
     pdf: str = ""  # the name of its file in the site
     subtitle: str = ""
+    chapters: bool = False  # whether bookstitch, and not MyST-NB, runs the notebooks that are pages
+    falls_back: bool = False  # whether a notebook that cannot run shows its saved outputs, instead of stopping the build
+    assignments: str = "student"  # one of `options.ASSIGNMENTS`
 
     @classmethod
     def make(cls, root: Path, build: Path, options: Mapping[str, Any], file: str = "_config.yml") -> Settings:
@@ -79,6 +82,9 @@ class Settings:
             repository=given["repository"],
             pdf=given["pdf"],
             subtitle=given["subtitle"],
+            chapters=given["chapters"],
+            falls_back=given["on_error"] == "saved",
+            assignments=given["assignments"],
             saved=tuple(given["saved"]),
             leaks=tuple(given["leaks"]),
             lookalikes=given["lookalikes"],

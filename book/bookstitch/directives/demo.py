@@ -6,6 +6,7 @@
     Two dice, thrown 1,000 times.
     ```
 
+A path, such as `week1/dice.ipynb`, may take the place of the number.
 With a caption it is an ordinary figure, which Sphinx numbers. Without `:cell:` it is the whole notebook, like a marker.
 With `:editable:`, the reader can change the cell and run it (see `editable_cells`).
 The directive leaves a `Request` in the page, and `stitch` replaces it.

@@ -148,9 +148,9 @@ class Play(ReferenceRole):
 def on_page(app: Sphinx, name: str, _template: str, _context: dict[str, Any], _doctree: Any) -> None:
     """Add a style sheet and scripts to each page that has a live figure, an exercise or an editable cell."""
     page = app.env.bookstitch.get(name)  # type: ignore[attr-defined]
-    if page and (page.figures or page.exercises or page.programs) and (live := build_of(app.env).bundle):
+    if page and (page.figures or page.exercises or page.editable_cells) and (live := build_of(app.env).bundle):
         app.add_css_file("live/live.css")
         app.add_js_file("live/live.js", loading_method="defer")
-        if page.programs:
+        if page.editable_cells:
             size: dict[str, Any] = {"data-size": bundle.size(live)}
             app.add_js_file("live/editable.js", loading_method="defer", **size)

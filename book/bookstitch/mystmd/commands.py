@@ -17,8 +17,8 @@ from bookstitch.notebooks.scheduler import execute_some
 from bookstitch.problems import BookError
 
 
-def execute_only(root: Path, numbers: list[int], *, force: bool) -> tuple[int, int]:
-    """Execute the demos with these numbers, or all. Returns how many ran, and how many were asked for."""
+def execute_only(root: Path, numbers: list[int | str], *, force: bool) -> tuple[int, int]:
+    """Execute the notebooks with these numbers or paths, or all. Returns how many ran, and how many were asked for."""
     book = open_book(root, dry=False)
     return execute_some(book.settings, book.results, numbers, force=force)
 

@@ -95,7 +95,7 @@ class Stitcher:
         return f"{self.settings.name(self.file)}:{line}"
 
     def look_up(self, number: str, options: dict[str, Any]) -> Result:
-        result = look_up(self.settings, self.build.results, number, options)
+        result = look_up(self.settings, self.build.results, number, options, self.folder)
         self.page.stamps[result.demo.number] = result.stamp
         return result
 
@@ -131,7 +131,7 @@ class Stitcher:
         name = f"demo-{demo.number}"
         links = []
         for path in [demo.path] if self.build.dry else notebook_links.downloads(self.settings, demo):
-            words = {"type": "inlineCode", "value": path.name if path == demo.path else path.suffix}
+            words = {"type": "inlineCode", "value": path.name if path.name == demo.path.name else path.suffix}
             links += [text(" "), wrapped("link", words, url=quote(os.path.relpath(path, self.folder)), static=True)]
         for label, address in notebook_links.launchers(self.settings, demo).items():
             links += [text(" "), wrapped("link", text(label), url=address)]

@@ -11,13 +11,14 @@ from typing import Any
 from bookstitch.config.config_files import MYST, read_yaml
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks.discovery import Demo, discover, is_numbered_notebook
+from bookstitch.notebooks.public import edition, has_secrets
 from bookstitch.notebooks.scheduler import results
 from bookstitch.problems import BookError
 from bookstitch.publishing import notebook_links
 from bookstitch.stitching.build_state import Build
 
 OPTIONS = "bookstitch.yml"  # myst.yml has no place for a plugin's options
-SPHINX_ONLY = ("gallery", "web", "live", "wrap", "packages", "distribution", "pdf", "subtitle")
+SPHINX_ONLY = ("chapters", "gallery", "web", "live", "wrap", "packages", "distribution", "pdf", "subtitle")
 
 
 def open_book(root: Path, *, dry: bool) -> Build:
@@ -29,13 +30,26 @@ def open_book(root: Path, *, dry: bool) -> Build:
     settings = Settings.make(root, root / "_build", options, OPTIONS)
     if "jupyterlite" in settings.launch:
         raise BookError([f"{OPTIONS}: bookstitch_launch: jupyterlite works only in Sphinx and Jupyter Book 1; remove it"])
+    if settings.falls_back:
+        raise BookError([f"{OPTIONS}: bookstitch_on_error: saved works only in Sphinx and Jupyter Book 1; use bookstitch_saved"])
     settings = replace(settings, pages=frozenset(page for page in chapters(root) if page.is_relative_to(settings.notebooks)))
     demos = discover(settings)
     if foreign := [settings.name(demo.path) for demo in demos.values() if not is_readable(demo)]:
         remedy = "convert it with `jupytext --to ipynb`, and keep both files or only the new one"
         raise BookError(f"{name}: Jupyter Book 2 reads only .ipynb and MyST Markdown; {remedy}" for name in foreign)
+    refuse_assignments(settings, list(demos.values()))
     notebook_links.check(settings, demos.values())
     return Build(settings, dry, results=results(settings, demos))
+
+
+def refuse_assignments(settings: Settings, demos: list[Demo]) -> None:
+    """Raise `BookError` for a teacher's notebook, because MyST reads and publishes the file itself."""
+    if any(edition(settings, demo) == "exercises" for demo in demos):
+        raise BookError(["bookstitch_assignments: exercises works only in Sphinx and Jupyter Book 1; remove it"])
+    names = [settings.name(demo.path) for demo in demos if has_secrets(settings, demo)]
+    if names:
+        remedy = "give it the students' version, or build with Sphinx or Jupyter Book 1"
+        raise BookError(f"{name}: Jupyter Book 2 would publish its solutions or hidden tests; {remedy}" for name in names)
 
 
 def is_readable(demo: Demo) -> bool:

@@ -20,6 +20,12 @@ def common_digest(settings: Settings) -> str:
     return digest(inputs.sources(settings), inputs.neighbours(settings), settings.parameters)
 
 
+def chapter_digest(settings: Settings, demo: Demo, sources: str) -> str:
+    """The part of a chapter's hash that takes the place of `common_digest`. ``sources`` is a hash of the library."""
+    errors = [(demo.content["cells"][number - 1]["source"], kind) for number, kind in demo.intended_errors().items()]
+    return digest(sources, settings.parameters, demo.key, errors, demo.allows_errors)
+
+
 def demo_digest(demo: Demo, common: str, kernel: object = None) -> str:
     """The hash of one notebook."""
     return digest(common, kernel, [(cell["source"], cell.get("metadata", {}).get("tags", [])) for cell in demo.code])

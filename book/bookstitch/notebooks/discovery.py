@@ -1,7 +1,8 @@
 """Finds the notebooks, and reads their numbers and options.
 
 A demo is a file `NN-slug.ipynb` in the folder of notebooks, or its equivalent in a Jupytext format. The leading number is
-what a marker asks for. Files are read once, here, and everything wrong with them is reported together.
+what a marker asks for. A chapter is a notebook that is a page itself: it may lie anywhere, and is known by its path.
+Files are read once, here, and everything wrong with them is reported together.
 """
 
 from __future__ import annotations
@@ -10,14 +11,16 @@ import base64
 import json
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from bookstitch.config.options import is_number
+from bookstitch.config.options import ASSIGNMENTS, is_number
 from bookstitch.config.settings import Settings
 from bookstitch.files import files
+from bookstitch.notebooks.assignments import is_assignment, public_version
 from bookstitch.notebooks.cell_options import take_options
 from bookstitch.problems import BookError
 
@@ -33,27 +36,61 @@ SIGNS = {
     **dict.fromkeys((".py", ".R", ".r", ".jl", ".sh"), re.compile(rf"{HEADER}|^# ?%%", re.MULTILINE)),
 }
 
+Key = int | str
+"""A demo's number, or a chapter's path from the book's folder."""
+
 
 @dataclass(frozen=True)
 class Demo:
     """One notebook as it stands in the source."""
 
-    number: int
+    key: Key
     path: Path
     content: dict[str, Any]  # as in an .ipynb
     alone: bool = False  # runs on its own, because it starts processes or measures time
     unused: bool = False  # no page needs to show it
     saved: bool = False  # is never executed: the book shows the outputs in its file
     timeout: float | None = None  # in seconds; overrides the book's timeout
+    assignments: str = ""  # overrides the book's option
+    allows_errors: bool = False  # any cell may raise an exception
+    defect: str = ""  # why the file cannot be read; `content` is then an empty notebook
+
+    @property
+    def is_chapter(self) -> bool:
+        return isinstance(self.key, str)
+
+    @property
+    def number(self) -> int:
+        """The number that markers ask for. A chapter has none."""
+        assert isinstance(self.key, int)
+        return self.key
+
+    @property
+    def ipynb_name(self) -> str:
+        """A relative path for a copy of it, which no other notebook has."""
+        return Path(str(self.key) if self.is_chapter else self.path.name).with_suffix(".ipynb").as_posix()
 
     @property
     def code(self) -> list[dict[str, Any]]:
         """Its code cells."""
         return [cell for cell in self.content["cells"] if cell["cell_type"] == "code"]
 
+    def mentions(self, text: str) -> bool:
+        """Whether its code contains this text."""
+        return any(text in cell["source"] for cell in self.code)
 
-def discover(settings: Settings) -> dict[int, Demo]:
-    """Return all demos by number, in order. Raises `BookError` for names, numbers and files that cannot be used."""
+    def intended_errors(self) -> dict[int, str]:
+        """Return the type of each error that the author of a chapter saw and saved, by the number of its cell."""
+        return {
+            number: str(output.get("ename"))
+            for number, cell in enumerate(self.content["cells"] if self.is_chapter else (), 1)
+            for output in cell.get("outputs", ())
+            if isinstance(output, dict) and output.get("output_type") == "error"
+        }
+
+
+def discover(settings: Settings, chapter_paths: Iterable[Path] = ()) -> dict[Key, Demo]:
+    """Return the demos in order, and then these chapters. Raises `BookError` for names, numbers and files that cannot be used."""
     demos: dict[int, Demo] = {}
     problems: list[str] = []
     for path in sorted(set(settings.notebooks.glob("[!.]*")) - settings.pages, key=lambda path: (path.suffix != ".ipynb", path)):
@@ -65,9 +102,34 @@ def discover(settings: Settings) -> dict[int, Demo]:
                 raise ValueError("a demo's file name starts with its number: NN-slug.ipynb")
         except ValueError as error:
             problems.append(f"{settings.name(path)}: {error}")
-    if problems := problems or [f"bookstitch_saved: {unknown_demo(settings, n, demos)}" for n in settings.saved if n not in demos]:
+    notebooks = {demo.key: demo for _, demo in sorted(demos.items())}
+    for path in chapter_paths:
+        name = settings.name(path)
+        try:
+            notebooks[name] = read_notebook(settings, path, name)
+        except ValueError as error:
+            notebooks[name] = Demo(name, path, empty_notebook(), defect=str(error))
+            if not settings.falls_back:
+                problems.append(f"{name}: {error}")
+    if problems:
         raise BookError(problems)
-    return dict(sorted(demos.items()))
+    unknown_names = [entry for entry in settings.saved if not select(settings, notebooks.values(), entry)]
+    if unknown_names:
+        raise BookError(f"bookstitch_saved: {unknown_demo(settings, entry, notebooks)}" for entry in unknown_names)
+    return notebooks
+
+
+def empty_notebook() -> dict[str, Any]:
+    return {"cells": [], "metadata": {}, "nbformat": 4, "nbformat_minor": 5}
+
+
+def select(settings: Settings, demos: Iterable[Demo], wanted: Key) -> list[Demo]:
+    """Return the notebooks that a number, a path, a folder or a pattern stands for."""
+    if isinstance(wanted, int):
+        return [demo for demo in demos if demo.key == wanted]
+    pattern = settings.name(settings.root / wanted)
+    place = settings.root / pattern
+    return [demo for demo in demos if demo.path.is_relative_to(place) or fnmatchcase(settings.name(demo.path), pattern)]
 
 
 def number_of(path: Path) -> int | None:
@@ -76,7 +138,11 @@ def number_of(path: Path) -> int | None:
 
 
 def is_numbered_notebook(path: Path) -> bool:
-    if number_of(path) is None or path.is_dir():
+    return number_of(path) is not None and is_notebook(path)
+
+
+def is_notebook(path: Path) -> bool:
+    if path.is_dir():
         return False
     if path.suffix in SIGNS:
         return path.is_file() and bool(SIGNS[path.suffix].search(path.read_text("utf-8-sig", "replace")))
@@ -84,24 +150,40 @@ def is_numbered_notebook(path: Path) -> bool:
 
 
 def read_demo(settings: Settings, path: Path) -> Demo:
-    """Read a notebook and its options. Raises `ValueError`."""
+    """Read a numbered notebook. Raises `ValueError`."""
     number = number_of(path)
     assert number is not None
+    return read_notebook(settings, path, number)
+
+
+def read_notebook(settings: Settings, path: Path, key: Key) -> Demo:
+    """Read a notebook and its options. Raises `ValueError`."""
     try:
-        content = load(path)
+        content = load(path, upgrade=isinstance(key, str))
     except (OSError, ValueError) as error:
         raise ValueError(f"not a notebook: {error}") from error
     options = dict(content.setdefault("metadata", {}).get("bookstitch", {}))
+    check_options(options)
+    if is_assignment(content):
+        public_version(content)  # raises for a mark without its partner
+    demo = Demo(key, path, content, **options)
+    is_listed = any(select(settings, [demo], entry) for entry in settings.saved)
+    return replace(demo, saved=True) if is_listed else demo
+
+
+def check_options(options: dict[str, Any]) -> None:
+    """Raise `ValueError` for a wrong option in a notebook's metadata."""
     for key, value in options.items():
-        if key not in (*SWITCHES, "timeout"):
-            raise ValueError(f"metadata: bookstitch has no option {key!r}; there are {', '.join(SWITCHES)} and timeout")
+        if key not in (*SWITCHES, "assignments", "timeout"):
+            raise ValueError(
+                f"metadata: bookstitch has no option {key!r}; there are {', '.join(SWITCHES)}, assignments and timeout"
+            )
         if key == "timeout" and not (is_number(value) and value > 0):
             raise ValueError(f"metadata: timeout: {value!r} is not a number of seconds above 0")
         if key == "saved" and not isinstance(value, bool):
             raise ValueError(f"metadata: saved: {value!r} is not true or false")
-    if number in settings.saved:
-        options["saved"] = True
-    return Demo(number, path, content, **options)
+        if key == "assignments" and value not in ASSIGNMENTS:
+            raise ValueError(f"metadata: assignments: {value!r} is not one of {', '.join(ASSIGNMENTS)}")
 
 
 def check_pair(first: Demo, second: Demo) -> None:
@@ -130,10 +212,25 @@ def from_text(text: str, suffix: str) -> Any:
     return json.loads(json.dumps(notebook, default=str))
 
 
-def load(path: Path) -> dict[str, Any]:
+def from_old_format(text: str) -> Any:
+    """Convert a notebook of IPython 2 or older to format 4.0. Raises `ValueError`."""
+    import nbformat
+
+    try:
+        notebook = nbformat.convert(nbformat.reader.reads(text), 4)
+    except Exception as error:  # the converter trusts its input
+        raise ValueError(f"its old format cannot be converted: {error}") from error
+    for cell in notebook.cells:
+        cell.pop("id", None)  # drawn at random
+    return json.loads(json.dumps({**notebook, "nbformat_minor": 0}))
+
+
+def load(path: Path, *, upgrade: bool = False) -> dict[str, Any]:
     """Return a version 4 notebook as plain data, with each source as one string. Raises `ValueError` for anything else."""
     text = path.read_text("utf-8-sig")
     content = json.loads(text) if path.suffix == ".ipynb" else from_text(text, path.suffix)
+    if upgrade and isinstance(content, dict) and content.get("nbformat") in (2, 3):
+        content = from_old_format(text)
     if isinstance(content, dict) and (old := content.get("nbformat")) in (1, 2, 3):
         command = f"jupyter nbconvert --to notebook --inplace {quote(path.name)}"
         raise ValueError(f"it has the old format {old}; convert it to format 4 with `{command}`")
@@ -201,8 +298,12 @@ def is_metadata(owner: dict[str, Any]) -> bool:
     return isinstance(owner.get("metadata", {}), dict)
 
 
-def unknown_demo(settings: Settings, number: int, known: Iterable[int]) -> str:
+def unknown_demo(settings: Settings, number: Key, known: Iterable[Key]) -> str:
     """Return the message for a marker whose notebook does not exist."""
+    if isinstance(number, str):
+        remedy = "list it in the table of contents" + ("" if settings.chapters else ", and set bookstitch_chapters")
+        return f"the book has no notebook {number!r}; correct its path, or {remedy}"
+    known = [key for key in known if isinstance(key, int)]
     if not settings.notebooks.is_dir():
         return f"unknown demo number {number}; there is no folder {settings.name(settings.notebooks)} (bookstitch_notebooks)"
     for path in files(settings.notebooks):

@@ -5,6 +5,8 @@
 - The *inputs* are the files that one notebook was seen to use (`file_tracer`), wherever they are, and those that its code names
   as `../something`.
 
+A chapter has no neighbours. Its inputs include every file that its code names (`named_files`).
+
 Limits: the network and the environment are not seen. An edit made to a neighbour while notebooks run is mistaken for their own
 change, unless the file is also an input.
 """
@@ -22,6 +24,7 @@ from bookstitch.caching import store
 from bookstitch.caching.fingerprints import fingerprint, fingerprints
 from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files, replace
+from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Demo, is_numbered_notebook
 
 LEFT_BY_EDITORS = re.compile(r"\.(?!env$).*|.*~|#.*#")
@@ -75,10 +78,17 @@ def discounting_writes(settings: Settings) -> Iterator[None]:
 def observed(settings: Settings, demo: Demo, log: Path) -> dict[Path, str]:
     """Return the inputs of a notebook that has just run, from the log of its `file_tracer` if it had one."""
     found, written = store.traced(settings, log)
-    found.pop(settings.notebooks.resolve(), None)
-    for path in named(settings, demo, written):
+    found.pop(demo.path.parent.resolve(), None)
+    for path in named_by_chapter(demo, written) if demo.is_chapter else named(settings, demo, written):
         found.setdefault(path, fingerprint(settings, path))
     return store.beyond(settings, found, sources(settings))
+
+
+def named_by_chapter(demo: Demo, written: set[Path]) -> list[Path]:
+    """Return the files that the code names, but not those that merely share a folder with its outputs."""
+    output_folders = {path.parent for path in written} - {demo.path.parent}
+    paths = named_files.in_code(demo.path.parent, (cell["source"] for cell in demo.code))
+    return [path for path in paths if path != demo.path and (path.parent not in output_folders or demo.mentions(path.name))]
 
 
 def named(settings: Settings, demo: Demo, written: set[Path]) -> Iterator[Path]:

@@ -1,11 +1,11 @@
 """Run one notebook with papermill, and interpret the outcome.
 
-A notebook runs in the folder of notebooks, so that it finds the modules and data beside it. Its time counts from its first cell. A
+A notebook runs in its own folder, so that it finds the modules and data beside it. Its time counts from its first cell. A
 kernel that is still busy after the last cell gets the same time again to answer.
 
 A result is good if every cell ran, only cells tagged `raises-exception` raised, and no output is forbidden (`leaks`).
 Any other notebook is kept, with its traceback, as `failed/NAME.ipynb` in the folder of results. `sys.exit()` is an
-error, because the cells after it did not run.
+error, because the cells after it did not run. In a chapter, a cell may also raise the type of error that it was saved with.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import modified, replace
-from bookstitch.notebooks import inputs, kernel
+from bookstitch.notebooks import failures, inputs, kernel
 from bookstitch.notebooks.discovery import Demo, is_output, joined
 from bookstitch.notebooks.leaks import notebook_leaks
 
@@ -33,6 +33,7 @@ START_TIMEOUT_S = 60  # a kernel on two busy cores, first import of everything
 STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
 OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output arrives
 NUMBER = "bookstitch_number"  # in a cell's metadata: its position in the source, from 1; the cell of parameters has none
+SAVED_ERROR = "bookstitch_saved_error"  # in a cell's metadata: the only type of exception that it may raise
 IF_INTENDED = "if that is intended, tag the cell raises-exception"
 GONE = "DeadKernelError"
 CANCELLED = threading.Event()  # set while a build kills its kernels, which must not be started again
@@ -46,12 +47,13 @@ class Result:
     path: Path  # the demo's own file, if its outputs are saved there
     kernel: dict[str, Any] | None = None  # see `kernel.choose`
     lacks: str = ""  # why this machine cannot run it; a committed result may make that unnecessary
+    failure: str = ""  # why it could not run, if its saved outputs stand in for a result
 
     @property
     def stamp(self) -> str:
         """A string that changes whenever a page that shows this result must be read again."""
         cells = [{**cell, "id": None} for cell in self.demo.content["cells"]]  # Jupytext draws ids at random
-        return digest(self.demo.path.name, cells, self.demo.content["metadata"], self.path.name, modified(self.path))
+        return digest(self.demo.path.name, cells, self.demo.content["metadata"], self.path.name, modified(self.path), self.failure)
 
 
 class TimeIsUp(Exception):
@@ -80,10 +82,12 @@ def prepared(settings: Settings, demo: Demo) -> Any:
     cells = [{"metadata": {}, "id": f"cell-{at}", **cell} for at, cell in enumerate(demo.content["cells"], 1)]
     for cell in cells:
         if cell["cell_type"] == "code":
-            cell["outputs"] = cell.get("outputs", []) if demo.saved else []
+            cell["outputs"] = list(filter(is_output, cell.get("outputs", []))) if demo.saved else []
+            cell.setdefault("execution_count", None)
     notebook = nbformat.v4.to_notebook({**demo.content, "cells": cells, "nbformat_minor": 5})
     for number, cell in enumerate(notebook.cells, 1):
         cell.metadata.update({"tags": cell.metadata.get("tags", []), NUMBER: number})
+    allow_errors(demo, notebook)
     name, language = kernel.asked_for(demo)
     notebook.metadata.setdefault("language_info", {}).setdefault("name", language or "python")
     if notebook.metadata.language_info["name"] == "python":  # Colab names no lexer, and Python's own rejects `!pip`
@@ -99,8 +103,21 @@ def prepared(settings: Settings, demo: Demo) -> Any:
     return notebook
 
 
+def allow_errors(demo: Demo, notebook: Any) -> None:
+    """Tag the cells whose exceptions do not end the run."""
+    intended_errors = demo.intended_errors()
+    for number, cell in enumerate(notebook.cells, 1):
+        if cell.cell_type != "code" or "raises-exception" in cell.metadata.tags:
+            continue
+        if demo.allows_errors:
+            cell.metadata.tags.append("raises-exception")
+        elif number in intended_errors:
+            cell.metadata.tags.append("raises-exception")
+            cell.metadata[SAVED_ERROR] = intended_errors[number]
+
+
 def with_outputs(settings: Settings, result: Result) -> Any:
-    """Return the notebook that a page shows: the prose as it is now, and the outputs of the result."""
+    """Return the prose as it is now, with the outputs of the result. A page gets it through `public`."""
     notebook = prepared(settings, result.demo)
     if not result.demo.saved:
         ran = nbformat.from_dict(store.read(result.path)["value"])
@@ -126,7 +143,8 @@ def run(settings: Settings, result: Result) -> list[str]:
     demo = result.demo
     if result.lacks:
         return [f"{settings.name(demo.path)}: {result.lacks}"]
-    failed = settings.cache / "failed" / f"{demo.path.stem}.ipynb"
+    failed = settings.cache / "failed" / demo.ipynb_name
+    failures.location(settings, demo, result.path).unlink(missing_ok=True)
     failed.unlink(missing_ok=True)
     result.path.unlink(missing_ok=True)
     (settings.cache / "running").mkdir(parents=True, exist_ok=True)
@@ -135,12 +153,15 @@ def run(settings: Settings, result: Result) -> list[str]:
         kept = f" (partial run saved in {settings.name(failed)})"
         problems = [problem + kept for problem in run_cells(settings, result, notebook, Path(folder))]
         problems = problems or exceptions(notebook, kept) or damage(notebook.cells, "correct what the cell displays")
+        used_files = inputs.observed(settings, demo, Path(folder) / "trace")
+        if problems and not CANCELLED.is_set():
+            failures.record(settings, demo, result.path, problems[0].partition(kept)[0], used_files)
         problems = problems or leaks(settings, notebook, kept)
         if problems:
-            failed.parent.mkdir(exist_ok=True)
+            failed.parent.mkdir(parents=True, exist_ok=True)
             replace(failed, json.dumps(notebook, indent=1, default=str))
         else:
-            store.save(settings, result.path, essence(notebook), inputs.observed(settings, demo, Path(folder) / "trace"))
+            store.save(settings, result.path, essence(notebook), used_files)
     return [f"{settings.name(demo.path)}: {problem}" for problem in problems]
 
 
@@ -179,8 +200,11 @@ def run_cells(settings: Settings, result: Result, notebook: Any, work: Path) -> 
 def exceptions(notebook: Any, note: str = "") -> list[str]:
     """Return a problem for each cell that failed without the tag `raises-exception`. ``note`` follows the cause."""
     problems = []
-    for cell in (cell for cell in notebook.cells if "raises-exception" not in cell.metadata.tags):
+    for cell in notebook.cells:
         error = next((output for output in cell.get("outputs", []) if output.get("output_type") == "error"), None)
+        is_another_error = error and cell.metadata.get(SAVED_ERROR) not in (None, error.get("ename"))
+        if "raises-exception" in cell.metadata.tags and not is_another_error:
+            continue
         if error and error.get("ename") == "SystemExit":
             problems.append(f"{cell_name(cell)}: SystemExit: the cell ended the notebook; those after it did not run{note}")
         elif error:
@@ -210,6 +234,8 @@ def damage(cells: list[Any], remedy: str) -> list[str]:
 
 def problems_of_saved(settings: Settings, demo: Demo) -> list[str]:
     """Return all the reasons why the outputs in a notebook's file cannot stand in for a run."""
+    if demo.is_chapter:  # a lecture may have cells that are only there to be read, or to be filled in
+        return leaks(settings, prepared(settings, demo))
     if damaged := damage(demo.content["cells"], "run it, and save the notebook again"):
         return damaged
     notebook = prepared(settings, demo)

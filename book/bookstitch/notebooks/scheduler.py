@@ -4,8 +4,8 @@
 whose file is missing or whose `inputs` have changed. Only a good run leaves a result (`runner`), so an unchanged build
 executes nothing.
 
-Most notebooks run side by side, each in its own kernel; those that say `alone` run afterwards, one by one. All failures are
-collected before any is raised.
+Most demos run side by side, each in its own kernel; those that say `alone` run afterwards, one by one. Chapters follow, in the
+book's order (`ordering`). All failures are collected before any is raised.
 
 Only one process at a time executes notebooks and deletes results: a second build of the same book waits for the first, and
 then finds its results. Limit: it waits only for that phase. If two builds have different sources, the later one may delete
@@ -20,36 +20,40 @@ import shutil
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from pathlib import Path
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import replace
 from typing import Any
 
 from filelock import FileLock, Timeout
 
 from bookstitch.caching import store
+from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks import inputs, kernel
-from bookstitch.notebooks.cache_keys import common_digest, demo_digest
-from bookstitch.notebooks.discovery import Demo
-from bookstitch.notebooks.runner import CANCELLED, Result, prepared, problems_of_saved, run, secrets_in_file
+from bookstitch.notebooks import failures, inputs, kernel, ordering, originals
+from bookstitch.notebooks.cache_keys import chapter_digest, common_digest, demo_digest
+from bookstitch.notebooks.discovery import Demo, Key, select, unknown_demo
+from bookstitch.notebooks.runner import CANCELLED, Result, leaks, prepared, problems_of_saved, run, secrets_in_file
 from bookstitch.problems import BookError
 
+RUNS_MAX = 2  # of one notebook in one build: two that rewrite each other's data would never settle
 
-def results(settings: Settings, demos: Mapping[int, Demo]) -> dict[int, Result]:
+
+def results(settings: Settings, demos: Mapping[Key, Demo]) -> dict[Key, Result]:
     """Return the location of every result, and execute nothing. Raises `BookError` for notebooks that cannot have one."""
     logging.getLogger("papermill").setLevel(logging.CRITICAL)  # it reports every cell, and repeats our messages
     common = common_digest(settings)
-    found: dict[int, Result] = {}
+    sources = digest(inputs.sources(settings))
+    found: dict[Key, Result] = {}
     problems: list[str] = []
-    for number, demo in demos.items():
+    for key, demo in demos.items():
         try:
             wrong = secrets_in_file(settings, demo) or (problems_of_saved(settings, demo) if demo.saved else [])
             problems += [f"{settings.name(demo.path)}: {problem}" for problem in wrong]
             if demo.saved:
-                found[number] = Result(demo, demo.path)
+                found[key] = Result(demo, demo.path)
                 continue
-            found[number] = result_of(settings, demo, common)
+            found[key] = result_of(settings, demo, chapter_digest(settings, demo, sources) if demo.is_chapter else common)
         except Exception as error:
             problems.append(f"{settings.name(demo.path)}: {error}")
     if problems:
@@ -62,7 +66,7 @@ def result_of(settings: Settings, demo: Demo, common: str) -> Result:
     try:
         chosen, lacks = kernel.choose(demo), ""
     except LookupError as error:
-        if not settings.committed:
+        if not (settings.committed or settings.falls_back):
             raise
         chosen, lacks = None, str(error)
     if chosen:
@@ -70,41 +74,72 @@ def result_of(settings: Settings, demo: Demo, common: str) -> Result:
     name, language = kernel.asked_for(demo)
     named = None if name in kernel.ORDINARY and language.lower() in ("", "python") else (name, language)
     key = demo_digest(demo, common, named if settings.committed else chosen)  # a kernel's paths differ between machines
-    return Result(demo, store.locate(settings, f"demo-{demo.number}", key), chosen, lacks)
+    kind = "demo-chapter" if demo.is_chapter else f"demo-{demo.number}"
+    return Result(demo, store.locate(settings, kind, key), chosen, demo.defect or lacks or endless_cell(demo))
 
 
-def execute(settings: Settings, wanted: Iterable[Result], *, forget_others: bool = False, force: bool = False) -> dict[int, float]:
-    """Execute the notebooks that are out of date, and return the seconds of each by its number. Raises `BookError`."""
+def endless_cell(demo: Demo) -> str:
+    """Name a cell that its author had to interrupt, or return an empty string. Nobody would interrupt it in a build."""
+    for number, kind in demo.intended_errors().items():
+        tags = demo.content["cells"][number - 1].get("metadata", {}).get("tags", ())
+        if kind == "KeyboardInterrupt" and "skip-execution" not in tags:
+            return f"cell {number}: was interrupted by hand, and may never end; tag it skip-execution, or clear its output"
+    return ""
+
+
+def execute(settings: Settings, wanted: Iterable[Result], *, forget_others: bool = False, force: bool = False) -> dict[Key, float]:
+    """Execute the notebooks that are out of date, and return the seconds of each by its key. Raises `BookError`."""
     results = [result for result in wanted if not result.demo.saved]
-    seconds: dict[int, float] = {}
     with lock(settings):
         shutil.rmtree(settings.cache / "running", ignore_errors=True)  # left by a killed build; no other build is running
-        stale = [each for each in results if force or not store.current(settings, each.path)]
-        runs: Counter[Path] = Counter()
-        while stale:
-            with inputs.discounting_writes(settings):
-                seconds |= run_all(settings, stale)
-            runs.update(each.path for each in stale)
-            # One notebook may have rewritten what another reads. Two that rewrite each other's data would never settle.
-            stale = [
-                each for each in results if runs[each.path] < 2 and each.path.exists() and not store.current(settings, each.path)
-            ]
+        execution = Execution(settings, force=force)
+        execution.run_demos([result for result in results if not result.demo.is_chapter])
+        execution.run_chapters([result for result in results if result.demo.is_chapter])
+        if execution.problems:
+            raise BookError(sorted(problem for problems in execution.problems.values() for problem in problems))
         if forget_others:
             store.prune(settings, {result.path.name for result in results}, of_notebooks=True)
-    return seconds
+    return execution.seconds
 
 
-def execute_some(settings: Settings, found: Mapping[int, Result], numbers: list[int], *, force: bool) -> tuple[int, int]:
-    """Execute the demos with these numbers, or all. Returns how many ran, and how many were asked for.
+def execute_some(settings: Settings, found: Mapping[Key, Result], numbers: Sequence[Key], *, force: bool) -> tuple[int, int]:
+    """Execute the notebooks with these numbers or paths, or all. Returns how many ran, and how many were asked for.
 
-    With ``force`` and no numbers, it also deletes the results of directives, so that the next build computes them again.
+    It tries failed notebooks again, and raises `BookError` if they fail. With ``force`` and no numbers, it also deletes the
+    results of directives, so that the next build computes them again.
     """
-    if unknown := [number for number in numbers if number not in found]:
-        raise BookError(f"there is no demo {number} in {settings.name(settings.notebooks)}" for number in unknown)
-    wanted = [result for number, result in found.items() if number in numbers or not numbers]
+    demos = [result.demo for result in found.values()]
+    keys: set[Key] = set()
+    problems = []
+    for name in map(str, numbers):
+        selection = select(settings, demos, int(name) if name.isdecimal() else name)
+        keys.update(demo.key for demo in selection)
+        if not selection and name.isdecimal():
+            problems.append(f"there is no demo {name} in {settings.name(settings.notebooks)}")
+        elif not selection:
+            problems.append(unknown_demo(settings, name, found))
+    if problems:
+        raise BookError(problems)
+    wanted = [result for key, result in found.items() if key in keys or not numbers]
     if force and not numbers:
         store.prune(settings, (), of_notebooks=False)
-    return len(execute(settings, wanted, forget_others=not numbers, force=force)), len(wanted)
+    seconds = execute(replace(settings, falls_back=False), wanted, forget_others=not numbers, force=force)
+    return len(seconds), len(wanted)
+
+
+def with_fallback(settings: Settings, result: Result) -> Result:
+    """Return a result after `execute`: itself, or the saved outputs if the notebook could not run. Raises `BookError`."""
+    if result.demo.saved or not settings.falls_back:
+        return result
+    has_result = store.current(settings, result.path) if result.lacks else result.path.exists()
+    if has_result:
+        return result
+    demo = replace(result.demo, saved=True)
+    problems = leaks(settings, prepared(settings, demo))
+    if problems:
+        raise BookError(f"{settings.name(demo.path)}: {problem}" for problem in problems)
+    cause = result.lacks.partition("; ")[0] or failures.last_cause(settings, demo, result.path)
+    return Result(demo, demo.path, failure=cause)
 
 
 @contextlib.contextmanager
@@ -123,57 +158,104 @@ def lock(settings: Settings) -> Iterator[None]:
         yield
 
 
-def run_all(settings: Settings, stale: list[Result]) -> dict[int, float]:
-    """Run these, most of them side by side, and return the seconds of each. Raises BookError with every failure."""
-    for result in stale:
-        if not (result.kernel or result.lacks) and (name := kernel.asked_for(result.demo)[0]) not in kernel.ORDINARY:
-            where = settings.name(result.demo.path)
+class Execution:
+    """One pass over the notebooks of a book."""
+
+    def __init__(self, settings: Settings, *, force: bool) -> None:
+        self.settings = settings
+        self.force = force
+        self.runs: Counter[Key] = Counter()
+        self.seconds: dict[Key, float] = {}  # of each notebook's last run
+        self.problems: dict[Key, list[str]] = {}  # of the notebooks that stop the build
+
+    def is_due(self, result: Result) -> bool:
+        """Whether a notebook has to run, or to run again because another has rewritten what it reads."""
+        runs = self.runs[result.demo.key]
+        if runs >= RUNS_MAX or (result.lacks and self.settings.falls_back):
+            return False
+        if self.force and not runs:
+            return True
+        if result.path.exists():
+            return not store.current(self.settings, result.path)
+        if runs:  # it has just failed
+            could_recover = result.demo.is_chapter and bool(self.cause(result))
+            return could_recover and not failures.is_current(self.settings, result.demo, result.path)
+        return not (self.settings.falls_back and failures.is_current(self.settings, result.demo, result.path))
+
+    def cause(self, result: Result) -> str:
+        return failures.last_cause(self.settings, result.demo, result.path)
+
+    def run_demos(self, demos: list[Result]) -> None:
+        while not self.problems and (stale := list(filter(self.is_due, demos))):
+            with inputs.discounting_writes(self.settings), progress(len(stale), "demos") as done:
+                run_group(self.run_one, [result for result in stale if not result.demo.alone], self.settings.workers, done)
+                run_group(self.run_one, [result for result in stale if result.demo.alone], 1, done)
+
+    def run_chapters(self, chapters: list[Result]) -> None:
+        stale_count = sum(map(self.is_due, chapters))
+        if not stale_count:
+            return
+        skipped_chapters: list[Result] = []
+        with originals.keeping(self.settings), progress(stale_count, "chapters") as done:
+            for batch in ordering.batches(chapters):
+                run_group(self.run_one, list(filter(self.is_due, batch)), self.settings.workers, done)
+                for result in batch:
+                    run_group(self.run_one, self.second_attempt(result, skipped_chapters), 1, done)
+                skipped_chapters += [result for result in batch if not self.runs[result.demo.key] and not result.lacks]
+        later_writers: list[Demo] = []
+        for result in reversed(chapters):
+            if later_writers:
+                ordering.accept_later_writes(self.settings, result, later_writers)
+            if self.runs[result.demo.key] and ordering.may_write(result.demo):
+                later_writers.append(result.demo)
+
+    def second_attempt(self, result: Result, skipped_chapters: list[Result]) -> list[Result]:
+        """Return what has to run, in order, because a chapter did not find the files that earlier chapters write."""
+        cause = self.cause(result) if self.runs[result.demo.key] else ""
+        suppliers = [each for each in ordering.suppliers(cause, skipped_chapters) if not self.runs[each.demo.key]]
+        return [*suppliers, result] if suppliers or self.is_due(result) else []
+
+    def run_one(self, result: Result) -> None:
+        key = result.demo.key
+        self.mention_missing_kernel(result)
+        start_time = time.monotonic()
+        problems = run(self.settings, result)
+        self.seconds[key] = time.monotonic() - start_time
+        self.runs[key] += 1
+        self.problems.pop(key, None)
+        if problems and not (self.settings.falls_back and self.cause(result)):  # a forbidden output has no cause, and always stops
+            self.problems[key] = problems
+
+    def mention_missing_kernel(self, result: Result) -> None:
+        name, _ = kernel.asked_for(result.demo)
+        if not (result.kernel or result.lacks) and name not in kernel.ORDINARY:
+            where = self.settings.name(result.demo.path)
             sys.stderr.write(f"{where}: the kernel {name!r} is not installed, so it runs on the Python that builds the book\n")
-    problems: list[str] = []
-    seconds: dict[int, float] = {}
-
-    def timed(result: Result) -> list[str]:
-        began = time.monotonic()
-        found = run(settings, result)
-        seconds[result.demo.number] = time.monotonic() - began
-        return found
-
-    with progress(len(stale)) as done:
-        beside = [result for result in stale if not result.demo.alone]
-        alone = [result for result in stale if result.demo.alone]
-        for group, workers in ((beside, settings.workers), (alone, 1)):
-            problems += run_group(timed, group, workers, done)
-    if problems:
-        raise BookError(sorted(problems))
-    return seconds
 
 
 @contextlib.contextmanager
-def progress(total: int) -> Any:
+def progress(total: int, kind: str) -> Any:
     """Show a progress bar on stderr, and yield the function that advances it."""
     from tqdm import tqdm
 
-    with tqdm(total=total, desc="executing demos", unit="notebook", dynamic_ncols=True) as bar:
+    with tqdm(total=total, desc=f"executing {kind}", unit="notebook", dynamic_ncols=True) as bar:
 
         def done(name: str) -> None:
             bar.set_postfix_str(name, refresh=False)
+            bar.total = max(bar.total, bar.n + 1)  # a run can make further notebooks stale
             bar.update()
 
         yield done
 
 
-def run_group(run_one: Callable[[Result], list[str]], group: list[Result], workers: int, done: Callable[[str], None]) -> list[str]:
-    """Run these notebooks on the given number of threads, each waiting for a kernel. Returns all of their problems."""
-    problems: list[str] = []
+def run_group(run_one: Callable[[Result], None], group: list[Result], workers: int, done: Callable[[str], None]) -> None:
+    """Run these notebooks on the given number of threads, each waiting for a kernel."""
     pool = ThreadPoolExecutor(max_workers=workers)
     try:
-        waiting: dict[Future[list[str]], Result] = {pool.submit(run_one, result): result for result in group}
-        while waiting:
-            finished, _ = wait(waiting, return_when=FIRST_COMPLETED)
-            for future in finished:
-                result = waiting.pop(future)
-                problems += future.result()
-                done(result.demo.path.name)
+        futures = {pool.submit(run_one, result): result for result in group}
+        for future in as_completed(futures):
+            future.result()
+            done(futures[future].demo.path.name)
     except BaseException:  # Ctrl-C: the threads only return when their kernels are gone
         pool.shutdown(wait=False, cancel_futures=True)
         CANCELLED.set()
@@ -182,4 +264,3 @@ def run_group(run_one: Callable[[Result], list[str]], group: list[Result], worke
     finally:
         pool.shutdown()
         CANCELLED.clear()
-    return problems

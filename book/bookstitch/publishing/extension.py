@@ -50,11 +50,10 @@ def finish(app: Sphinx) -> None:
     settings = build.settings
     if "jupyterlite" in settings.launch:
         with progress_message("building JupyterLite"):
-            notebooks = {
-                f"{each.demo.path.stem}.ipynb": jupyterlite.for_the_browser(settings, each) for each in build.results.values()
-            }
+            notebooks = {each.demo.ipynb_name: jupyterlite.for_the_browser(settings, each) for each in build.results.values()}
             app.emit(EVENT, notebooks)
-            jupyterlite.build(settings, notebooks, site)
+            data_files = {path for each in build.results.values() for path in jupyterlite.data_of_chapter(settings, each)}
+            jupyterlite.build(settings, notebooks, site, data_files)
     if settings.pdf:
         if app.builder.name != "html":
             raise BookError([f"bookstitch_pdf: needs the builder html, not {app.builder.name}"])

@@ -15,6 +15,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -22,10 +23,14 @@ import nbformat
 
 from bookstitch.browser import bundle, runtime
 from bookstitch.browser.downloads import read_json
+from bookstitch.caching import store
 from bookstitch.config.settings import Settings
 from bookstitch.files import files, zipped
+from bookstitch.notebooks import named_files
+from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.notebooks.discovery import is_numbered_notebook
-from bookstitch.notebooks.runner import Result, with_outputs
+from bookstitch.notebooks.public import for_readers, public_file, public_notebook
+from bookstitch.notebooks.runner import Result
 from bookstitch.problems import BookError
 from bookstitch.publishing.notebook_links import needs_processes
 from bookstitch.stitching.outputs import WIDGET_VIEW
@@ -38,7 +43,8 @@ RECORDED = f"> **{CANNOT_RUN}** You are looking at the outputs from the book's b
 
 def for_the_browser(settings: Settings, result: Result) -> Any:
     """Return a demo as JupyterLite gets it: without outputs, unless it cannot run there."""
-    notebook, recorded = with_outputs(settings, result), needs_processes(result.demo)
+    notebook = public_notebook(settings, result)
+    recorded = needs_processes(result.demo)
     notebook.metadata = {"language_info": notebook.metadata.language_info}
     if recorded:
         refusal = nbformat.v4.new_code_cell(f"raise RuntimeError({CANNOT_RUN!r})", id="refusal")
@@ -50,18 +56,35 @@ def for_the_browser(settings: Settings, result: Result) -> Any:
     return notebook
 
 
-def build(settings: Settings, notebooks: dict[str, Any], site: Path) -> None:
+def data_of_chapter(settings: Settings, result: Result) -> list[Path]:
+    """Return the files that a chapter needs beside it: those that its public version names, and those that it read."""
+    demo = result.demo
+    if not demo.is_chapter:
+        return []
+    cells = for_readers(settings, demo, demo.content)["cells"]
+    paths = named_files.in_code(demo.path.parent, (cell["source"] for cell in cells if cell["cell_type"] == "code"))
+    paths += named_files.in_prose(demo.path.parent, (cell["source"] for cell in cells if cell["cell_type"] == "markdown"))
+    if not demo.saved and not is_assignment(demo.content):  # a hidden test may have read the expected answers
+        paths += [settings.root / name for name in store.read(result.path)["inputs"]]
+    return named_files.publishable(settings.root, filter(Path.is_file, paths))
+
+
+def build(settings: Settings, notebooks: dict[str, Any], site: Path, data_files: Iterable[Path] = ()) -> None:
     """Write `lite/` into the site, with these notebooks by their file names, and with their neighbours. Raises `BookError`."""
     target = site / "lite"
     shutil.rmtree(target, ignore_errors=True)
     with tempfile.TemporaryDirectory() as name:
         work = Path(name)
         (work / "files").mkdir()
+        originals = {path.relative_to(settings.root): path for path in data_files}
         for path in files(settings.notebooks):
             if not (path.name.startswith(".") or is_numbered_notebook(path) or path in settings.pages):
-                (copy := work / "files" / path.relative_to(settings.notebooks)).parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy(path, copy)
+                originals[path.relative_to(settings.notebooks)] = path
+        for inner_path, path in originals.items():
+            (work / "files" / inner_path).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(public_file(settings, path), work / "files" / inner_path)
         for file, notebook in notebooks.items():
+            (work / "files" / file).parent.mkdir(parents=True, exist_ok=True)
             notebook["metadata"]["kernelspec"] = KERNEL
             (work / "files" / file).write_text(json.dumps(notebook, default=str), "utf8")  # nbformat would drop `trusted`
         packages = host_python(settings, work / "python")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import posixpath
 from collections.abc import Iterable
 from pathlib import Path
@@ -11,8 +10,8 @@ from urllib.parse import quote, unquote
 
 from bookstitch.config.options import REPOSITORY
 from bookstitch.config.settings import Settings
-from bookstitch.files import replace
 from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.public import file_text, for_readers, has_secrets, public_file, write_if_changed
 from bookstitch.problems import BookError
 
 LITE = "lite/lab/index.html?path="  # from the top of the site; followed by a notebook's name, or by nothing
@@ -27,13 +26,12 @@ def as_ipynb(demo: Demo) -> dict[str, Any]:
 
 def downloads(settings: Settings, demo: Demo) -> list[Path]:
     """Return the demo's file, and an `.ipynb` in the cache if that file is something else."""
+    own_file = public_file(settings, demo.path)
     if demo.path.suffix == ".ipynb":
-        return [demo.path]
-    path, text = settings.cache / "ipynb" / f"{demo.path.stem}.ipynb", json.dumps(as_ipynb(demo), indent=1, default=str) + "\n"
-    if not path.exists() or path.read_text("utf8") != text:  # a newer file would make Sphinx read the page again
-        path.parent.mkdir(parents=True, exist_ok=True)
-        replace(path, text)
-    return [demo.path, path]
+        return [own_file]
+    path = settings.cache / "ipynb" / demo.ipynb_name
+    write_if_changed(path, file_text(for_readers(settings, demo, as_ipynb(demo)), ".ipynb"))
+    return [own_file, path]
 
 
 def needs_processes(demo: Demo) -> bool:
@@ -45,11 +43,12 @@ def launchers(settings: Settings, demo: Demo, to_the_top: str = "") -> dict[str,
     """Return the address of each service, by the words of its link. ``to_the_top`` leads from the page to the top of the site."""
     links = {}
     if "jupyterlite" in settings.launch and not needs_processes(demo):
-        links["Run it in your browser"] = to_the_top + LITE + quote(f"{demo.path.stem}.ipynb")
-    if found := REPOSITORY.fullmatch(settings.repository):
+        links["Run it in your browser"] = to_the_top + LITE + quote(demo.ipynb_name)
+    found = REPOSITORY.fullmatch(settings.repository)
+    if found and not demo.defect and not has_secrets(settings, demo):  # the repository has the teacher's version
         name, branch = found["name"].removesuffix(".git"), found["branch"] or "main"
         path = quote(posixpath.normpath(posixpath.join(unquote(found["folder"] or "/"), settings.name(demo.path))))
-        if "colab" in settings.launch:
+        if "colab" in settings.launch and demo.path.suffix == ".ipynb":
             links["Open in Colab"] = f"https://colab.research.google.com/github/{name}/blob/{branch}{path}"
         if "binder" in settings.launch:
             editor = "" if demo.path.suffix == ".ipynb" else "?factory=Jupytext+Notebook"
@@ -60,5 +59,5 @@ def launchers(settings: Settings, demo: Demo, to_the_top: str = "") -> dict[str,
 def check(settings: Settings, demos: Iterable[Demo]) -> None:
     """Raise `BookError` if a link would lead to a file that its service cannot open."""
     remedy = "add one with `jupytext --to ipynb`, or take colab out of bookstitch_launch"
-    if texts := [demo for demo in demos if demo.path.suffix != ".ipynb" and "colab" in settings.launch]:
+    if texts := [demo for demo in demos if demo.path.suffix != ".ipynb" and not demo.is_chapter and "colab" in settings.launch]:
         raise BookError(f"{settings.name(demo.path)}: Colab opens only an .ipynb in the repository; {remedy}" for demo in texts)

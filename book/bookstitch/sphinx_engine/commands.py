@@ -28,10 +28,13 @@ def check(root: Path) -> None:
     """Read every page as a build does, but execute nothing. Raises `BookError` with the faults."""
     with opened_dry(root) as app:
         app.builder.read()
+        demos = [result.demo for result in build_of(app.env).results.values()]
+    if any(demo.defect for demo in demos):
+        raise BookError(f"{demo.key}: {demo.defect}" for demo in demos if demo.defect)
 
 
-def execute_only(root: Path, numbers: list[int], *, force: bool) -> tuple[int, int]:
-    """Execute the demos with these numbers, or all. Returns how many ran, and how many were asked for."""
+def execute_only(root: Path, numbers: list[int | str], *, force: bool) -> tuple[int, int]:
+    """Execute the notebooks with these numbers or paths, or all. Returns how many ran, and how many were asked for."""
     with opened_dry(root, needs_pages=False) as app:
         book = build_of(app.env)
     return execute_some(book.settings, book.results, numbers, force=force)

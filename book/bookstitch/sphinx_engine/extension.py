@@ -3,11 +3,12 @@
 1. `config-inited`: read the options, tell pages from notebooks (`page_discovery`), fetch the browser's files (`downloads`).
 2. `builder-inited`: execute the notebooks that are out of date, and meanwhile pack the `bundle`. A failure here ends the build.
 3. `env-get-outdated`: a page whose results have changed must be read again, though its text did not change (`incremental`).
-4. reading: `stitch.StitchDemos` replaces markers, and the directives run. Each notes its problems on its page.
+4. reading: `page_parser` reads the chapters, `stitch.StitchDemos` replaces markers, and the directives run.
+   Each notes its problems on its page.
 5. `env-updated`: duplicates, unknown numbers, unused notebooks, editable cells that fail their `trial`. It runs after all pages
    are read and before Sphinx saves them, so the next build finds the same fault again. If the fault were raised later, the next
    build would find unchanged pages, read nothing, and succeed.
-6. `build-finished`: add what `publishing` makes, and give the `report`.
+6. `build-finished`: add what `publishing` makes, and give the `report` and the table of `failures`.
 """
 
 from __future__ import annotations
@@ -46,14 +47,25 @@ from bookstitch.directives.live import on_page as on_live_page
 from bookstitch.directives.quiz import CollectKeys, Quiz
 from bookstitch.directives.terminal import Terminal
 from bookstitch.files import PAGE_SUFFIXES, files
-from bookstitch.notebooks.discovery import discover
-from bookstitch.notebooks.scheduler import execute, results
+from bookstitch.notebooks import failures
+from bookstitch.notebooks.scheduler import execute, results, with_fallback
 from bookstitch.problems import BookError, BuildStopped
 from bookstitch.publishing import extension as publishing
 from bookstitch.publishing import notebook_links
-from bookstitch.sphinx_engine import headings, incremental, links, page_discovery, sidebar, speedups
+from bookstitch.sphinx_engine import (
+    anchors,
+    chapters,
+    headings,
+    incremental,
+    links,
+    page_discovery,
+    public_copies,
+    sidebar,
+    speedups,
+)
 from bookstitch.sphinx_engine.line_wrapping import on_page
 from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
+from bookstitch.sphinx_engine.page_parser import PageParser
 from bookstitch.sphinx_engine.report import Report
 from bookstitch.sphinx_engine.stitch import StitchDemos
 from bookstitch.stitching.build_state import BUILDS, DRY, Build, Program, Work, book_problems, build_of, page_of
@@ -97,6 +109,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("env-get-outdated", on_outdated)
     app.connect("env-before-read-docs", on_reading)
     app.connect("doctree-read", on_read)
+    app.connect("doctree-read", public_copies.on_read, priority=400)
     app.connect("env-purge-doc", on_purge)
     app.connect("env-merge-info", on_merge)
     app.connect("env-updated", on_updated)
@@ -109,10 +122,11 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("html-page-context", sidebar.before_theme, priority=400)
     app.connect("html-page-context", sidebar.on_page, priority=800)  # after the theme has put its function there
     app.connect("html-page-context", publishing.on_page, priority=800)
+    app.connect("html-page-context", public_copies.on_page, priority=900)  # after the theme has linked to the source
     app.setup_extension(publishing.__name__)
     app.connect("build-finished", on_written, priority=950)  # after all style sheets are in place
     app.connect("build-finished", on_finished, priority=990)
-    return {"version": "1", "env_version": 10, "parallel_read_safe": True, "parallel_write_safe": True}
+    return {"version": "1", "env_version": 11, "parallel_read_safe": True, "parallel_write_safe": True}
 
 
 @stopping()
@@ -129,10 +143,12 @@ def on_config(app: Sphinx, config: Config) -> None:
         if not is_directive_registered(name):  # for example, sphinx-exercise keeps its own `exercise`
             app.add_directive(name, directive)
         app.add_directive(f"bookstitch-{name}", directive)
+    if settings.chapters:
+        app.add_source_parser(PageParser, override=True)
+        app.add_post_transform(anchors.LinkAcrossPages)
     if settings.style:
         app.add_css_file(STYLE.name)
     if build.dry:
-        config.nb_execution_excludepatterns = config.execution_excludepatterns = ["*"]  # pages that are notebooks themselves
         config.intersphinx_mapping = {}
         return
     publishing.check_tools(settings)
@@ -159,14 +175,17 @@ def on_builder(app: Sphinx) -> None:
     env: Any = app.env
     env.bookstitch = getattr(env, "bookstitch", {})
     build = BUILDS[env] = app.bookstitch  # type: ignore[attr-defined]
-    build.results = results(build.settings, discover(build.settings))
+    build.results = results(build.settings, chapters.discover_all(app, build))
     notebook_links.check(build.settings, (result.demo for result in build.results.values()))
-    if not build.dry:
+    if build.dry:
+        env.mystnb_config = env.mystnb_config.copy(execution_excludepatterns=["*"])  # the pages that are left to MyST-NB
+    else:
         report = REPORTS[app] = Report(is_quiet=app.quiet, is_parallel=app.parallel > 1)
         report.begin("executing the notebooks that are out of date" + ", and compiling for the browser" * bool(build.settings.live))
         with ThreadPoolExecutor(1) as beside:  # notebooks mostly wait; the thread has ended before Sphinx forks
             packing = beside.submit(pack_for_the_browser, app, build) if build.settings.live else None
             seconds = execute(build.settings, build.results.values(), forget_others=True)
+        build.results = {key: with_fallback(build.settings, result) for key, result in build.results.items()}
         log.info("bookstitch: %d of %d notebooks executed", len(seconds), len(build.results))
         report.work += [Work("notebook", build.settings.name(each.demo.path), seconds.get(n)) for n, each in build.results.items()]
         report.work += [packing.result()] if packing else []
@@ -183,7 +202,8 @@ def pack_for_the_browser(app: Sphinx, build: Build) -> Work:
 
 def try_editable_cells(app: Sphinx, build: Build, programs: list[Program]) -> set[str]:
     """Run the cells as a browser will, and return the names of all trials' results. Only reading finds such cells."""
-    if programs and not build.bundle:
+    has_editable_cells = any(page.editable_cells for page in app.env.bookstitch.values())  # type: ignore[attr-defined]
+    if has_editable_cells and not build.bundle:
         log.info("bookstitch: compiling for the browser")
         REPORTS[app].work.append(pack_for_the_browser(app, build))
     began = time.monotonic()
@@ -258,6 +278,7 @@ def on_updated(app: Sphinx, env: Any) -> list[str]:
     trials = try_editable_cells(app, build, [each for _, page in sorted(env.bookstitch.items()) for each in page.programs])
     store.prune(build.settings, trials | {name for page in env.bookstitch.values() for name in page.results}, of_notebooks=False)
     incremental.remove_leftovers(app, build.site_files)
+    public_copies.remove_earlier_downloads(app)
     REPORTS[app].begin("writing the pages")
     copy_assets(app)
     return incremental.rewritten(app, env)
@@ -273,6 +294,15 @@ def on_finished(app: Sphinx, exception: Exception | None) -> None:
     UNDO.close()
     if exception is None and (report := REPORTS.get(app)):
         report.finish(each for page in app.env.bookstitch.values() for each in page.work)  # type: ignore[attr-defined]
+        list_failures(app)
+
+
+def list_failures(app: Sphinx) -> None:
+    """End the build with the notebooks that could not run. The table is a warning, so that -W fails."""
+    build = build_of(app.env)
+    causes = {build.settings.name(result.demo.path): result.failure for result in build.results.values() if result.failure}
+    if causes:
+        log.warning("%s", failures.table(causes))
 
 
 def copy_assets(app: Sphinx) -> None:

@@ -27,7 +27,7 @@ def outdated(app: Sphinx, env: Any) -> list[str]:
     return [
         name
         for name, page in env.bookstitch.items()
-        if page.stamps.items() - present.items()
+        if any(present.get(key) != stamp for key, stamp in page.stamps.items())
         or any(own.get(number) != other for number, other in page.own_pages.items())
         or any(edition_text(Path(app.srcdir), packages) != text for packages, text in page.editions)
         or page.doctree_time != doctree_time(app, name)
@@ -46,7 +46,8 @@ def rewritten(app: Sphinx, env: Any) -> list[str]:
         page.doctree_time = doctree_time(app, name)
     targets = sorted(str(each) for domain in env.domaindata for each in env.get_domain(domain).get_objects())
     headings = {name: toc.pformat() for name, toc in env.tocs.items()}
-    before, env.bookstitch_shared = getattr(env, "bookstitch_shared", ""), digest(targets, headings)
+    anchors = {name: page.anchors for name, page in env.bookstitch.items()}
+    before, env.bookstitch_shared = getattr(env, "bookstitch_shared", ""), digest(targets, headings, anchors)
     return [] if before == env.bookstitch_shared else sorted(env.found_docs)
 
 

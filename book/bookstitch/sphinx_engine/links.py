@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import html
 import mimetypes
 import os
 import re
@@ -25,7 +26,9 @@ from sphinx.util.nodes import make_refnode
 
 from bookstitch.files import modified
 from bookstitch.notebooks.discovery import Demo, joined
+from bookstitch.notebooks.public import public_file
 from bookstitch.notebooks.runner import cell_name
+from bookstitch.sphinx_engine.anchors import find, first_page_in, slug
 from bookstitch.stitching.build_state import build_of
 from bookstitch.stitching.cell_selection import BadRequest
 from bookstitch.stitching.raw_html import NOT_RELATIVE, readdressed
@@ -34,6 +37,7 @@ log = logging.getLogger(__name__)
 
 # A placeholder for the address of a copied file, a page, a demo or another file of the site, which only the builder knows.
 PENDING = re.compile(r"bookstitch-(file|page|demo|site):([\w%/.~-]+)")
+PENDING_ANCHOR = re.compile(r"""bookstitch-page:([\w%/.~-]+)#([^\s"'>]+)""")
 SITE_BUILDERS = ("html", "dirhtml", "singlehtml")
 IN_THE_SITE = re.compile(r"_static/|_images/")
 ANCHOR = re.compile(r"""<(?:a|div|span|h\d)\b[^<>]*?\s(?:id|name)=["']?([^\s"'>]+)""")
@@ -47,7 +51,7 @@ class Links:
         self.demo = demo
         self.env = document.settings.env
         self.build = build_of(self.env)
-        self.demos = {result.demo.path: number for number, result in self.build.results.items()}
+        self.demos = self.build.numbers
 
     def locate(self, name: str) -> Path:
         """Return the file that a name in the notebook stands for.
@@ -61,6 +65,8 @@ class Links:
         from_page = Path(os.path.normpath(page / unquote(name)))
         if self.is_page(from_page) or (from_page.is_relative_to(own) and not page.is_relative_to(own)):
             paths.append(from_page)
+        if name.startswith("files/"):  # the classic Notebook served a notebook's folder under this name
+            paths.append(Path(os.path.normpath(own / unquote(name).removeprefix("files/"))))
         return next(filter(modified, paths), paths[0])
 
     def rooted(self, name: str) -> str:
@@ -109,9 +115,16 @@ class Links:
         anchors |= {slug(name): name for raw in box.findall(nodes.raw) for name in ANCHOR.findall(raw.astext())}
         if title is not None:
             anchors[slug(title.astext())] = box["ids"][0]
+        for link in list(box.findall(nodes.reference)):
+            if link.get("id_link") and link.children and slug(link["refuri"]) in anchors:
+                link.replace_self(nodes.reference("", "", *link.children, refid=anchors[slug(link["refuri"])]))
+        self.adopt_paths(box)
+
+    def adopt_paths(self, box: nodes.Element) -> None:
         for node in list(box.findall(nodes.Element)):
             if isinstance(node, nodes.image):
-                node["uri"] = self.rooted(node["uri"])
+                is_relative = not NOT_RELATIVE.match(node["uri"])
+                node["uri"] = self.rooted(node["uri"].partition("?")[0]) if is_relative else node["uri"]  # as in `?raw=true`
             elif isinstance(node, addnodes.download_reference):
                 node["reftarget"] = self.rooted(node["reftarget"])
                 if node.get("reftype") == "myst":  # a plain link, as opposed to the role `download`
@@ -119,8 +132,6 @@ class Links:
             elif isinstance(node, addnodes.pending_xref) and node["reftype"] == "doc":
                 if (target := self.rooted(node["reftarget"]))[1:] in self.env.found_docs:
                     node["reftarget"] = target
-            elif node.get("id_link") and node.children and slug(node["refuri"]) in anchors:
-                node.replace_self(nodes.reference("", "", *node.children, refid=anchors[slug(node["refuri"])]))
             elif isinstance(node, nodes.raw) and node.get("format") == "html":
                 self.adopt_html(node)
 
@@ -136,11 +147,15 @@ class Links:
             return f"bookstitch-page:{quote(self.env.path2doc(str(path)))}"
         if modified(path) and path.is_file():
             self.env.note_dependency(str(path))
-            copy = quote(str(self.env.dlfiles.add_file(self.env.docname, inner)))
+            public_name = self.build.settings.name(public_file(self.build.settings, path))
+            copy = quote(str(self.env.dlfiles.add_file(self.env.docname, public_name)))
             return f"bookstitch-demo:{self.demos[path]}/{copy}" if path in self.demos else f"bookstitch-file:{copy}"
         for docname in (inner.removesuffix(".html"), docname_join(self.env.docname, name.removesuffix(".html"))):
             if docname in self.env.found_docs:
                 return f"bookstitch-page:{quote(docname)}"
+        first_page = first_page_in(self.env, inner)
+        if first_page:
+            return f"bookstitch-page:{quote(first_page)}"
         if not IN_THE_SITE.search(name) and "<script" not in node.astext():  # a script may construct its addresses
             self.env.note_reread()
             log.warning("file not found: %s", inner, location=node, type="bookstitch", subtype="file")
@@ -173,18 +188,17 @@ def on_page(app: Sphinx, _page: str, _template: str, context: dict[str, Any], _d
                 return f"{context['pathto'](target[0]).partition('#')[0]}#{target[1]}"
         return f"{context['pathto']('_downloads', True)}/{name}"
 
+    def anchor(found: re.Match[str]) -> str:
+        target = find(app.env, unquote(found[1]), html.unescape(found[2]))
+        return f"bookstitch-page:{found[1]}#{html.escape(target)}" if target else found[0]
+
     if "body" in context:
-        context["body"] = PENDING.sub(address, context["body"])
+        context["body"] = PENDING.sub(address, PENDING_ANCHOR.sub(anchor, context["body"]))
 
 
 def wording(heading: nodes.Element) -> str:
     """Return a heading's text, without the remark that docutils puts into it when a page has the heading twice."""
     return "".join(child.astext() for child in heading.children if not isinstance(child, nodes.system_message))
-
-
-def slug(heading: str) -> str:
-    """Normalise a heading or a link to it, so that the anchors of Jupyter and MyST compare equal."""
-    return re.sub(r"\W", "", heading.casefold())
 
 
 def ancestors(node: nodes.Element | None) -> Iterator[nodes.Element]:

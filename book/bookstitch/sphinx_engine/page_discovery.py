@@ -12,14 +12,15 @@ from pathlib import Path
 from typing import Any
 
 from sphinx.util import docname_join
-from sphinx.util.matching import patmatch
+from sphinx.util.matching import patfilter, patmatch
 
 from bookstitch.config.settings import Settings
 from bookstitch.files import files
+from bookstitch.notebooks import originals
 from bookstitch.notebooks.discovery import is_numbered_notebook
 
 TOCTREE = re.compile(r"\{toctree\}.*\n((?:(?! *(?:```|:::)).*\n)*)|\.\. toctree::.*((?:\n(?:[ \t].*)?)*)")
-LEFT_BY_BUILDS = ["_build", "jupyter_execute", "**/jupyter_execute", "**.jupyter_cache", "**.bookstitch"]
+LEFT_BY_BUILDS = ["_build", "jupyter_execute", "**/jupyter_execute", "**.jupyter_cache", "**.bookstitch", originals.FOLDER]
 LEFT_BY_BUILDS += ["*/**_downloads/" + "[0-9a-f]" * 32, "**/_sources"]
 
 
@@ -43,11 +44,38 @@ def toctree_entries(settings: Settings) -> Iterator[str]:
     """Yield the names and patterns in the book's toctrees. Sphinx reads them only after it has been told which files are pages."""
     for page in files(settings.root):
         if page.suffix in (".md", ".rst") and page.is_file():
-            for blocks in TOCTREE.findall(page.read_text("utf8", "replace")):
-                for line in "".join(blocks).splitlines():
-                    entry = re.sub(r".*<(.*)>", r"\1", line.strip())
-                    if entry and not entry.startswith(":"):
-                        yield docname_join(settings.name(page), entry)
+            yield from entries_of(settings, page)
+
+
+def entries_of(settings: Settings, page: Path) -> Iterator[str]:
+    for blocks in TOCTREE.findall(page.read_text("utf8", "replace")):
+        for line in "".join(blocks).splitlines():
+            entry = re.sub(r".*<(.*)>", r"\1", line.strip())
+            if entry and not entry.startswith(":"):
+                yield docname_join(settings.name(page), entry)
+
+
+def reading_order(settings: Settings, env: Any) -> list[str]:
+    """Return the names of all pages: those of the table of contents in its order, and then the others."""
+    toc = getattr(env.config, "external_site_map", None) or {}
+    all_names = sorted(env.found_docs)
+    order: dict[str, None] = {}
+
+    def visit(entry: str) -> None:
+        own_name = entry if entry in env.found_docs else env.path2doc(str(settings.root / entry))
+        for name in [own_name] if own_name in env.found_docs else patfilter(all_names, entry):
+            if name in order:
+                continue
+            order[name] = None
+            if entry in toc:
+                children = [str(item) for tree in toc[entry].subtrees for item in tree.items if isinstance(item, str)]
+            else:
+                children = list(entries_of(settings, Path(env.doc2path(name))))
+            for child in children:
+                visit(child)
+
+    visit(env.config.external_site_map.root.docname if toc else env.config.root_doc)
+    return list(order | dict.fromkeys(all_names))
 
 
 def excluded(settings: Settings, output: Path) -> list[str]:

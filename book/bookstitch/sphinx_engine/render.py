@@ -28,6 +28,7 @@ from bookstitch.files import modified
 from bookstitch.notebooks.cell_options import OPTIONS
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.runner import NUMBER
+from bookstitch.problems import BookError
 from bookstitch.publishing import notebook_links
 from bookstitch.sphinx_engine import mime_types
 from bookstitch.sphinx_engine.headings import keep_levels
@@ -72,7 +73,7 @@ def ways_out(env: Any, demo: Demo) -> list[nodes.Node]:
     build = build_of(env)
     links: list[nodes.Node] = []
     for path in [demo.path] if build.dry else notebook_links.downloads(build.settings, demo):
-        words = nodes.literal("", path.name if path == demo.path else path.suffix)
+        words = nodes.literal("", path.name if path.name == demo.path.name else path.suffix)
         target = "/" + build.settings.name(path)
         links.append(addnodes.download_reference("", "", words, reftarget=target, refdoc="", classes=["bookstitch-source"]))
     for label, address in notebook_links.launchers(build.settings, demo, "bookstitch-site:").items():
@@ -98,16 +99,7 @@ def fill(box: nodes.Element, title: nodes.Element | None, links: Links, place: n
     """Render the cells into ``box``, and the opening heading into ``title`` if that is given."""
     document = links.document
     markdown, config = configurations(links.env, notebook)
-    outputs.prepare(links.build.settings, links.demo, notebook, mime_types.showable(links.env))
-    for cell in notebook.cells:
-        cell.metadata.get("mystnb", {}).pop("merge_streams", None)
-        if cell.cell_type == "raw":
-            as_markdown(cell)
-        links.unpack_attachments(cell, Path(config.output_folder))
-        for output in cell.get("outputs", []):
-            if "data" in output:
-                output.data = mime_types.adapt(links.env, output.data)
-    notebook.metadata.source_map = [cell.metadata.get(NUMBER, 0) * LINES_PER_CELL - 1 for cell in notebook.cells]
+    prepare_cells(links, notebook, config)
     parser = create_md_parser(markdown, Renderer)
     renderer: Any = parser.renderer
     logger = Logger(document, links.demo.path)
@@ -121,6 +113,26 @@ def fill(box: nodes.Element, title: nodes.Element | None, links: Links, place: n
         renderer.render_into(box, tokens)
     links.adopt(box, title)
     keep_levels(box, place)
+
+
+def prepare_cells(links: Links, notebook: Any, config: Any) -> None:
+    """Rewrite the cells and their outputs, so that MyST-NB shows them as Jupyter does. Raises `BookError`."""
+    try:
+        outputs.prepare(links.build.settings, links.demo, notebook, mime_types.showable(links.env))
+    except BookError as error:
+        if not links.build.settings.falls_back:
+            raise
+        for problem in error.problems:
+            getLogger(__name__).warning("%s", problem, type="bookstitch", subtype="output")
+    for cell in notebook.cells:
+        cell.metadata.get("mystnb", {}).pop("merge_streams", None)
+        if cell.cell_type == "raw":
+            as_markdown(cell)
+        links.unpack_attachments(cell, Path(config.output_folder))
+        for output in cell.get("outputs", []):
+            if "data" in output:
+                output.data = mime_types.adapt(links.env, output.data)
+    notebook.metadata.source_map = [cell.metadata.get(NUMBER, 0) * LINES_PER_CELL - 1 for cell in notebook.cells]
 
 
 def as_markdown(cell: Any) -> None:

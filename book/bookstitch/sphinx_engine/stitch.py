@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 from docutils import nodes
@@ -17,7 +18,8 @@ from sphinx.transforms import SphinxTransform
 
 from bookstitch.directives.demo import Request
 from bookstitch.notebooks.leaks import WIDGET_STATE, widget_models
-from bookstitch.notebooks.runner import Result, prepared, with_outputs
+from bookstitch.notebooks.public import public_notebook
+from bookstitch.notebooks.runner import Result
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import editable_cells
 from bookstitch.sphinx_engine.gallery import own_pages, render_card
@@ -77,21 +79,21 @@ class StitchDemos(SphinxTransform):
             raise misplaced(next((words[each.tagname] for each in ancestors(node) if each.tagname in words), "paragraph"))
         if "problem" in node:
             raise BadRequest(node["problem"])
-        result = look_up(settings, results, number, options)
-        self.page.stamps[int(number)] = result.stamp
-        notebook = prepared(settings, result.demo) if self.build.dry else with_outputs(settings, result)
+        result = look_up(settings, results, number, options, Path(self.env.doc2path(self.env.docname)).parent)
+        self.page.stamps[result.demo.key] = result.stamp
+        notebook = public_notebook(settings, result, dry=self.build.dry)
         cells = list(notebook.cells)
         if "cell" in options:
             made = self.one_cell(node, result, notebook, options)
         else:
-            own = self.page.own_pages[int(number)] = own_pages(self.env).get(int(number))
+            own = self.page.own_pages[result.demo.number] = own_pages(self.env).get(result.demo.number)
             if own and own != self.env.docname:
                 node.replace_self(render_card(self.document, node, result.demo, notebook, own))
                 return
-            self.page.markers.append((int(number), self.where(node)))
+            self.page.markers.append((result.demo.number, self.where(node)))
             made = render_notebook(self.document, node, result.demo, notebook)
-            self.boxes[made] = int(number)
-        editable_cells.mark(self.env, made, result.demo, notebook, cells)
+            self.boxes[made] = result.demo.number
+        editable_cells.mark(self.env, made, result, notebook, cells)
         for inner in made.findall(nodes.Element):
             with self.noting(inner):
                 if isinstance(inner, Request) or (is_marker(inner) and not is_output(inner)):
@@ -107,7 +109,8 @@ class StitchDemos(SphinxTransform):
 
     def one_cell(self, node: nodes.Element, result: Result, notebook: Any, options: dict[str, Any]) -> nodes.Element:
         """Render an excerpt."""
-        keep_one_cell(self.build.settings, notebook, options, executed=result.demo.saved or not self.build.dry)
+        is_executed = (result.demo.saved or not self.build.dry) and not result.failure
+        keep_one_cell(self.build.settings, notebook, options, executed=is_executed)
         made = render_cell(self.document, node, result.demo, notebook)
         for image in made.findall(nodes.image):
             image.attributes |= {key: options[key] for key in ("alt", "width") if key in options}

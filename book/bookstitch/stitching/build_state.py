@@ -6,11 +6,13 @@ A directive or a transform cannot stop a build cleanly, so it notes its problems
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from bookstitch.config.settings import Settings
+from bookstitch.notebooks.discovery import Key
 from bookstitch.notebooks.runner import Result
 
 LINES_PER_CELL = 10_000  # MyST-NB's convention: line 30002 of a notebook is in its third cell
@@ -40,6 +42,7 @@ class Program(NamedTuple):
     cells: list[dict[str, Any]]  # the earlier cells and then this one, as `cell_runner.run` takes them
     files: list[Path]  # the files that the cells use
     digest: str  # a hash of the cells and the files
+    top: Path = Path()  # the folder from which the files' names count
 
 
 @dataclass
@@ -50,9 +53,15 @@ class Build:
     dry: bool
     written: set[str] = field(default_factory=set)  # the Sphinx options that the author has set
     bundle: Path | None = None  # the Python that a page loads
-    results: dict[int, Result] = field(default_factory=dict)
+    results: dict[Key, Result] = field(default_factory=dict)
     contents: dict[Watched, dict[str, str]] = field(default_factory=dict)  # the fingerprints of each place's files, taken once
     site_files: set[Path] = field(default_factory=set)  # the files that the pages of the last build put into the site
+    reading_order: list[str] = field(default_factory=list)  # the names of the pages, if the book has `bookstitch_chapters`
+
+    @cached_property
+    def numbers(self) -> dict[Path, int]:
+        """The number of each demo, by its path."""
+        return {result.demo.path: key for key, result in self.results.items() if isinstance(key, int)}
 
 
 @dataclass
@@ -60,18 +69,20 @@ class Page:
     """The notes about one page: its content, its problems, and the inputs that can make it stale."""
 
     markers: list[tuple[int, str]] = field(default_factory=list)  # number and file:line of each whole notebook
-    stamps: dict[int, str] = field(default_factory=dict)  # `Result.stamp` of each demo that it shows, whole or in part
+    stamps: dict[Key, str] = field(default_factory=dict)  # `Result.stamp` of each demo that it shows, whole or in part
     own_pages: dict[int, str | None] = field(default_factory=dict)  # where the `gallery` had the demo of each marker
     meant: set[int] = field(default_factory=set)  # numbers in faulty markers, whose notebooks are not reported as unused too
     problems: list[str] = field(default_factory=list)
     editions: list[tuple[tuple[str, ...], str]] = field(default_factory=list)  # packages, and the text shown for them
     figures: list[str] = field(default_factory=list)  # names of live figures
     exercises: list[str] = field(default_factory=list)  # names of exercises
-    programs: list[Program] = field(default_factory=list)  # one for each editable cell
+    programs: list[Program] = field(default_factory=list)  # what the `trial` runs for the editable cells
+    editable_cells: list[str] = field(default_factory=list)  # the notebook and the cell of each
     plays: list[tuple[str, str]] = field(default_factory=list)  # file:line, and the live figure that a link there plays
     watched: dict[Watched, str] = field(default_factory=dict)  # a hash of each place's files, from when the page was read
     results: dict[str, int] = field(default_factory=dict)  # the file of each directive's result, and its modification time
     work: list[Work] = field(default_factory=list)
+    anchors: dict[str, str] = field(default_factory=dict)  # the id for each spelling of a link to a place in the page
     doctree_time: int = 0  # the modification time of the tree that Sphinx saved for it
 
 
@@ -105,7 +116,7 @@ def book_problems(pages: dict[str, Page], build: Build) -> list[str]:
             f'{build.settings.name(result.demo.path)}: no page shows demo {number}; write <!-- @demo:num="{number}" -->, '
             'or "bookstitch": {"unused": true} in its metadata'
             for number, result in build.results.items()
-            if number not in used and not result.demo.unused
+            if number not in used and not result.demo.unused and not result.demo.is_chapter
         ]
     return list(dict.fromkeys(problems))  # report a fault once, even if its file is included twice
 

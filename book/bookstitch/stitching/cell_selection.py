@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from markdown_it.token import Token
 
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks.cell_options import OPTIONS as CELL_OPTIONS
-from bookstitch.notebooks.discovery import unknown_demo
+from bookstitch.notebooks.discovery import SIGNS, Key, number_of, unknown_demo
 from bookstitch.notebooks.leaks import notebook_leaks
 from bookstitch.notebooks.runner import NUMBER, Result
 from bookstitch.stitching.markers import FORM
@@ -50,15 +51,30 @@ def check_options(options: Mapping[str, Any]) -> None:
             raise BadRequest(f":{name}: cannot be {value!r}")
 
 
-def look_up(settings: Settings, results: Mapping[int, Result], number: str, options: Mapping[str, Any]) -> Result:
-    """Return the result that a request names. Raises `BadRequest`."""
-    if not number.isdecimal():
-        raise BadRequest(f"the demo directive takes a notebook's number, not {number!r}")
-    if int(number) not in results:
-        raise BadRequest(unknown_demo(settings, int(number), results))
+def look_up(
+    settings: Settings, results: Mapping[Key, Result], number: str, options: Mapping[str, Any], folder: Path | None = None
+) -> Result:
+    """Return the result that a request names by number or path. ``folder`` is that of the page. Raises `BadRequest`."""
+    key = int(number) if number.isdecimal() else key_of_path(settings, results, number, folder or settings.root)
+    if key not in results:
+        raise BadRequest(unknown_demo(settings, key, results))
     if options and "cell" not in options:
         raise BadRequest("a caption and options apply to one cell; say which with :cell:")
-    return results[int(number)]
+    if results[key].demo.is_chapter and "cell" not in options:
+        raise BadRequest(f"{key} is a page of its own; link to it, or show one of its cells with :cell:")
+    return results[key]
+
+
+def key_of_path(settings: Settings, results: Mapping[Key, Result], name: str, folder: Path) -> Key:
+    """Return the key for a path from the page's folder or else from the book's, with or without its suffix."""
+    places = (folder / name, settings.root / name.lstrip("/"))
+    for path in (settings.name(place) + suffix for place in places for suffix in ("", ".ipynb", *SIGNS)):
+        for key in (path, number_of(Path(path))):
+            if key is not None and key in results and settings.name(results[key].demo.path) == path:
+                return key
+    if not re.search("[./]", name):
+        raise BadRequest(f"the demo directive takes a notebook's number or path, not {name!r}")
+    return name
 
 
 def keep_one_cell(settings: Settings, notebook: Any, options: Mapping[str, Any], *, executed: bool) -> None:

@@ -95,7 +95,8 @@ def tidied(output: Any) -> Any:
 def prepare(settings: Settings, demo: Demo, notebook: Any, forms: Collection[str]) -> None:
     """Leave in each cell the outputs that a page shows, each with its best form first.
 
-    ``mime_types`` are those that the page can show. Raises `BookError` with every output that has none of them.
+    ``mime_types`` are those that the page can show. Raises `BookError` with every output that has none of them,
+    after putting a note in its place.
     """
     problems, widgets = [], widget_models(notebook)
     hidden: list[Any] = []  # the outputs so far that a tag has removed, unless the page has their loaders already
@@ -110,6 +111,7 @@ def prepare(settings: Settings, demo: Demo, notebook: Any, forms: Collection[str
                 output.data = ranked(output.data, forms, widgets)
             except LookupError as error:
                 problems.append(f"{settings.name(demo.path)}: {cell_name(cell)}: {error}")
+                output.data = {TEXT: "This output can be shown only in Jupyter."}
     if problems:
         raise BookError(problems)
 

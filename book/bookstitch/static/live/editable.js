@@ -8,10 +8,12 @@
 
   class Cell {
     constructor(cell) {
-      const { name, cells: program, files } = cell.querySelector(".editable-program").dataset;
+      const { name, cells: program, files, test } = cell.querySelector(".editable-program").dataset;
       this.program = JSON.parse(program);              // the earlier cells, and then this one
       this.files = files ? new URL(files, location.href).href : "";
-      this.notebook = cell.closest(".bookstitch");     // null for an excerpt
+      this.isTest = test !== undefined;                // it judges the reader's answers in the earlier cells
+      this.notebook = cell.closest(".bookstitch, .bookstitch-excerpt, body");   // a demo, a single cell, or a chapter
+      if (this.isTest) this.program.at(-1).may_raise = false;
       const { number, code } = this.program.at(-1), given = make("div", {}, make("pre", {}, code));
       this.number = number;
       this.box = make("div", { class: "editable", id: name, role: "group", "aria-label": `Editable cell ${number}` }, given);
@@ -38,6 +40,19 @@
       const code = this.editor.code.value;
       for (const each of [this.built, this.output]) each?.classList.toggle("editable-stale", code !== this.shownFor);
       this.again.hidden = code === this.editor.given && !this.ran && !this.running;
+      for (const each of cells) each.withdrawVerdict();
+    }
+
+    withdrawVerdict() {                                // a verdict holds only for the code that it judged
+      if (!this.judged || this.judged === JSON.stringify(this.question())) return;
+      this.judged = null;
+      this.say("The code has changed. Run the tests again.");
+    }
+
+    outcome(failed) {
+      if (failed && failed.number !== this.number) return `Cell ${failed.number}, which runs first, raised an error.`;
+      if (this.isTest) return failed ? "✗ A test fails." : "✓ The tests pass.";
+      return failed ? "It raised an error." : "Ran in your browser.";
     }
 
     reset() {
@@ -48,7 +63,7 @@
     }
 
     question() {                                       // earlier cells of the same notebook count as the reader has edited them
-      const edited = (number) => cells.find((each) => each.number === number && (each === this || (this.notebook && each.notebook === this.notebook)));
+      const edited = (number) => cells.find((each) => each.number === number && each.notebook === this.notebook);
       return { op: "run", files: this.files, cells: this.program.map((each) => ({ ...each, code: edited(each.number)?.editor.code.value ?? each.code })) };
     }
 
@@ -58,10 +73,12 @@
       this.stop.hidden = false;
       this.changed();
       const code = this.editor.code.value;
+      const question = this.question();
       try {
-        const { ok: { outputs, failed } } = await watched(this.bar, (words) => this.say(words), () => ask(this.question()));
+        const { ok: { outputs, failed } } = await watched(this.bar, (words) => this.say(words), () => ask(question));
         this.show(outputs, code);
-        this.say(!failed ? "Ran in your browser." : failed.number === this.number ? "It raised an error." : `Cell ${failed.number}, which runs first, raised an error.`);
+        this.say(this.outcome(failed));
+        if (this.isTest) this.judged = JSON.stringify(question);
       } catch (error) {
         this.say(error.ended ? "Stopped." : `This did not work: ${error.message}`);
         if (!error.ended) end();                       // code can break Python itself

@@ -1,0 +1,80 @@
+"""Remembers why a notebook could not run, and says what its author can do about it.
+
+A failure is kept like a result, so that an unchanged build does not wait for the same timeout again. It belongs to this machine and
+its packages, so it is never committed.
+"""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from bookstitch.caching import store
+from bookstitch.caching.fingerprints import fingerprint
+from bookstitch.config.settings import Settings
+from bookstitch.notebooks import named_files
+from bookstitch.notebooks.discovery import Demo
+
+CAUSE_CHARS_MAX = 200
+KEEP = "list the notebook in bookstitch_saved"
+REMEDIES = {  # by a pattern of the cause; the first match counts
+    r"^not a notebook|^metadata:": "repair the file, or take it out of the table of contents",
+    r"No module named '?(\w+)": r"install the package that provides \1",
+    r"StdinNotImplementedError": f"nobody can answer input() in a build: tag the cell skip-execution, or {KEEP}",
+    r"Missing parentheses in call|name '(raw_input|xrange|unicode)'": f"convert the code from Python 2, or {KEEP}",
+    r"kernel.* installed": f"install the kernel, or {KEEP}",
+    r"interrupted by hand": f"tag the cell skip-execution, or clear its output, or {KEEP}",
+    r"bookstitch_timeout": f"raise bookstitch_timeout, or {KEEP}",
+    r"URLError|HTTPError|Connect\w*Error|gaierror": f"run `bookstitch execute` when the server answers, or {KEEP}",
+    r"FileNotFoundError": "add the file, or put the notebook that writes it earlier in the table of contents",
+    r"ImportError|AttributeError: module": "update the code, or install the version of the package that it was written for",
+    r"BEGIN|END": "correct the marks of the assignment",
+    r"the kernel": f"run `bookstitch execute` to try again, or {KEEP}",
+}
+
+
+def location(settings: Settings, demo: Demo, result_path: Path) -> Path:
+    return settings.cache / "failures" / f"{result_path.stem}-{demo.timeout or settings.timeout_s:g}s.json"
+
+
+def record(settings: Settings, demo: Demo, result_path: Path, cause: str, used_files: dict[Path, str]) -> None:
+    """Keep a failure until a file changes that the notebook used, missed, or might import."""
+    local = replace(settings, committed=None)
+    modules = [place for cell in demo.code for place in named_files.module_places(demo.path.parent, cell["source"])]
+    missing_files = [demo.path.parent / name for name in named_files.names_in(cause) if Path(name).suffix]
+    path = location(settings, demo, result_path)
+    path.parent.mkdir(exist_ok=True)
+    marks = {each: fingerprint(local, each) for each in (*used_files, *modules, *missing_files)}
+    marks |= {each: mark for each, mark in used_files.items() if mark in (store.WRITTEN, store.OVERTAKEN)}
+    store.save(local, path, cause, marks)
+
+
+def is_current(settings: Settings, demo: Demo, result_path: Path) -> bool:
+    """Whether a notebook has failed, and nothing has changed since."""
+    return bool(store.current(replace(settings, committed=None), location(settings, demo, result_path)))
+
+
+def last_cause(settings: Settings, demo: Demo, result_path: Path) -> str:
+    """Return why the last run failed, or an empty string."""
+    return str(store.read(location(settings, demo, result_path)).get("value", ""))
+
+
+def remedy(cause: str) -> str:
+    for pattern, advice in REMEDIES.items():
+        match = re.search(pattern, cause)
+        if match:
+            return match.expand(advice)
+    return f"correct the cell, or tag it raises-exception, or {KEEP}"
+
+
+def table(causes: Mapping[str, str]) -> str:
+    """Return the table that ends a build. ``causes`` are by the notebook's name."""
+    lines = [f"{len(causes)} notebook(s) could not run, and show their saved outputs:"]
+    for name, cause in causes.items():
+        lines.append(f"  {name}")
+        lines.append(f"      cause   {textwrap.shorten(cause, CAUSE_CHARS_MAX)}")
+        lines.append(f"      remedy  {remedy(cause)}")
+    return "\n".join(re.sub(r"[\x00-\x1f\x7f-\x9f]", "?", line) for line in lines)

@@ -1,0 +1,82 @@
+"""Finds the files that a chapter's text names: its data, its modules and its pictures.
+
+A chapter shares its folder with the rest of the course, so the folder does not tell which files are its own. The code is read as
+plain text, which works for any language, and for magics and shell commands.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from urllib.parse import unquote
+
+from bookstitch.files import GENERATED, PAGE_SUFFIXES, files, modified
+
+STRING = re.compile(r"""(["'])([^"'\n\0]{1,200})\1""")
+COMMAND = re.compile(r"\A%%(?:bash|sh|script)(?s:.*)|^[ \t]*(?:\w+ *= *)?[!%].*", re.MULTILINE)
+FILE_NAME = re.compile(r"(?<![\w./*-])[\w./*-]+\.\w+")
+PLACEHOLDER = re.compile(r"(?:\{[^{}]*\}|%\d*[sd]|\*)+")
+IMPORT = re.compile(r"^[ \t]*(?:from +(\w+)|import +([\w., ]+))", re.MULTILINE)
+ADDRESS = re.compile(r"""\]\(<?([^)>#"\n]+)|(?:src|href)=["']([^"'#\n]+)""")
+
+
+def in_code(folder: Path, sources: Iterable[str]) -> list[Path]:
+    """Return the files that code in a folder names or imports, directly or through its own modules."""
+    used_files: set[Path] = set()
+    import_folders = {folder}
+    unread_sources = list(sources)
+    while unread_sources:
+        source = unread_sources.pop(0)
+        places = {place for name in names_in(source) for place in matches(folder, name)}
+        enclosing_folders = {place for place in places if folder.is_relative_to(place)}  # as in `sys.path.append("..")`
+        import_folders |= enclosing_folders
+        places.update(place for each in import_folders for place in module_places(each, source))
+        new_files = {path for place in places - import_folders for path in data_files(place)} - used_files
+        used_files |= new_files
+        unread_sources += [path.read_text("utf8", "replace") for path in sorted(new_files) if path.suffix == ".py"]
+    return sorted(used_files)
+
+
+def in_prose(folder: Path, sources: Iterable[str]) -> list[Path]:
+    """Return the files that Markdown shows or links to."""
+    names = {unquote(link or attribute).strip() for source in sources for link, attribute in ADDRESS.findall(source)}
+    return sorted(path for name in names for path in matches(folder, name) if path.is_file())
+
+
+def publishable(root: Path, paths: Iterable[Path]) -> list[Path]:
+    """Leave out the files outside the book, and hidden files such as `.env`."""
+    inner_paths = [path.relative_to(root) for path in paths if path.is_relative_to(root)]
+    return [root / path for path in inner_paths if not any(part.startswith(".") for part in path.parts)]
+
+
+def names_in(source: str) -> set[str]:
+    """Return the strings of some code, and the words in its strings and commands that look like names of files."""
+    strings = [text for _, text in STRING.findall(source)]
+    return {*strings, *FILE_NAME.findall("\n".join(strings + COMMAND.findall(source)))}
+
+
+def matches(folder: Path, name: str) -> list[Path]:
+    """Return the files and folders that a relative name stands for. `run{n}.h5` and `run%d.h5` count as `run*.h5`."""
+    pattern = "*".join(map(glob.escape, PLACEHOLDER.split(name)))
+    is_vague = "*" in pattern and not re.search(r"\.\w+$|\w/", pattern)
+    if is_vague or Path(name).anchor or "\0" in name:
+        return []
+    names = glob.glob(pattern, root_dir=folder)  # noqa: PTH207 (Path.glob raises for some patterns)
+    paths = [Path(os.path.normpath(folder / each)) for each in names if GENERATED.isdisjoint(Path(each).parts)]
+    return list(filter(modified, paths))
+
+
+def module_places(folder: Path, source: str) -> Iterator[Path]:
+    """Yield where the modules that some code imports would be in a folder, whether they are there or not."""
+    for package, modules in IMPORT.findall(source):
+        for name in re.findall(r"(?:^|,) *(\w+)", package or modules):
+            yield folder / f"{name}.py"
+            yield folder / name
+
+
+def data_files(place: Path) -> list[Path]:
+    """Return a file itself, or the files of a folder without its pages."""
+    return [path for path in files(place) if path.is_file() and (path == place or path.suffix not in PAGE_SUFFIXES)]

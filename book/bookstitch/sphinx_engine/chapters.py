@@ -1,0 +1,53 @@
+"""Finds the notebooks that are pages themselves (`bookstitch_chapters`), and obeys what a book has told MyST-NB about them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from sphinx.application import Sphinx
+
+from bookstitch.notebooks.assignments import is_assignment
+from bookstitch.notebooks.discovery import Demo, Key, discover, is_notebook
+from bookstitch.sphinx_engine.page_discovery import reading_order
+from bookstitch.stitching.build_state import Build
+
+
+def discover_all(app: Sphinx, build: Build) -> dict[Key, Demo]:
+    """Return the demos, and then the chapters in the book's order. Raises `BookError`."""
+    if not build.settings.chapters:
+        return discover(build.settings)
+    env: Any = app.env
+    env.find_files(app.config, app.builder)  # Sphinx looks for new pages only when it begins to read
+    build.reading_order = reading_order(build.settings, env)
+    paths = [Path(env.doc2path(name)) for name in build.reading_order]
+    notebooks = {}
+    for key, demo in discover(build.settings, filter(is_notebook, paths)).items():
+        if not demo.is_chapter or demo.defect:
+            notebooks[key] = demo
+        elif not needs_live_kernel(env.mystnb_config, demo):
+            notebooks[key] = with_book_options(env.mystnb_config, demo)
+    return notebooks
+
+
+def needs_live_kernel(config: Any, demo: Demo) -> bool:
+    """Whether a chapter is left to MyST-NB, whose `eval` asks a kernel while the page is read."""
+    return execution_option(config, demo, "mode") == "inline" and not is_assignment(demo.content)
+
+
+def with_book_options(config: Any, demo: Demo) -> Demo:
+    is_off = execution_option(config, demo, "mode") == "off"
+    is_excluded = any(demo.path.match(pattern) for pattern in config.execution_excludepatterns)
+    has_code = any(cell["source"].strip() for cell in demo.code)
+    is_saved = demo.saved or is_off or is_excluded or not has_code
+    return replace(demo, saved=is_saved, allows_errors=bool(execution_option(config, demo, "allow_errors")))
+
+
+def execution_option(config: Any, demo: Demo, name: str) -> Any:
+    """Return one of MyST-NB's `execution_*` options. A notebook can override it in two places of its metadata."""
+    for section, key in (("mystnb", f"execution_{name}"), ("execution", name)):
+        options = demo.content["metadata"].get(section)
+        if isinstance(options, dict) and key in options:
+            return options[key]
+    return getattr(config, f"execution_{name}")

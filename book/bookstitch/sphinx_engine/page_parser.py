@@ -1,0 +1,149 @@
+"""Reads the pages of a book that has `bookstitch_chapters`: notebooks with the outputs of their results, and Markdown files.
+
+It takes the place of MyST-NB's parser, which would run a notebook itself and cannot be given another renderer. Labels, citations
+and glue remain MyST-NB's business.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from docutils import nodes
+from myst_nb.core.execute.base import NotebookClientBase
+from myst_nb.core.nb_to_tokens import nb_node_to_dict, notebook_to_tokens
+from myst_nb.core.read import create_nb_reader
+from myst_nb.sphinx_ import NbMetadataCollector, Parser
+from myst_parser.config.main import TopmatterReadError, merge_file_level, read_topmatter
+from myst_parser.parsers.mdit import create_md_parser
+from myst_parser.warnings_ import create_warning
+
+from bookstitch.notebooks.discovery import Demo, empty_notebook
+from bookstitch.notebooks.public import file_text, public_notebook
+from bookstitch.notebooks.runner import Result
+from bookstitch.problems import BookError
+from bookstitch.sphinx_engine import editable_cells, mime_types
+from bookstitch.sphinx_engine.links import Links
+from bookstitch.sphinx_engine.page_renderer import PageRenderer
+from bookstitch.sphinx_engine.render import Logger, configurations, prepare_cells, saved_note, ways_out
+from bookstitch.stitching import jupyter_markdown
+from bookstitch.stitching.build_state import build_of, page_of
+from bookstitch.stitching.cell_selection import BadRequest
+
+NOT_READ = "This notebook could not be read when the book was built."
+NOT_RUN = "This notebook could not run when the book was built."
+
+
+class PageParser(Parser):  # type: ignore[misc]
+    """Parses chapters and Markdown pages, and leaves any other notebook to MyST-NB."""
+
+    def parse(self, inputstring: str, document: nodes.document) -> None:
+        env = document.settings.env
+        build = build_of(env)
+        path = Path(env.doc2path(env.docname))
+        name = build.settings.name(path)
+        is_whole_page = Path(document["source"]) == path  # and not a translated sentence, or an included file
+        try:
+            if is_whole_page and name in build.results:
+                parse_chapter(document, build.results[name])
+            elif is_whole_page and not create_nb_reader(str(path), env.myst_config, env.mystnb_config, inputstring):
+                parse_markdown(document, Demo(name, path, empty_notebook()), inputstring)
+            else:
+                super().parse(inputstring, document)
+        except BookError as error:
+            page_of(env).problems += error.problems
+        except BadRequest as error:
+            page_of(env).problems.append(f"{name}: {str(error).removeprefix(f'{name}: ')}")
+        finally:
+            if is_whole_page:
+                document.attributes.pop("nb_renderer", None)  # it cannot be saved with the page
+
+
+def parse_markdown(document: nodes.document, page: Demo, text: str) -> None:
+    metadata: dict[str, Any] = {}
+    with suppress(TopmatterReadError):  # the renderer reports it
+        metadata = read_topmatter(text) or {}
+    parser = markdown_parser(document, document.settings.env.myst_config, metadata)
+    definitions: dict[str, Any] = {}
+    parser.renderer.render_page(Links(document, page), parser.parse(text, definitions), definitions, metadata)
+
+
+def parse_chapter(document: nodes.document, result: Result) -> None:
+    env = document.settings.env
+    build = build_of(env)
+    demo = result.demo
+    page_of(env).stamps[demo.key] = result.stamp
+    notebook = public_notebook(build.settings, result, dry=build.dry)
+    markdown, config = configurations(env, notebook)
+    markdown = markdown.copy(enable_extensions={*markdown.enable_extensions, "strikethrough", "tasklist"})
+    parser = markdown_parser(document, markdown, nb_node_to_dict(notebook.metadata))
+    parser.use(jupyter_markdown.environments_plugin)
+    parser.options["nb_config"] = config
+    definitions: dict[str, Any] = {}
+    parser.renderer.setup_render(parser.options, definitions)
+    links = Links(document, demo)
+    logger = Logger(document, demo.path)
+    document["nb_renderer"] = mime_types.elements(config.render_plugin)(parser.renderer, logger)
+    write_for_page(document, ".ipynb", file_text(notebook, ".ipynb"))  # the book theme offers it for download
+    with NotebookClientBase(notebook, demo.path, config, logger) as client:  # takes the glue, before hidden outputs are dropped
+        parser.options["nb_client"] = client
+        prepare_cells(links, notebook, config)
+        adapt_old_habits(demo, notebook)
+        tokens = notebook_to_tokens(notebook, parser, definitions, logger)
+        parser.renderer.render_page(links, tokens, definitions, notebook.metadata)
+    if client.glue_data:
+        write_for_page(document, ".glue.json", json.dumps(client.glue_data))
+        NbMetadataCollector.set_doc_data(env, env.docname, "glue", list(client.glue_data))
+    for key, (uri, options) in document.attributes.pop("nb_js_files", {}).items():
+        NbMetadataCollector.add_js_file(env, env.docname, key, uri, options)
+    section = document.next_node(nodes.section) or document
+    section[1:1] = header(env, result, notebook)
+    editable_cells.mark(env, document, result, notebook, notebook.cells)
+
+
+def markdown_parser(document: nodes.document, config: Any, metadata: dict[str, Any]) -> Any:
+    """Return a parser with the book's options, and those in a page's own metadata."""
+    config = merge_file_level(config, metadata, lambda kind, message: create_warning(document, message, kind, line=1))
+    parser = create_md_parser(config, PageRenderer)
+    parser.options["document"] = document
+    return parser
+
+
+def write_for_page(document: nodes.document, suffix: str, text: str) -> None:
+    """Write a file where MyST-NB and the themes look for it."""
+    name = document.settings.env.docname + suffix
+    document["nb_renderer"].write_file(name.split("/"), text.encode(), overwrite=True)
+
+
+def adapt_old_habits(demo: Demo, notebook: Any) -> None:
+    for cell in notebook.cells:
+        if cell.cell_type == "markdown" and demo.content.get("nbformat_minor") == 0:
+            cell.source = jupyter_markdown.space_headings(cell.source)
+        for output in cell.get("outputs", ()):
+            if mime_types.HTML in output.get("data", ()):
+                output.data[mime_types.HTML] = jupyter_markdown.confine_theme(output.data[mime_types.HTML])
+
+
+def header(env: Any, result: Result, notebook: Any) -> list[nodes.Element]:
+    """Return what follows a chapter's title: its links, and a note if this build did not produce its outputs.
+
+    The note does not give the cause of a failure, which may quote a hidden test or a path of the author's machine.
+    """
+    if result.demo.defect:
+        return [failure_note(NOT_READ)]
+    if not result.demo.code:
+        return []
+    line = nodes.paragraph("", "", *ways_out(env, result.demo), classes=["bookstitch-links"])
+    has_outputs = any(cell.get("outputs") for cell in notebook.cells)
+    if result.failure:
+        consequence = "The page shows its saved outputs." if has_outputs else "It has no saved outputs to show."
+        return [line, failure_note(f"{NOT_RUN} {consequence}")]
+    if result.demo.saved and has_outputs:
+        line += [nodes.Text(" "), saved_note()]
+    return [line]
+
+
+def failure_note(text: str) -> nodes.Element:
+    return nodes.note("", nodes.paragraph("", text), classes=["bookstitch-not-run"])

@@ -1,0 +1,99 @@
+"""Reads the Markdown and HTML that Jupyter forgives and MyST does not."""
+
+from __future__ import annotations
+
+import html
+import re
+
+from markdown_it import MarkdownIt
+from markdown_it.rules_inline import StateInline
+from markdown_it.token import Token
+
+from bookstitch.stitching.raw_html import contained
+
+ENCLOSED_BY = "bookstitch_enclosed_by"  # in a token's meta: the token that opened the HTML element around it
+SEPARATOR = "\0"  # markdown-it leaves none in a text
+END_OF_BLOCK = re.compile(r"</(div|details|center|table|blockquote|section|ul|ol)>")
+TIGHT_HEADING = re.compile(r"^(```|~~~)(?s:.*?)^\1|^(#{1,6})(?=[^#\s!])", re.MULTILINE)
+ENVIRONMENT = re.compile(r"\\begin\{([a-zA-Z]+\*?)\}.*?\\end\{\1\}", re.DOTALL)
+FORMULA_IN_HTML = re.compile(
+    r"<(script|style|pre|code)\b.*?</\1>|<!--.*?-->|<[a-z/][^>]*>|\\\$"
+    r"|\$\$(?P<display>[^$]+)\$\$|\$(?P<inline>(?:(?!</)[^$\n])+)\$(?!\d)",
+    re.DOTALL | re.IGNORECASE,
+)
+STYLE = re.compile(r"(<style\b[^>]*>)(.*?)(</style>|\Z)", re.DOTALL | re.IGNORECASE)
+INVISIBLE = re.compile(r"<script\b.*?</script>|<(link|meta)\b[^>]*>|<!--.*?-->", re.DOTALL | re.IGNORECASE)
+
+
+def space_headings(source: str) -> str:
+    """Turn `#Title` into `# Title`, except in code. The Jupyter that wrote format 4.0 took both for headings."""
+    return TIGHT_HEADING.sub(lambda match: f"{match[2]} " if match[2] else match[0], source)
+
+
+def environments_plugin(parser: MarkdownIt) -> None:
+    """Take any LaTeX environment for a formula, even in the middle of a line."""
+
+    def read_environment(state: StateInline, silent: bool) -> bool:
+        match = ENVIRONMENT.match(state.src, state.pos, state.posMax)
+        if not match:
+            return False
+        if not silent:
+            state.push("math_inline_double", "math", 0).content = match[0]
+        state.pos = match.end()
+        return True
+
+    parser.inline.ruler.before("escape", "latex_environment", read_environment)
+
+
+def mark_formulas(text: str) -> str:
+    """Return HTML in which MathJax finds the formulas that stand between dollars."""
+
+    def mark(match: re.Match[str]) -> str:
+        if not (match["display"] or match["inline"]):
+            return match[0]
+        formula = rf"\[{match['display']}\]" if match["display"] else rf"\({match['inline']}\)"
+        return f'<span class="math">{html.escape(html.unescape(formula))}</span>'
+
+    return FORMULA_IN_HTML.sub(mark, text)
+
+
+def confine_theme(output: str) -> str:
+    """Limit an HTML output that is only a style sheet to the outputs of cells. It was written for Jupyter's own page."""
+    has_content = re.search(r"<[a-zA-Z]", INVISIBLE.sub("", STYLE.sub("", output)))
+    return output if has_content else STYLE.sub(r"\1@scope (.cell_output) {\2}\3", output)
+
+
+def contain_html(tokens: list[Token]) -> list[Token]:
+    """Return tokens in which each cell closes the HTML elements that it opens, and no others."""
+    finished_tokens: list[Token] = []
+    cell: list[Token] = []
+    for token in tokens:
+        if token.type == "nb_cell_markdown_close":
+            finished_tokens += [*contain_cell(cell), token]
+            cell = []
+        else:
+            cell.append(token)
+    return finished_tokens + contain_cell(cell)
+
+
+def contain_cell(tokens: list[Token]) -> list[Token]:
+    pieces: list[Token] = []
+    opener = None
+    for token in tokens:
+        if opener:
+            token.meta[ENCLOSED_BY] = opener
+        new_pieces = [each for each in (token, *(token.children or ())) if each.type in ("html_block", "html_inline")]
+        pieces += new_pieces
+        if new_pieces and not END_OF_BLOCK.search(balance(pieces)[-1]):
+            opener = None
+        elif token.type == "html_block" and not token.level:
+            opener = opener or token
+    *contents, end_tags = balance(pieces)
+    for piece, content in zip(pieces, contents, strict=False):  # a tag that never ends takes the later separators with it
+        piece.content = content
+    return [*tokens, Token("html_block", "", 0, content=end_tags, map=[0, 1])] if end_tags else tokens
+
+
+def balance(pieces: list[Token]) -> list[str]:
+    """Return each piece of HTML without its stray end tags, and then the end tags that are missing."""
+    return contained("".join(piece.content + SEPARATOR for piece in pieces)).split(SEPARATOR)
