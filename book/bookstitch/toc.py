@@ -20,12 +20,19 @@ log = logging.getLogger(__name__)
 
 def setup(app: Sphinx) -> dict[str, Any]:
     app.setup_extension("sphinx_external_toc")
-    app.connect(
-        "config-inited", include_listed_pages, priority=910
-    )  # after the file is read, and before bookstitch looks for pages
+    app.connect("config-inited", accept_text_notebooks, priority=890)  # before the file is read
+    app.connect("config-inited", include_listed_pages, priority=910)  # after that, and before bookstitch looks for pages
     app.connect("env-updated", protect_pages)
     app.connect("build-finished", mention_unlisted_notebooks)
     return {"parallel_read_safe": True, "parallel_write_safe": True}
+
+
+def accept_text_notebooks(app: Sphinx, config: Any) -> None:
+    toc = Path(app.srcdir, config.external_toc_path)
+    lines = toc.read_text("utf8", "replace").splitlines() if toc.is_file() else []
+    suffixes = {Path(toc_file.named_in(line)).suffix for line in lines if not line.lstrip().startswith("#")}
+    for suffix in sorted(suffixes.intersection(pages.TEXT_NOTEBOOK_SUFFIXES)):
+        config.source_suffix[suffix] = "myst-nb"
 
 
 def include_listed_pages(_app: Sphinx, config: Any) -> None:
@@ -47,6 +54,6 @@ def protect_pages(app: Any, env: Any) -> None:
 def mention_unlisted_notebooks(app: Sphinx, exception: Exception | None) -> None:
     if exception is None:
         root = Path(app.srcdir)
-        notebooks = [path for path in pages.candidates(root) if path.suffix == ".ipynb"]
+        notebooks = [path for path in pages.candidates(root) if pages.is_notebook(root / path)]
         for path in toc_file.unlisted((root / app.config.external_toc_path).read_text("utf8"), notebooks):
             log.info("bookstitch: %s is not in %s; `bookstitch new .` adds it", path.as_posix(), toc_file.NAME)

@@ -248,11 +248,17 @@ def test_sphinx_project_builds_with_its_own_contents(course: Course) -> None:
 def test_site_has_exactly_the_listed_pages_whatever_their_names(course: Course) -> None:
     names = ["search", "Week [1]/2D.Laplace & más (a, b)", "demos/plain"]
     course.add("README.md", *(f"{name}.ipynb" for name in names), text="# Lesson\n\nIts words.")
+    course.write("script.py", "# %% [markdown]\n# # Script\n#\n# Its words.\n")
+    course.write("example.py", "# %%\nx = 1\n")
+    old_cells = [{"cell_type": "heading", "level": 1, "source": "Old", "metadata": {}}, markdown("Its words.")]
+    course.write(
+        "old.ipynb", json.dumps({"worksheets": [{"cells": old_cells}], "metadata": {}, "nbformat": 3, "nbformat_minor": 0})
+    )
     course.adopt()
-    course.add("exam [draft].ipynb")
+    course.add("exam [draft].ipynb", "demos/01-later.ipynb")
     built = course.run("bookstitch.__main__", "build", "-W")
     assert built.status == 0, built.text
-    for name in names:
+    for name in (*names, "script", "old"):
         assert "Its words." in course.html(name)
     assert "README.html" in course.html("index")
     assert not list(course.root.glob("_build/html/**/exam*"))

@@ -44,7 +44,9 @@ def start(root: Path) -> list[str]:
     template = Template((TEMPLATE / "adopted" / "conf.txt").read_text("utf8"))
     title = json.dumps(course_title(root, survey), ensure_ascii=False)
     github_pages.set_up(root, is_strict=False)
-    replace(root / "conf.py", template.substitute(title=title) + projects.option_lines())  # last, since it marks the work as done
+    replace(
+        root / "conf.py", template.substitute(title=title) + projects.option_lines(root)
+    )  # last, since it marks the work as done
     return [*notes, "Wrote conf.py, with the title and the options, and the files that publish the book on GitHub."]
 
 
@@ -93,4 +95,4 @@ def may_reveal_solutions(root: Path, page: Path) -> bool:
     """Whether a page's name suggests solutions, and it has no marks that would keep them out of the site."""
     if not SOLUTIONS_NAME.search(page.as_posix()):
         return False
-    return not (pages.is_notebook(root / page) and is_assignment(load(root / page)))
+    return not (pages.is_notebook(root / page) and is_assignment(load(root / page, upgrade=True)))

@@ -10,10 +10,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from bookstitch.adoption.names import is_numbered
-from bookstitch.files import files
+from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks.discovery import SIGNS, load
 
-SUFFIXES = (".ipynb", ".md", ".rst")  # of two files with one stem, the earlier kind is the page
+TEXT_NOTEBOOK_SUFFIXES = tuple(suffix for suffix in SIGNS if suffix not in PAGE_SUFFIXES)
+SUFFIXES = (".ipynb", *TEXT_NOTEBOOK_SUFFIXES, ".md", ".rst")  # of two files with one stem, the earlier kind is the page
 FOREIGN_FOLDERS = {"submitted", "autograded", "submissions", "__MACOSX", "_site", "site-packages"}
 NBGRADER_COPIES = {"release", "feedback", "solution", "source_with_tests", "exchange"}  # these lie beside `source`
 HOUSEKEEPING = re.compile(
@@ -32,14 +33,19 @@ class Survey:
 def is_notebook(path: Path) -> bool:
     if path.name.startswith(".") or not path.is_file():
         return False
-    if path.suffix == ".md":
-        return bool(SIGNS[".md"].search(path.read_text("utf-8-sig", "replace")))
-    return path.suffix == ".ipynb"
+    if path.suffix not in SIGNS:
+        return path.suffix == ".ipynb"
+    text = path.read_text("utf-8-sig", "replace")
+    sign = SIGNS[path.suffix].search(text)
+    if sign and sign[0].endswith("%%"):  # editors divide plain scripts into cells too
+        return "[markdown]" in text
+    return bool(sign)
 
 
 def candidates(root: Path) -> list[Path]:
-    """Return the author's own notebooks and texts, without reading them."""
-    paths = [path.relative_to(root) for path in files(root) if path.suffix in SUFFIXES and not path.name.startswith(".")]
+    """Return the author's own notebooks and texts."""
+    visible_files = (path for path in files(root) if not path.name.startswith("."))
+    paths = [path.relative_to(root) for path in visible_files if path.suffix in PAGE_SUFFIXES or is_notebook(path)]
     folders = {folder for path in paths for folder in path.parents[:-1]}
     foreign_folders = {folder for folder in folders if is_foreign(root / folder)}
     return [path for path in paths if foreign_folders.isdisjoint(path.parents)]
@@ -88,7 +94,9 @@ def is_readme(path: Path) -> bool:
 def fault_of(path: Path) -> str | None:
     """Return why a file cannot be a page, if there is a reason."""
     try:
-        texts = [cell["source"] for cell in load(path)["cells"]] if is_notebook(path) else [path.read_text("utf-8-sig")]
+        texts = (
+            [cell["source"] for cell in load(path, upgrade=True)["cells"]] if is_notebook(path) else [path.read_text("utf-8-sig")]
+        )
     except (OSError, ValueError) as error:
         return f"it cannot be read: {' '.join(str(error).split())}"
     return None if any(text.strip() for text in texts) else "it is empty"
@@ -96,9 +104,9 @@ def fault_of(path: Path) -> str | None:
 
 def prose_of(path: Path) -> str:
     """Return the text of a page, without a notebook's code."""
-    if path.suffix != ".ipynb":
+    if not is_notebook(path):
         return path.read_text("utf-8-sig")
-    return "\n\n".join(cell["source"] for cell in load(path)["cells"] if cell["cell_type"] == "markdown")
+    return "\n\n".join(cell["source"] for cell in load(path, upgrade=True)["cells"] if cell["cell_type"] == "markdown")
 
 
 def ignored_by_git(root: Path, paths: list[Path]) -> set[Path]:

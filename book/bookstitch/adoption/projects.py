@@ -68,7 +68,7 @@ def join(configuration: Path, source: Path) -> list[str]:
                 notes.append(f"Copied {configuration.with_name(name)} to {source}, where its pages are.")
         configuration = source / configuration.name
     text = configuration.read_bytes().decode("utf8", "surrogateescape")
-    new_text = extended_python(text) if configuration.name == "conf.py" else extended_yaml(configuration, text)
+    new_text = extended_python(source, text) if configuration.name == "conf.py" else extended_yaml(configuration, text)
     configuration.write_bytes(new_text.encode("utf8", "surrogateescape"))
     if configuration.name == MYST and not (source / LOADER).exists():
         shutil.copyfile(TEMPLATE / "jupyter-book-2" / LOADER, source / LOADER)
@@ -77,18 +77,24 @@ def join(configuration: Path, source: Path) -> list[str]:
     return notes
 
 
-def option_lines() -> str:
-    return "".join(f"{name} = {value!r}\n" for name, value in OPTIONS.items())
+def options_for(root: Path) -> dict[str, Any]:
+    """Return the options of an adopted course. A folder `demos` of its own holds pages, and not the notebooks of markers."""
+    return {**OPTIONS, "bookstitch_notebooks": "_demos"} if (root / "demos").exists() else OPTIONS
 
 
-def extended_python(text: str) -> str:
+def option_lines(root: Path) -> str:
+    return "".join(f"{name} = {value!r}\n" for name, value in options_for(root).items())
+
+
+def extended_python(root: Path, text: str) -> str:
     names_parsers = re.search(r"^source_suffix *= *\{", text, re.MULTILINE)
-    addition = SPHINX_LINES + (SUFFIX_LINES if names_parsers else "") + option_lines()
+    addition = SPHINX_LINES + (SUFFIX_LINES if names_parsers else "") + option_lines(root)
     return text + (addition.replace("\n", "\r\n") if "\r\n" in text else addition)
 
 
 def extended_yaml(configuration: Path, text: str) -> str:
-    additions = {"sphinx.extra_extensions": ["bookstitch"], **{f"sphinx.config.{name}": value for name, value in OPTIONS.items()}}
+    additions = {"sphinx.extra_extensions": ["bookstitch"]}
+    additions |= {f"sphinx.config.{name}": value for name, value in options_for(configuration.parent).items()}
     if configuration.name == MYST:
         additions = {"project.plugins": [LOADER]}
     try:
