@@ -136,6 +136,7 @@ def test_author_is_told_of_omissions_and_of_unmarked_solutions(course: Course, c
     course.add("Untitled.ipynb", text="")
     course.write("merge.ipynb", "<<<<<<< HEAD")
     course.write(".gitignore", "private*")
+    course.write("nbgrader_config.py", "c.ClearHiddenTests.begin_test_delimeter = 'SECRET'")
     subprocess.run(["git", "init", "-q"], cwd=course.root, check=True)
     course.adopt()
     assert course.pages() == ["index.md", "a_sol.ipynb"]
@@ -143,6 +144,7 @@ def test_author_is_told_of_omissions_and_of_unmarked_solutions(course: Course, c
     assert "merge.ipynb: it cannot be read" in output
     assert "Untitled.ipynb: it is empty" in output
     assert "private.ipynb: git ignores it" in output
+    assert "has delimiters of its own" in output
     assert "a_sol.ipynb will be published whole" in output
 
 
@@ -222,8 +224,19 @@ def test_jupyter_book_is_found_in_a_subfolder(course: Course, place: str) -> Non
     course.write(f"{place}/_toc.yml", OWN_TOC)
     course.write(f"{place}/_config.yml", "title: Mine\n")
     course.adopt()
+    before = course.snapshot()
+    course.adopt()
+    assert course.snapshot() == before
     assert book_folder(course.root) == course.root / "book"
     assert course.read("book/_toc.yml") == OWN_TOC
+
+
+def test_jupyter_book_2_gets_the_plugin(course: Course) -> None:
+    course.add("a.ipynb")
+    course.write("myst.yml", "version: 1\nproject:\n  toc:\n    - file: a.ipynb\n")
+    course.adopt()
+    assert yaml.safe_load(course.read("myst.yml"))["project"] == {"plugins": ["bookstitch.mjs"], "toc": [{"file": "a.ipynb"}]}
+    assert (course.root / "bookstitch.mjs").exists()
 
 
 @pytest.mark.parametrize("name", ["pyproject.toml", "book/pyproject.toml"])
@@ -233,7 +246,7 @@ def test_distribution_has_the_command(name: str) -> None:
 
 @pytest.mark.slow
 def test_sphinx_project_builds_with_its_own_contents(course: Course) -> None:
-    course.add("a.ipynb", "b.md")
+    course.add("a.ipynb", "b.md", text="# Lesson\n\n$x^2$")
     course.write("index.rst", "Mine\n====\n\n.. toctree::\n\n   b\n   a\n")
     course.write(
         "conf.py", 'extensions = ["nbsphinx", "myst_parser"]\nsource_suffix = {".rst": "restructuredtext", ".md": "markdown"}'
@@ -241,7 +254,7 @@ def test_sphinx_project_builds_with_its_own_contents(course: Course) -> None:
     course.adopt()
     built = course.run("bookstitch.__main__", "build", "-W")
     assert built.status == 0, built.text
-    assert "Lesson" in course.html("a")
+    assert r"\(x^2\)" in course.html("a")
 
 
 @pytest.mark.slow

@@ -17,6 +17,7 @@ from bookstitch.notebooks.discovery import load
 from bookstitch.problems import BookError
 from bookstitch.publishing import github_pages
 
+OWN_DELIMITERS = re.compile(rb"^[^#\n]*begin_(test|mark_scheme)_delimeter", re.MULTILINE)  # as nbgrader spells it
 SOLUTIONS_NAME = re.compile(r"(?<![a-z])(sol|soln|solutions?|solved|answers?|exams?)(?![a-z])", re.IGNORECASE)
 
 
@@ -31,9 +32,11 @@ def adopt(root: Path) -> list[str]:
     configuration, source = project
     if not loads_bookstitch(configuration):
         return projects.join(configuration, source)
-    if b"bookstitch.toc" not in configuration.read_bytes():
-        raise BookError([f"{root}: already exists and is a book; add new pages to its own table of contents"])
-    return write_contents(source, pages.survey(source))
+    if b"bookstitch.toc" in configuration.read_bytes():
+        return write_contents(source, pages.survey(source))
+    if b"bookstitch_on_error" in configuration.read_bytes():  # an earlier run has joined this project
+        return [f"{configuration} has bookstitch already. Add new pages to your own table of contents."]
+    raise BookError([f"{root}: already exists and is not an empty folder, but a book; add new pages to its table of contents"])
 
 
 def start(root: Path) -> list[str]:
@@ -44,9 +47,11 @@ def start(root: Path) -> list[str]:
     template = Template((TEMPLATE / "adopted" / "conf.txt").read_text("utf8"))
     title = json.dumps(course_title(root, survey), ensure_ascii=False)
     github_pages.set_up(root, is_strict=False)
-    replace(
-        root / "conf.py", template.substitute(title=title) + projects.option_lines(root)
-    )  # last, since it marks the work as done
+    configuration = template.substitute(title=title) + projects.option_lines(root)
+    replace(root / "conf.py", configuration)  # last, since it marks the work as done
+    for path in files(root):
+        if path.name == "nbgrader_config.py" and OWN_DELIMITERS.search(path.read_bytes()):
+            notes.append(f"{path} has delimiters of its own. Hidden tests and mark schemes between those will be published.")
     return [*notes, "Wrote conf.py, with the title and the options, and the files that publish the book on GitHub."]
 
 

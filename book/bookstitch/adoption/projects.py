@@ -20,9 +20,11 @@ SPHINX_LINES = """
 _readers = ("myst_parser", "nbsphinx", "recommonmark", "m2r2")
 extensions = [*(name for name in globals().get("extensions", ()) if name not in _readers), "bookstitch"]
 """
-SUFFIX_LINES = """\
-source_suffix = {**source_suffix, ".md": "myst-nb", ".ipynb": "myst-nb"}
-"""
+TRANSLATIONS = {  # if `conf.py` matches the pattern, it needs the line to go on working as it did
+    r"^source_suffix *= *\{": 'source_suffix = {**source_suffix, ".md": "myst-nb", ".ipynb": "myst-nb"}',
+    r"^[^#\n]*\bnbsphinx\b": 'myst_enable_extensions = [*globals().get("myst_enable_extensions", ()), "amsmath", "dollarmath"]',
+    r"^nbsphinx_execute *= *.never": 'nb_execution_mode = "off"',
+}
 
 
 def configuration_in(folder: Path) -> Path | None:
@@ -87,8 +89,8 @@ def option_lines(root: Path) -> str:
 
 
 def extended_python(root: Path, text: str) -> str:
-    names_parsers = re.search(r"^source_suffix *= *\{", text, re.MULTILINE)
-    addition = SPHINX_LINES + (SUFFIX_LINES if names_parsers else "") + option_lines(root)
+    translations = "".join(f"{line}\n" for pattern, line in TRANSLATIONS.items() if re.search(pattern, text, re.MULTILINE))
+    addition = SPHINX_LINES + translations + option_lines(root)
     return text + (addition.replace("\n", "\r\n") if "\r\n" in text else addition)
 
 
