@@ -71,7 +71,8 @@ def is_text(value: Any) -> bool:
 
 
 def is_path(value: Any) -> bool:
-    return is_text(value) and not value.isdecimal()
+    """Whether it looks like a file, a pattern, or a folder with its slash."""
+    return isinstance(value, str) and bool(re.search(r"[./*]", value))
 
 
 def is_number(value: Any) -> bool:

@@ -19,10 +19,11 @@ from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Demo
 
 CAUSE_CHARS_MAX = 200
+CELL_FILE = re.compile(r"(?<=\()\d+\.py, ")  # IPython's name for a cell, in a SyntaxError
 KEEP = "list the notebook in bookstitch_saved"
 REMEDIES = {  # by a pattern of the cause; the first match counts
     r"^not a notebook|^metadata:": "repair the file, or take it out of the table of contents",
-    r"No module named '?(\w+)": r"install the package that provides \1",
+    r"No module named '?([\w.]+)": r"install the package that provides \1",
     r"StdinNotImplementedError": f"nobody can answer input() in a build: tag the cell skip-execution, or {KEEP}",
     r"Missing parentheses in call|name '(raw_input|xrange|unicode)'": f"convert the code from Python 2, or {KEEP}",
     r"kernel.* installed": f"install the kernel, or {KEEP}",
@@ -75,6 +76,6 @@ def table(causes: Mapping[str, str]) -> str:
     lines = [f"{len(causes)} notebook(s) could not run, and show their saved outputs:"]
     for name, cause in causes.items():
         lines.append(f"  {name}")
-        lines.append(f"      cause   {textwrap.shorten(cause, CAUSE_CHARS_MAX)}")
+        lines.append(f"      cause   {textwrap.shorten(CELL_FILE.sub('', cause), CAUSE_CHARS_MAX)}")
         lines.append(f"      remedy  {remedy(cause)}")
     return "\n".join(re.sub(r"[\x00-\x1f\x7f-\x9f]", "?", line) for line in lines)

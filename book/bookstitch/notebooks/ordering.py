@@ -34,7 +34,11 @@ WRITES = re.compile(
 
 
 def may_write(demo: Demo) -> bool:
-    return any(WRITES.search(cell["source"]) for cell in demo.code)
+    """Whether a chapter's code, or a module of the course that it uses, looks as if it writes files."""
+    sources = [cell["source"] for cell in demo.code]
+    modules = [path for path in named_files.in_code(demo.path.parent, sources) if path.suffix == ".py"]
+    sources += [path.read_text("utf8", "replace") for path in modules]
+    return any(map(WRITES.search, sources))
 
 
 def batches(chapters: list[Result]) -> Iterator[list[Result]]:

@@ -4,6 +4,9 @@
 with what `render` makes of a notebook, helped by `mime_types`, `links`, `headings` and `gallery`. `line_wrapping` wraps long
 listings.
 
+`chapters` finds the notebooks that are pages themselves, which `page_parser` reads with `page_renderer` and `anchors`.
+`public_copies` keeps a teacher's files out of the site.
+
 `incremental` decides what a second build must redo, `speedups` and `sidebar` make it quick, and `report` says where it is.
 `commands` and `preview` serve `python -m bookstitch`.
 """

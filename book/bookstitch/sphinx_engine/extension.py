@@ -66,7 +66,7 @@ from bookstitch.sphinx_engine import (
 from bookstitch.sphinx_engine.line_wrapping import on_page
 from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
 from bookstitch.sphinx_engine.page_parser import PageParser
-from bookstitch.sphinx_engine.report import Report
+from bookstitch.sphinx_engine.report import Report, name_cells_in_warnings
 from bookstitch.sphinx_engine.stitch import StitchDemos
 from bookstitch.stitching.build_state import BUILDS, DRY, Build, Program, Work, book_problems, build_of, page_of
 
@@ -123,6 +123,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("html-page-context", sidebar.on_page, priority=800)  # after the theme has put its function there
     app.connect("html-page-context", publishing.on_page, priority=800)
     app.connect("html-page-context", public_copies.on_page, priority=900)  # after the theme has linked to the source
+    app.connect("html-collect-pages", public_copies.forget_removed_words)
     app.setup_extension(publishing.__name__)
     app.connect("build-finished", on_written, priority=950)  # after all style sheets are in place
     app.connect("build-finished", on_finished, priority=990)
@@ -144,6 +145,7 @@ def on_config(app: Sphinx, config: Config) -> None:
             app.add_directive(name, directive)
         app.add_directive(f"bookstitch-{name}", directive)
     if settings.chapters:
+        name_cells_in_warnings()
         app.add_source_parser(PageParser, override=True)
         app.add_post_transform(anchors.LinkAcrossPages)
     if settings.style:

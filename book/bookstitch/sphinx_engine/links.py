@@ -59,7 +59,8 @@ class Links:
         Another page, or a file in the folder of notebooks, may also be named as the page would name it.
         """
         if name.startswith("/"):
-            return self.build.settings.root / name.lstrip("/")
+            path = self.build.settings.root / name.lstrip("/")
+            return self.locate(name[1:]) if name.startswith("/files/") and not modified(path) else path
         own, page = self.demo.path.parent, Path(self.env.doc2path(self.env.docname)).parent
         paths = [Path(os.path.normpath(own / spelling)) for spelling in (unquote(name), name)]
         from_page = Path(os.path.normpath(page / unquote(name)))
@@ -71,7 +72,7 @@ class Links:
 
     def rooted(self, name: str) -> str:
         """Return a name in the form that Sphinx resolves from the book's folder."""
-        return name if NOT_RELATIVE.match(name) else f"/{self.build.settings.name(self.locate(name))}"
+        return name if is_final(name) else f"/{self.build.settings.name(self.locate(name))}"
 
     def is_page(self, path: Path) -> bool:
         docname = self.env.path2doc(str(path))
@@ -123,8 +124,9 @@ class Links:
     def adopt_paths(self, box: nodes.Element) -> None:
         for node in list(box.findall(nodes.Element)):
             if isinstance(node, nodes.image):
-                is_relative = not NOT_RELATIVE.match(node["uri"])
-                node["uri"] = self.rooted(node["uri"].partition("?")[0]) if is_relative else node["uri"]  # as in `?raw=true`
+                node["uri"] = (
+                    node["uri"] if is_final(node["uri"]) else self.rooted(node["uri"].partition("?")[0])
+                )  # as in `?raw=true`
             elif isinstance(node, addnodes.download_reference):
                 node["reftarget"] = self.rooted(node["reftarget"])
                 if node.get("reftype") == "myst":  # a plain link, as opposed to the role `download`
@@ -194,6 +196,11 @@ def on_page(app: Sphinx, _page: str, _template: str, context: dict[str, Any], _d
 
     if "body" in context:
         context["body"] = PENDING.sub(address, PENDING_ANCHOR.sub(anchor, context["body"]))
+
+
+def is_final(name: str) -> bool:
+    """Whether an address means the same in every folder."""
+    return bool(NOT_RELATIVE.match(name)) and not name.startswith("/files/")
 
 
 def wording(heading: nodes.Element) -> str:

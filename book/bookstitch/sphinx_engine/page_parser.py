@@ -105,7 +105,11 @@ def parse_chapter(document: nodes.document, result: Result) -> None:
 
 def markdown_parser(document: nodes.document, config: Any, metadata: dict[str, Any]) -> Any:
     """Return a parser with the book's options, and those in a page's own metadata."""
-    config = merge_file_level(config, metadata, lambda kind, message: create_warning(document, message, kind, line=1))
+
+    def warn(kind: Any, message: str) -> None:
+        create_warning(document, message, kind, line=1)
+
+    config = merge_file_level(config, metadata, warn)
     parser = create_md_parser(config, PageRenderer)
     parser.options["document"] = document
     return parser

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from functools import cache
+from pathlib import Path
 from typing import Any
 
 from docutils import nodes
 from markdown_it.token import Token
 from markdown_it.tree import SyntaxTreeNode
-from pygments.lexers import find_lexer_class_by_name
-from pygments.util import ClassNotFound
+from pygments.lexers import find_lexer_class_by_name  # type: ignore[import-untyped]
 from sphinx.highlighting import lexer_classes, lexers
 
 from bookstitch.adoption.names import readable_name
@@ -88,19 +88,23 @@ class PageRenderer(Renderer):
         """Note where a link to a folder would lead. Its name may be a label as well, which only the whole book can tell."""
         name, separator, fragment = str(token.attrs["href"]).partition("#")
         path = self.links.locate(name)
+        env = self.links.env
+        inner_name = self.links.build.settings.name(path)
+        docname = inner_name.removesuffix(".html")
+        if path.suffix == ".html" and docname in env.found_docs:  # a link for the course's earlier site
+            path = Path(env.doc2path(docname))
         if self.links.is_page(path):  # MyST would not undo every escape, such as the `%26` of an ampersand
-            token.attrs["href"] = self.links.rooted(name) + separator + fragment
+            token.attrs["href"] = f"/{self.links.build.settings.name(path)}{separator}{fragment}"
         super().render_link_unknown(token)
-        is_page_name = self.links.build.settings.name(path) in self.links.env.found_docs
-        if modified(path) and path.is_dir() and not is_page_name:
-            self.current_node[-1][anchors.FOLDER] = self.links.build.settings.name(path)
+        if modified(path) and path.is_dir() and docname not in env.found_docs:
+            self.current_node[-1][anchors.FOLDER] = inner_name
 
 
 @cache
 def has_lexer(language: str) -> bool:
     try:
         find_lexer_class_by_name(language)
-    except ClassNotFound:
+    except ValueError:
         return False
     return True
 

@@ -54,3 +54,12 @@ def remove_earlier_downloads(app: Sphinx) -> None:
     for demo in (result.demo for result in build.results.values() if is_assignment(result.demo.content)):
         folder = hashlib.md5(build.settings.name(demo.path).encode(), usedforsecurity=False).hexdigest()  # as Sphinx names it
         Path(app.outdir, "_downloads", folder, demo.path.name).unlink(missing_ok=True)
+
+
+def forget_removed_words(app: Any) -> list[Any]:
+    """Sphinx keeps a word in the search index after the last page has lost it, and it may be a word of a solution."""
+    indexer = app.builder.indexer
+    for pages_by_word in (indexer._mapping, indexer._title_mapping) if indexer else ():
+        for word in [word for word, pages in pages_by_word.items() if not pages]:
+            del pages_by_word[word]
+    return []  # the event asks for further pages

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import multiprocessing
 import os
+import re
 import sys
 import time
 from collections import Counter
 from collections.abc import Iterable
+from logging import LogRecord, getLogger
 from typing import Any
 
 from sphinx.util import logging
 
-from bookstitch.stitching.build_state import Work
+from bookstitch.stitching.build_state import LINES_PER_CELL, Work
 
 log = logging.getLogger(__name__)
 PHASES = ("notebooks", "reading", "writing")
@@ -70,3 +72,17 @@ def counted(work: list[Work]) -> str:
     return (
         ", ".join(f"{count} {kind}{'' if count == 1 else 'zes' if kind == 'quiz' else 's'}" for kind, count in kinds) or "nothing"
     )
+
+
+def name_cells_in_warnings() -> None:
+    """Make this build's warnings say `cell 3, line 2` instead of MyST-NB's line 30002."""
+
+    def rewrite(record: LogRecord) -> bool:
+        match = re.fullmatch(r"(.*):(\d{5,})", str(getattr(record, "location", "")))
+        if match:
+            cell, line = divmod(int(match[2]), LINES_PER_CELL)
+            record.location = f"{match[1]}: cell {cell}, line {line}"
+        return True
+
+    for handler in getLogger(logging.NAMESPACE).handlers:
+        handler.addFilter(rewrite)

@@ -18,7 +18,7 @@ TIGHT_HEADING = re.compile(r"^(```|~~~)(?s:.*?)^\1|^(#{1,6})(?=[^#\s!])", re.MUL
 ENVIRONMENT = re.compile(r"\\begin\{([a-zA-Z]+\*?)\}.*?\\end\{\1\}", re.DOTALL)
 FORMULA_IN_HTML = re.compile(
     r"<(script|style|pre|code)\b.*?</\1>|<!--.*?-->|<[a-z/][^>]*>|\\\$"
-    r"|\$\$(?P<display>[^$]+)\$\$|\$(?P<inline>(?:(?!</)[^$\n])+)\$(?!\d)",
+    r"|\$\$(?P<display>(?:(?!</)[^$])+)\$\$|\$(?P<inline>(?:(?!</|<\w[^<>$]*>)[^$\n])+)\$(?!\d)",
     re.DOTALL | re.IGNORECASE,
 )
 STYLE = re.compile(r"(<style\b[^>]*>)(.*?)(</style>|\Z)", re.DOTALL | re.IGNORECASE)
@@ -89,11 +89,20 @@ def contain_cell(tokens: list[Token]) -> list[Token]:
         elif token.type == "html_block" and not token.level:
             opener = opener or token
     *contents, end_tags = balance(pieces)
-    for piece, content in zip(pieces, contents, strict=False):  # a tag that never ends takes the later separators with it
+    for piece, content in zip(pieces, contents, strict=True):
         piece.content = content
     return [*tokens, Token("html_block", "", 0, content=end_tags, map=[0, 1])] if end_tags else tokens
 
 
 def balance(pieces: list[Token]) -> list[str]:
     """Return each piece of HTML without its stray end tags, and then the end tags that are missing."""
-    return contained("".join(piece.content + SEPARATOR for piece in pieces)).split(SEPARATOR)
+    texts = [FORMULA_IN_HTML.sub(escape_formula, piece.content) for piece in pieces]
+    balanced_texts = contained("".join(text + SEPARATOR for text in texts)).split(SEPARATOR)
+    if len(balanced_texts) > len(texts):
+        return balanced_texts
+    return [*map(contained, texts), ""]  # a tag that never ends has swallowed a separator
+
+
+def escape_formula(match: re.Match[str]) -> str:
+    """Keep the `<b` of `$a<b$` from opening a tag."""
+    return match[0].replace("<", "&lt;") if match["display"] or match["inline"] else match[0]

@@ -15,13 +15,16 @@ from bookstitch.stitching.jupyter_markdown import ENCLOSED_BY
 
 IS_ASIDE = "bookstitch_aside"  # in the meta of a heading that begins no section
 HTML_HEADING = re.compile(r"<h([1-3])\b([^>]*)>(.*?)</h\1\s*>", re.IGNORECASE | re.DOTALL)
+SECTION_NUMBER = re.compile(r"\d+\.\d")
+WORD = re.compile(r"[^\W\d_]+")
+PHRASE_WORDS = 4  # a file's name of this length was written as a title
 HEADING_TOKENS = 3  # its opening, its text and its closing
 SMALL_PRINT = 5  # from this level on, authors use a heading for a licence or a date
 LEVEL_MAX = 6
 
 
 def arrange(tokens: list[Token], default_title: str) -> None:
-    title = choose_title(tokens)
+    title = choose_title(tokens, default_title)
     if title is None:
         position = sum(token.type in ("nb_initialise", "front_matter") for token in tokens[:1])
         tokens[position:position] = heading_tokens(default_title)
@@ -41,18 +44,34 @@ def arrange(tokens: list[Token], default_title: str) -> None:
             token.tag = f"h{min(len(open_levels) + 1, LEVEL_MAX)}"
 
 
-def choose_title(tokens: list[Token]) -> int | None:
-    """Return the position of the token that has the title."""
+def choose_title(tokens: list[Token], default_title: str) -> int | None:
+    """Return the position of the token that has the title, or None if the default is better."""
     headings = [index for index, token in enumerate(tokens) if 0 < level_of(token) < SMALL_PRINT and wording(tokens, index)]
     if not headings:
         return None
     first = headings[0]
-    main = next((index for index in headings if level_of(tokens[index]) == 1), None)
-    if main is not None and not any(token.type == "nb_cell_code" for token in tokens[first:main]):
-        return main
+    top_headings = [index for index in headings if level_of(tokens[index]) == 1]
+    if top_headings and not has_code(tokens[first : top_headings[0]]):
+        return None if are_sections(tokens, top_headings, default_title) else top_headings[0]
     follows_prose = any(token.type == "paragraph_open" and wording(tokens, index) for index, token in enumerate(tokens[:first]))
+    if not follows_prose or not WORD.search(default_title):
+        return first
     outranks_the_rest = len(headings) > 1 and all(level_of(tokens[index]) > level_of(tokens[first]) for index in headings[1:])
-    return first if outranks_the_rest or not follows_prose else None
+    return first if outranks_the_rest and not has_code(tokens[:first]) else None
+
+
+def are_sections(tokens: list[Token], top_headings: list[int], default_title: str) -> bool:
+    """Whether an author writes `#` for numbered sections, such as `# 2.1 Columns`, and has put the title in the file's name."""
+    if not WORD.search(default_title):
+        return False
+    is_numbered = [bool(SECTION_NUMBER.match(wording(tokens, index))) for index in top_headings]
+    if is_numbered[:2] == [True, True]:
+        return True
+    return any(is_numbered) and has_code(tokens[: top_headings[0]]) and len(WORD.findall(default_title)) >= PHRASE_WORDS
+
+
+def has_code(tokens: list[Token]) -> bool:
+    return any(token.type == "nb_cell_code" for token in tokens)
 
 
 def level_of(token: Token) -> int:

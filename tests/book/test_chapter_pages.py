@@ -1,0 +1,172 @@
+"""Notebooks and Markdown files that are pages look as they do in Jupyter and on GitHub. No kernel runs here."""
+
+from __future__ import annotations
+
+import json
+import random
+from pathlib import Path
+from urllib.parse import unquote
+
+import pytest
+from bookmaker import displayed, markdown, printed, ran
+from bookstitch.mystmd.project import open_book
+from bookstitch.problems import BookError
+from bookstitch.stitching import jupyter_markdown, outline
+from coursemaker import PICTURE, Course
+from markdown_it import MarkdownIt
+
+pytestmark = pytest.mark.slow
+
+OUTLINES = {  # the cells of prose, and the headings of the page's sections
+    "licence": (["###### Free to copy\n# Waves", "### Speed"], ["h1 Waves", "h2 Speed"]),
+    "many": (["# One", "## Two", "# Three", "#### Four"], ["h1 One", "h2 Two", "h2 Three", "h3 Four"]),
+    "problem_set": (["Read this first.", "## Part A", "## Part B"], ["h1 Problem set", "h2 Part A", "h2 Part B"]),
+    "opening": (["## Lists", "### Slices"], ["h1 Lists", "h2 Slices"]),
+    "html": (["<center><h1>A &lt;b&gt; tag</h1></center>", "## Use"], ["h1 A <b> tag", "h2 Use"]),
+    "centred": (["<div align=center>\n\n# Heat\n\n## Aside\n\n</div>", "## Flow"], ["h1 Heat", "h2 Flow"]),
+    "tight": (["#Strings\n```\n#comment\n```", "##Methods"], ["h1 Strings", "h2 Methods"]),
+    "rules": (["---\nSets\n====", "---", "---\nkey: value\n\n---"], ["h1 Sets"]),
+    "tables": (["# 2.1 Rows", "# 2.2 Columns"], ["h1 Tables", "h2 2.1 Rows", "h2 2.2 Columns"]),
+    "04": (["By the teacher.", "## Text", "## Sets"], ["h1 Text", "h2 Sets"]),
+    "blank": ([], ["h1 Blank"]),
+}
+LINKS = {  # as written in week1, and where each leads in the site
+    "[it](../week2/q%20%26%20a.ipynb#Nested-Loops)": "../week2/q & a.html#nested-loops",
+    "[it](<../week2/q & a.ipynb#mark>)": "../week2/q & a.html#mark",
+    '<a href="../week2/q%20&amp;%20a.ipynb#Nested-Loops">it</a>': "../week2/q & a.html#nested-loops",
+    "[it](../week2/)": "../week2/q & a.html",
+    "[it](#Caf%C3%A9-Rules)": "#cafe-rules",
+    '<a href="#Café-Rules">it</a>': "#cafe-rules",
+    "[it](../many.html#Two)": "../many.html#two",
+    "[it](#)": "#links",
+    "[it](files/tool.py)": "/tool.py",
+    "[it](../draft.ipynb)": "/draft.ipynb",
+}
+PICTURES = '![](../a%20dot.svg?raw=true) <img src="../a dot.svg"> ![](/files/../a%20dot.svg)'
+
+
+@pytest.fixture(scope="module")
+def course(tmp_path_factory: pytest.TempPathFactory) -> Course:
+    course = Course(tmp_path_factory.mktemp("pages") / "a [course]")
+    course.configure("nb_execution_mode = 'off'\nexclude_patterns = ['draft.ipynb']\nsource_suffix = {'.Rmd': 'myst-nb'}")
+    for name, (sources, _) in OUTLINES.items():
+        course.chapter(name, *map(markdown, sources), minor=0)
+    prose = "\n\n".join(["# Links", *LINKS, PICTURES, "## Café Rules", "> [!TIP]\n> Rest.", "```nonesuch\nx\n```"])
+    course.chapter("week1/notebook", markdown(prose))
+    course.page("week1/page", prose)
+    course.write("week1/tool.py", "")
+    course.write("a dot.svg", PICTURE)
+    course.chapter("draft")
+    glue = displayed({"application/papermill.record/text/plain": "1729"})
+    glue["metadata"] = {"scrapbook": {"name": "taxi", "mime_prefix": "application/papermill.record/"}}
+    cells = [
+        markdown("# Q\n## Nested Loops <a name='mark'></a>"),
+        ran("6 * 7", printed("42")),
+        ran("g", glue, tags=("remove-cell",)),
+    ]
+    course.chapter("week2/q & a", *cells, markdown("It is {glue:text}`taxi`."))
+    course.chapter(
+        "habits",
+        markdown("# Habits\n</div></div>\n\n<div class='alert'>Mind $a<b$"),
+        markdown("So \\begin{cases}a_1\\\\b_1\\end{cases} and $$\\begin{align}x\\\\y\\end{align}$$"),
+        markdown("```{quiz}\nIs it so?\n- [x] Yes\n- [ ] No\n\n  It is.\n```"),
+        ran("style()", displayed({"text/html": "<style>h1 {color: red}</style>"})),
+    )
+    old_cells = [{"cell_type": "heading", "level": 1, "source": ["Ancient"], "metadata": {}}]
+    course.write(
+        "old.ipynb", json.dumps({"nbformat": 3, "nbformat_minor": 0, "metadata": {}, "worksheets": [{"cells": old_cells}]})
+    )
+    course.write("knitted.Rmd", "# Knitted\n\n```{python}\n1 + 1\n```\n")
+    course.toc("**", text="```{demo} week2/q & a.ipynb\n:cell: 2\n```\n\nSee {glue:text}`week2/q & a.ipynb::taxi:`.")
+    course.build("-W")
+    return course
+
+
+@pytest.mark.parametrize("name", OUTLINES)
+def test_page_has_one_title_and_no_gap_in_its_headings(course: Course, name: str) -> None:
+    headings = course.body(name).select("section > :is(h1, h2, h3, h4):not(.rubric)")
+    assert [f"{heading.name} {heading.get_text().rstrip('¶')}" for heading in headings] == OUTLINES[name][1]
+
+
+@pytest.mark.parametrize("name", ["week1/notebook", "week1/page"])
+def test_links_and_pictures_lead_where_they_do_in_jupyter(course: Course, name: str) -> None:
+    body = course.body(name)
+    addresses = [unquote(link["href"]) for link in body.select("a") if link.get_text() == "it"]
+    for address, ending in zip(addresses, LINKS.values(), strict=True):
+        assert address.endswith(ending)
+    pictures = [course.root / "_build/html/week1" / unquote(image["src"]) for image in body.select("img")]
+    assert [path.read_text() for path in pictures] == [PICTURE] * 3
+    assert course.texts(name, ".tip p") == ["Tip", "Rest."]
+
+
+def test_html_and_styles_stay_within_their_cells(course: Course) -> None:
+    assert course.texts("habits", ".alert .math")[0] == r"\(a<b\)"
+    assert course.body("habits").select(".alert .cell") == []
+    assert "@scope (.cell_output) {h1 {color: red}}" in course.html("habits")
+
+
+def test_latex_environments_are_formulas(course: Course) -> None:
+    cases, align = course.texts("habits", "div.math")
+    assert r"\begin{cases}a_1\\b_1" in cases
+    assert align.startswith(r"\begin{align}")
+
+
+def test_chapter_has_quizzes_glue_and_a_download(course: Course) -> None:
+    assert course.body("habits").select(".quiz")
+    assert "It is 1729." in course.texts("week2/q & a", "p")
+    assert "See 1729." in course.texts("index", "p")
+    assert course.texts("week2/q & a", ".bookstitch-links") == ["q & a.ipynb saved output"]
+
+
+def test_old_formats_and_text_formats_are_chapters(course: Course) -> None:
+    assert course.texts("old", "h1") == ["Ancient"]
+    assert course.texts("knitted", ".cell_input") == ["1 + 1"]
+
+
+def test_demo_directive_quotes_a_cell_by_path(course: Course) -> None:
+    assert course.outputs("index") == ["42"]
+
+
+def test_warning_names_the_cell_and_an_output_for_jupyter_alone_stops_nothing(tmp_path: Path) -> None:
+    course = Course(tmp_path)
+    course.configure(saved=["a.ipynb"], on_error="saved")
+    course.chapter("a", ran("map", displayed({"application/geo+json": {}})), markdown("# A\n\n![it](gone.png)"))
+    course.toc("a")
+    assert "a.ipynb: cell 2, line 3: WARNING" in course.build().text
+    assert course.outputs("a") == ["This output can be shown only in Jupyter."]
+
+
+def test_check_names_a_wrong_path_and_runs_nothing(tmp_path: Path) -> None:
+    course = Course(tmp_path)
+    course.configure()
+    course.chapter("a", ran("open('ran', 'w')"))
+    course.toc("a", text="```{demo} b.ipynb\n:cell: 1\n```\n```{demo} a\n```")
+    report = course.command("check").text
+    assert "the book has no notebook 'b.ipynb'" in report
+    assert "a.ipynb is a page of its own" in report
+    assert not (tmp_path / "ran").exists()
+
+
+@pytest.mark.parametrize("option", ["chapters: true", "on_error: saved", "assignments: exercises", "assignments: student"])
+def test_jupyter_book_2_says_what_it_cannot_do(tmp_path: Path, option: str) -> None:
+    course = Course(tmp_path)
+    course.write("myst.yml", "")
+    course.write("bookstitch.yml", f"bookstitch_{option}")
+    course.notebook("01-sheet", ran("### BEGIN SOLUTION\n1\n### END SOLUTION"))
+    expected = "would publish its solutions" if "student" in option else f"{option.partition(':')[0]}.* works only in Sphinx"
+    with pytest.raises(BookError, match=expected):
+        open_book(tmp_path, dry=True)
+
+
+def test_any_markdown_gets_exactly_one_title() -> None:
+    pieces = ["# a", "### b", "#", "<div>", "</div>", "<h1>c</h1>", "<h2>", "<!--", '<a href="', "> # d", "- <div>", "e", "===", ""]
+    generator = random.Random(0)
+    parser = MarkdownIt()
+    for _ in range(1000):
+        text = "\n".join(generator.choices([*pieces, "", ""], k=9))
+        tokens = jupyter_markdown.contain_html(parser.parse(text))
+        outline.arrange(tokens, "Title")
+        headings = [token for token in tokens if token.type == "heading_open" and not token.level]
+        levels = [token.tag for token in headings if outline.IS_ASIDE not in token.meta]
+        assert levels[0] == "h1", text
+        assert "h1" not in levels[1:], text

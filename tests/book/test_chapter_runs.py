@@ -1,0 +1,129 @@
+"""How chapters run: in the book's order, only when needed, without losing a file, and with an honest list of failures."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from bookmaker import code, markdown, printed, ran
+from bookstitch.config.settings import Settings
+from bookstitch.notebooks import named_files, originals
+from coursemaker import Course, error
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def course(tmp_path: Path) -> Course:
+    return Course(tmp_path / "course")
+
+
+def test_chapters_see_files_in_the_order_of_the_table_of_contents(course: Course) -> None:
+    course.configure("extensions.append('sphinx_external_toc')")
+    course.page("index", "# Course")
+    course.write("_toc.yml", "root: index.md\nentries:\n- file: z/make.ipynb\n- file: m/read\n- file: a/tidy.ipynb")
+    course.write("notes.txt", "by hand")
+    course.chapter("z/make", code("%%writefile ../notes.txt\nfresh"))
+    course.chapter("m/read", code("print(open('../notes.txt').read())"))
+    course.chapter("a/tidy", code("import os\nos.remove('../notes.txt')"))
+    assert "notes.txt changed while the notebooks ran" in course.build("-W").text
+    assert course.outputs("m/read") == ["fresh"]
+    assert course.build().executed == 0
+    course.chapter("m/read", code("print(open('../notes.txt').read().upper())"))
+    course.build()
+    assert course.outputs("m/read") == ["FRESH"]
+    assert [path.read_text() for path in (course.root / originals.FOLDER).rglob("*.txt")] == ["by hand"]
+
+
+def test_reader_runs_again_after_a_write_that_the_code_does_not_show(course: Course) -> None:
+    course.configure()
+    course.toc("make", "read")
+    wait = "import glob, time\nwhile not glob.glob('_build/.bookstitch/failed/*'): time.sleep(0.05)"
+    course.chapter("make", code(f"{wait}\nhow = 'w'\nprint(7, file=open('n.txt', how), flush=True)"))
+    course.chapter("read", code("print(open('n.txt').read())"))
+    course.build("-W")
+    assert course.outputs("read") == ["7"]
+
+
+def test_committed_result_holds_until_the_chapters_own_data_changes(course: Course, tmp_path: Path) -> None:
+    course.configure(results="_results")
+    course.toc("*/lab")
+    for week in ("one", "two"):
+        course.write(f"{week}/data.txt", week)
+        course.chapter(f"{week}/lab", code("!cat data.txt"))
+    course.build("-W")
+    checkout = Course(shutil.copytree(course.root, tmp_path / "checkout", ignore=shutil.ignore_patterns("_build")))
+    checkout.chapter("one/lab", markdown("# New prose"), code("!cat data.txt"))
+    checkout.write("two/data.txt", "changed")
+    assert "0 of 1 notebooks" in checkout.command("execute", "one/lab.ipynb").text
+    assert checkout.build().executed == 1
+    assert checkout.outputs("one/lab") == ["one"]
+    assert checkout.outputs("two/lab") == ["changed"]
+
+
+def test_notebooks_that_cannot_run_show_saved_outputs_and_are_listed(course: Course) -> None:
+    course.configure(on_error="saved", saved=["k*.ipynb"])
+    course.toc("*")
+    course.chapter("asks", ran("input()", printed("Ada")))
+    course.chapter("imports", ran("import gone", error("KeyError")))
+    course.chapter("teaches", ran("1 / 0", error("ZeroDivisionError")), code("print('on')"), kernelspec={"name": "py27-class"})
+    course.chapter("foreign", code("1"), kernelspec={"name": "cobol", "language": "COBOL"})
+    course.chapter("endless", ran("while True: pass", error("KeyboardInterrupt")))
+    course.chapter("kept", ran("input()"))
+    course.write("broken.ipynb", "<<<<<<< HEAD")
+    table = course.build().text.partition("5 notebook(s) could not run")[2]
+    for remedy in ("answer input()", "provides gone", "install the kernel", "clear its output", "repair the file"):
+        assert remedy in table
+    assert course.outputs("asks") == ["Ada"]
+    assert "shows its saved outputs" in course.texts("asks", ".bookstitch-not-run")[0]
+    assert course.outputs("teaches")[1] == "on"
+    course.write("gone.py", "print('back')")
+    assert course.build().executed == 1
+    assert course.outputs("imports") == ["back"]
+    strict_build = course.command("build", "-W")
+    assert strict_build.status == 1
+    assert "4 notebook(s) could not run" in strict_build.text
+
+
+@pytest.mark.parametrize(
+    ("on_error", "source", "message"),
+    [("stop", "1 / 0", "ZeroDivisionError"), ("saved", "print(object())", "output shows")],
+)
+def test_build_stops_for_an_error_by_default_and_always_for_a_leak(
+    course: Course, on_error: str, source: str, message: str
+) -> None:
+    course.configure(on_error=on_error, leaks=["addresses"])
+    course.toc("lab")
+    course.chapter("lab", code(source))
+    outcome = course.command("build")
+    assert outcome.status == 1
+    assert f"lab.ipynb: cell 1: {message}" in outcome.text
+
+
+def test_original_survives_a_build_that_is_killed(course: Course) -> None:
+    course.write("data.csv", "by hand")
+    program = """
+import os, pathlib, signal
+from bookstitch.config.settings import Settings
+from bookstitch.notebooks import originals
+root = pathlib.Path.cwd()
+with originals.keeping(Settings(root, root / "_build", root)):
+    (root / "data.csv").write_text("")
+    os.kill(os.getpid(), signal.SIGKILL)
+"""
+    (course.root / "_build").mkdir()
+    subprocess.run([sys.executable, "-c", program], cwd=course.root, check=False)
+    with originals.keeping(Settings(course.root, course.root / "_build", course.root)):
+        assert (course.root / originals.FOLDER / "1/data.csv").read_text() == "by hand"
+
+
+def test_named_files_are_those_in_strings_commands_and_imports(course: Course) -> None:
+    used_files = {"kit.py": "open('deep.txt')", "w/deep.txt": "", "w/run1.h5": "", "data/a b.csv": "", "w/go.sh": ""}
+    for name, text in {**used_files, "w/key.txt": "", "w/.env": "", "../outside.txt": ""}.items():
+        course.write(name, text)
+    sources = ["sys.path.append('..')", "import os, kit  # key.txt", "f'run{n}.h5', '../data', f'{n}', '.', '/'", "!sh go.sh"]
+    paths = named_files.in_code(course.root / "w", [*sources, "'.env', '../../outside.txt'"])
+    assert set(named_files.publishable(course.root, paths)) == {course.root / name for name in used_files}

@@ -1,0 +1,108 @@
+"""No solution or hidden test reaches the site, and a reader solves an assignment in the page."""
+
+from __future__ import annotations
+
+import zipfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+from bookmaker import code, markdown, marker, printed, ran
+from coursemaker import Course
+from stepping import chromium
+from test_course import reading, run
+
+pytestmark = pytest.mark.slow
+
+SOLUTION = "zebrasolut"  # words that the search index keeps whole
+HIDDEN = "zebrahid"
+
+
+def task(name: str, answer: str, check: str) -> list[dict[str, Any]]:
+    source = f"def {name}(n):\n    ### BEGIN SOLUTION\n    return {answer}  # {SOLUTION}\n    ### END SOLUTION"
+    gap = ran(source, printed(SOLUTION))
+    gap["metadata"] = {"nbgrader": {"solution": True}}
+    test = ran(f"assert {check}\n### BEGIN HIDDEN TESTS\nprint(open('key.txt').read())  # {HIDDEN}\n### END HIDDEN TESTS")
+    test["metadata"] = {"nbgrader": {"grade": True}}
+    return [gap, test]
+
+
+def files_with(course: Course, word: str) -> list[str]:
+    def content(path: Path) -> bytes:
+        if path.suffix != ".zip":
+            return path.read_bytes()
+        with zipfile.ZipFile(path) as archive:
+            return b"".join(map(archive.read, archive.namelist()))
+
+    return [path.name for path in (course.root / "_build/html").rglob("*") if path.is_file() and word.encode() in content(path)]
+
+
+def test_solutions_are_in_the_site_only_while_the_teacher_asks(tmp_path: Path) -> None:
+    course = Course(tmp_path)
+    conf = "nb_execution_mode = 'off'\nexclude_patterns = ['exam.ipynb']\nhtml_theme = 'sphinx_book_theme'"
+    options = {"on_error": "saved", "launch": ["colab"], "repository": "https://github.com/owner/name"}
+    cells = task("double", "2 * n", "double(1) == 2")
+    course.chapter("sheet", *cells)
+    course.chapter("exam", *cells)
+    course.chapter("unclosed", code(f"### BEGIN HIDDEN TESTS\n{HIDDEN}"))
+    course.saved("01-sheet", *cells)
+    course.page("text", f"---\nkernelspec: {{name: python3, display_name: P}}\n---\n```{{code-cell}}\n{cells[0]['source']}\n```")
+    links = "[a](exam.ipynb) <a href='exam.ipynb'>b</a> {download}`sheet.ipynb`"
+    course.toc("*", text=f"{links}\n\n{marker(1)}```{{demo}} sheet\n:cell: 1\n:show: both\n```")
+    course.configure(conf, assignments="solutions", **options)
+    course.build()
+    assert {"sheet.html", "sheet.ipynb", "exam.ipynb", "text.md", "searchindex.js"} <= set(files_with(course, SOLUTION))
+    assert files_with(course, HIDDEN) == []
+    course.configure(conf, **options)
+    course.build()
+    assert files_with(course, SOLUTION) == []
+    assert "Open in Colab" not in course.html("sheet")
+
+
+@pytest.fixture(scope="module")
+def course(tmp_path_factory: pytest.TempPathFactory) -> Course:
+    pytest.importorskip("jupyterlite_pyodide_kernel", reason="the extra `publish` is not installed")
+    course = Course(tmp_path_factory.mktemp("assignment"))
+    course.configure("html_theme = 'sphinx_book_theme'", assignments="exercises", launch=["jupyterlite"], pdf="course.pdf")
+    course.toc("week 1/sheet")
+    course.write("data/size.txt", "3")
+    course.write("week 1/kit.py", "size = int(open('../data/size.txt').read())")
+    course.write("week 1/key.txt", HIDDEN)
+    tasks = [*task("double", "2 * n", "double(size) == 6"), *task("square", "n * n", "square(size) == 9")]
+    course.chapter("week 1/sheet", markdown("# Sheet"), code("from kit import size"), *tasks)
+    course.build("-W")
+    return course
+
+
+@pytest.mark.browser
+def test_visible_tests_judge_the_readers_answers_in_any_order(course: Course) -> None:
+    with chromium() as browser, reading(browser, course, "week%201/sheet.html") as page:
+        gap = page.locator(".bookstitch-editable").nth(2).locator("textarea")
+        test = page.locator(".bookstitch-editable").nth(3)
+        verdict = test.get_by_role("status")
+        assert "NotImplementedError" in run(test)
+        gap.fill("def square(n): return n ** 2")
+        run(test)
+        assert verdict.inner_text() == "✓ The tests pass."
+        gap.fill("def square(n): return n + n")
+        assert verdict.inner_text().startswith("The code has changed")
+        assert "AssertionError" in run(test)
+        assert verdict.inner_text() == "✗ A test fails."
+
+
+@pytest.mark.browser
+def test_jupyterlite_and_the_pdf_have_the_students_version(course: Course) -> None:
+    from pypdf import PdfReader
+
+    lite = course.root / "_build/html/lite/files"
+    assert {path.relative_to(lite).as_posix() for path in lite.rglob("*.*")} == {
+        "data/size.txt",
+        "week 1/kit.py",
+        "week 1/sheet.ipynb",
+    }
+    assert "../lite/lab/index.html?path=week%201/sheet.ipynb" in course.html("week 1/sheet")
+    pdf_text = "".join(sheet.extract_text() for sheet in PdfReader(course.root / "_build/html/course.pdf").pages)
+    assert "YOUR CODE HERE" in pdf_text
+    for secret in (SOLUTION, HIDDEN):
+        assert secret not in pdf_text
+        assert files_with(course, secret) == []
