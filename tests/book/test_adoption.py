@@ -24,7 +24,7 @@ OWN_TOC = "format: jb-book\nroot: intro\n"
 
 
 class Course(Book):
-    def add(self, *names: str, text: str = "# Lesson") -> None:
+    def add(self, *names: str, text: str = "A lesson.") -> None:
         notebook = {"cells": [markdown(text)], "metadata": {}, "nbformat": 4, "nbformat_minor": 0}
         for name in names:
             self.write(name, json.dumps(notebook) if name.endswith(".ipynb") else text)
@@ -111,6 +111,16 @@ def test_title_comes_from_the_readme_or_the_folder(course: Course, readme: str, 
     course.write("README.md", readme)
     course.adopt()
     assert course.options()["project"] == title
+
+
+def test_lessons_with_one_heading_differ_in_the_menu(course: Course) -> None:
+    course.add("a.ipynb", text="###### Licence\n# Waves\n## Sound")
+    course.add("b.ipynb", text="# Waves\n## Light")
+    course.add("c.ipynb", text="# Heat\n## Ice")
+    course.add("lab1.ipynb", "lab2.ipynb", text="# Physics 101\n## Goals")
+    course.adopt()
+    titles = [page.title for page in parse_toc_yaml(course.root / "_toc.yml").values()]
+    assert titles == [None, "Waves: Sound", "Waves: Light", None, "Lab 1", "Lab 2"]
 
 
 def test_copies_and_the_work_of_students_are_no_pages(course: Course) -> None:

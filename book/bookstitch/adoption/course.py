@@ -8,8 +8,8 @@ from pathlib import Path
 from string import Template
 
 from bookstitch.adoption import pages, projects, toc_file
-from bookstitch.adoption.names import OPENINGS, readable_name
-from bookstitch.adoption.outline import Outline, first_page, title_of
+from bookstitch.adoption.outline import Outline, first_page
+from bookstitch.adoption.titles import course_title, menu_titles
 from bookstitch.config.config_files import TEMPLATE, loads_bookstitch
 from bookstitch.files import files, replace
 from bookstitch.notebooks.assignments import is_assignment
@@ -45,7 +45,7 @@ def start(root: Path) -> list[str]:
     survey = pages.survey(root)
     notes = [f"Kept your {toc_file.NAME}."] if (root / toc_file.NAME).exists() else write_contents(root, survey)
     template = Template((TEMPLATE / "adopted" / "conf.txt").read_text("utf8"))
-    title = json.dumps(course_title(root, survey), ensure_ascii=False)
+    title = json.dumps(course_title(root, survey.pages), ensure_ascii=False)
     github_pages.set_up(root, is_strict=False)
     configuration = template.substitute(title=title) + projects.option_lines(root)
     replace(root / "conf.py", configuration)  # last, since it marks the work as done
@@ -53,13 +53,6 @@ def start(root: Path) -> list[str]:
         if path.name == "nbgrader_config.py" and OWN_DELIMITERS.search(path.read_bytes()):
             notes.append(f"{path} has delimiters of its own. Hidden tests and mark schemes between those will be published.")
     return [*notes, "Wrote conf.py, with the title and the options, and the files that publish the book on GitHub."]
-
-
-def course_title(root: Path, survey: pages.Survey) -> str:
-    page = first_page(survey.pages)
-    title = title_of(root / page) if page else ""
-    names_course = title.lower() not in ("", "about", *OPENINGS)
-    return title if names_course else readable_name(root.resolve().name)
 
 
 def write_contents(root: Path, survey: pages.Survey) -> list[str]:
@@ -72,8 +65,9 @@ def write_contents(root: Path, survey: pages.Survey) -> list[str]:
     parts = list(Outline(root, survey.pages).parts())
     new_pages = toc_file.unlisted(old_text, survey.pages)
     if not old_text:
-        front_page = first_page(survey.pages) or write_front_page(root, course_title(root, survey))
-        replace(toc, toc_file.new_text(front_page, parts, survey.left_out))
+        front_page = first_page(survey.pages) or write_front_page(root, course_title(root, survey.pages))
+        titles = menu_titles(root, [page for page in survey.pages if page != front_page])
+        replace(toc, toc_file.new_text(front_page, parts, titles, survey.left_out))
         notes = [f"Wrote {toc.name}, the table of contents, with {len(new_pages)} of your files. Edit it as you like."]
     elif new_pages:
         replace(toc, toc_file.with_pages(old_text, parts, new_pages))

@@ -1,4 +1,4 @@
-"""Puts a course's pages in order, with a part for each folder, and finds its first page and its title.
+"""Puts a course's pages in order, with a part for each folder, and finds its first page.
 
 Numbers in the names decide the order. Where most names have none, the course's own list of links does: that of its README, index or
 syllabus.
@@ -6,7 +6,6 @@ syllabus.
 
 from __future__ import annotations
 
-import html
 import re
 from collections import defaultdict
 from collections.abc import Iterator
@@ -15,14 +14,11 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from markdown_it import MarkdownIt
-
 from bookstitch.adoption.names import INDEXES, is_numbered, readable_name, sort_key
 from bookstitch.adoption.pages import is_notebook, prose_of
 
 TOP = Path()
 LIST_LINE = re.compile(r"^[ \t]*(?:[-*+] |\d+[.)] |[|#]|<li|<td).*|^.+(?=\n(?:---|===))", re.MULTILINE)
-HEADING = re.compile(r"<h([1-6])\b[^>]*>(.*?)</h\1>", re.DOTALL | re.IGNORECASE)
 
 
 class Part(NamedTuple):
@@ -33,22 +29,6 @@ class Part(NamedTuple):
 def first_page(pages: list[Path]) -> Path | None:
     top_pages = {page.stem.lower(): page for page in pages if page.parent == TOP}
     return top_pages.get("readme") or top_pages.get("index")
-
-
-def title_of(page: Path) -> str:
-    """Return the words of the heading that opens a page, or else of its first large heading. Returns "" if it has neither."""
-    prose = re.sub(r"(?s)\A---\n.*?\n---\n|<!--.*?-->", "", prose_of(page))
-    prose = re.sub(r"\A\s*=+\n", "", prose)  # reStructuredText may have a line above the title too
-    markup = MarkdownIt().render(re.sub(r"\A\s*(#+)(?=\w)", r"\1 ", prose))
-    for heading in HEADING.finditer(markup):
-        opens_page = heading[1] <= "3" and not words_of(markup[: heading.start()])
-        if (heading[1] == "1" or opens_page) and words_of(heading[2]):
-            return words_of(heading[2])
-    return ""
-
-
-def words_of(markup: str) -> str:
-    return " ".join(html.unescape(re.sub(r"<[^>]*>", "", re.sub(r"<br\b", " <br", markup))).split())
 
 
 class Outline:

@@ -16,7 +16,7 @@ from bookstitch.problems import BookError
 NAME = "_toc.yml"
 HEADER = """\
 # The table of contents. Move lines, change captions, or add `title: Another title` below a file.
-# To leave a page out, put # before its line. `bookstitch new .` adds the pages that this file does not name.
+# To leave a page out, put # before its lines. `bookstitch new .` adds the pages that this file does not name.
 """
 ENTRY = re.compile(r"[\s#]*(?:- +)?(?P<key>file|root|glob) *:(?P<value>.*)")
 
@@ -31,16 +31,20 @@ def entry(page: Path) -> str:
     return f"- file: {scalar(page.as_posix())}"
 
 
-def part_lines(part: Part, indent: str = "  ") -> list[str]:
-    opening = [f"- caption: {scalar(part.caption)}", "  chapters:"] if part.caption else ["- chapters:"]
-    return [indent + line for line in (*opening, *(f"    {entry(page)}" for page in part.pages))]
+def part_lines(part: Part, titles: dict[Path, str], indent: str = "  ") -> list[str]:
+    lines = [f"- caption: {scalar(part.caption)}", "  chapters:"] if part.caption else ["- chapters:"]
+    for page in part.pages:
+        lines.append(f"    {entry(page)}")
+        if page in titles:
+            lines.append(f"      title: {scalar(titles[page])}")
+    return [indent + line for line in lines]
 
 
-def new_text(first_page: Path, parts: Iterable[Part], left_out: dict[Path, str]) -> str:
+def new_text(first_page: Path, parts: Iterable[Part], titles: dict[Path, str], left_out: dict[Path, str]) -> str:
     body = []
     for part in parts:
         if pages := [page for page in part.pages if page != first_page]:
-            body += part_lines(Part(part.caption, pages))
+            body += part_lines(Part(part.caption, pages), titles)
     lines = ["format: jb-book", f"root: {scalar(first_page.as_posix())}"]
     if body:
         lines += ["parts:", *body]
@@ -104,9 +108,9 @@ def insert_part(lines: list[str], part: Part, next_row: int | None) -> None:
     if part_rows:
         rows_above = [row for row in part_rows if next_row is not None and row < next_row]
         place = rows_above[-1] if rows_above else end_of_item(lines, part_rows[-1])
-        lines[place:place] = part_lines(part, indentation(lines[part_rows[-1]]))
+        lines[place:place] = part_lines(part, {}, indentation(lines[part_rows[-1]]))
     else:
-        lines += ["parts:", *part_lines(part)]
+        lines += ["parts:", *part_lines(part, {})]
 
 
 def end_of_item(lines: list[str], start: int) -> int:
