@@ -28,6 +28,7 @@ OUTLINES = {  # the cells of prose, and the headings of the page's sections
     "rules": (["---\nSets\n====", "---", "---\nkey: value\n\n---"], ["h1 Sets"]),
     "tables": (["# 2.1 Rows", "# 2.2 Columns"], ["h1 Tables", "h2 2.1 Rows", "h2 2.2 Columns"]),
     "04": (["By the teacher.", "## Text", "## Sets"], ["h1 Text", "h2 Sets"]),
+    "logo": (['<img src="a dot.svg">\n# Optics'], ["h1 Optics"]),
     "blank": ([], ["h1 Blank"]),
 }
 LINKS = {  # as written in week1, and where each leads in the site

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+import importlib
 import os
 import runpy
 import sys
@@ -9,10 +11,27 @@ import traceback
 from pathlib import Path
 from typing import Any
 
+FOR_EDITORS = ("debugpy", "jedi")  # the debugger and the completer, which a kernel does without if it cannot import them
+
+
+def import_kernel() -> None:
+    """Import ipykernel quickly. For a short notebook, that is most of the work."""
+    gc.disable()  # imports make objects that stay alive
+    modules: dict[str, Any] = sys.modules
+    blocked_names = [name for name in FOR_EDITORS if name not in modules]
+    modules.update(dict.fromkeys(blocked_names))
+    importlib.import_module("ipykernel.kernelapp")
+    importlib.import_module("ipykernel.debugger")
+    for name in blocked_names:
+        del modules[name]  # a cell may import them
+    gc.freeze()
+    gc.enable()
+
 
 def main() -> None:
     if not sys.flags.safe_path:
         del sys.path[0]  # this folder, whose modules would hide the author's
+    import_kernel()
     from ipykernel.kernelapp import IPKernelApp
 
     app: Any = IPKernelApp.instance()

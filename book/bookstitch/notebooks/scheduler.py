@@ -5,7 +5,8 @@ whose file is missing or whose `inputs` have changed. Only a good run leaves a r
 executes nothing.
 
 Most demos run side by side, each in its own kernel; those that say `alone` run afterwards, one by one. Chapters follow, in the
-book's order (`ordering`). All failures are collected before any is raised.
+book's order (`ordering`). All failures are collected before any is raised. With `Settings.falls_back`, none is raised, and
+`with_fallback` supplies the saved outputs.
 
 Only one process at a time executes notebooks and deletes results: a second build of the same book waits for the first, and
 then finds its results. Limit: it waits only for that phase. If two builds have different sources, the later one may delete

@@ -123,6 +123,8 @@ def write_for_page(document: nodes.document, suffix: str, text: str) -> None:
 
 def adapt_old_habits(demo: Demo, notebook: Any) -> None:
     for cell in notebook.cells:
+        if cell.cell_type == "markdown":
+            cell.source = jupyter_markdown.separate_pictures(cell.source)
         if cell.cell_type == "markdown" and demo.content.get("nbformat_minor") == 0:
             cell.source = jupyter_markdown.space_headings(cell.source)
         for output in cell.get("outputs", ()):

@@ -15,6 +15,7 @@ ENCLOSED_BY = "bookstitch_enclosed_by"  # in a token's meta: the token that open
 SEPARATOR = "\0"  # markdown-it leaves none in a text
 END_OF_BLOCK = re.compile(r"</(div|details|center|table|blockquote|section|ul|ol)>")
 TIGHT_HEADING = re.compile(r"^(```|~~~)(?s:.*?)^\1|^(#{1,6})(?=[^#\s!])", re.MULTILINE)
+LONE_PICTURE = re.compile(r"^(```|~~~)(?s:.*?)^\1|(?:\A|\n\n|-->\n)(<img\b[^>]*> *\n)(?=[^<\s])", re.MULTILINE)
 ENVIRONMENT = re.compile(r"\\begin\{([a-zA-Z]+\*?)\}.*?\\end\{\1\}", re.DOTALL)
 FORMULA_IN_HTML = re.compile(
     r"<(script|style|pre|code)\b.*?</\1>|<!--.*?-->|<[a-z/][^>]*>|\\\$"
@@ -28,6 +29,11 @@ INVISIBLE = re.compile(r"<script\b.*?</script>|<(link|meta)\b[^>]*>|<!--.*?-->",
 def space_headings(source: str) -> str:
     """Turn `#Title` into `# Title`, except in code. The Jupyter that wrote format 4.0 took both for headings."""
     return TIGHT_HEADING.sub(lambda match: f"{match[2]} " if match[2] else match[0], source)
+
+
+def separate_pictures(source: str) -> str:
+    """Put a blank line after a line that is only an `<img>`. The classic Notebook read the next line as Markdown, not as HTML."""
+    return LONE_PICTURE.sub(lambda match: match[0] + "\n" if match[2] else match[0], source)
 
 
 def environments_plugin(parser: MarkdownIt) -> None:
