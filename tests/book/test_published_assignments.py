@@ -64,7 +64,12 @@ def course(tmp_path_factory: pytest.TempPathFactory) -> Course:
     pytest.importorskip("jupyterlite_pyodide_kernel", reason="the extra `publish` is not installed")
     course = Course(tmp_path_factory.mktemp("assignment"))
     course.configure("html_theme = 'sphinx_book_theme'", assignments="exercises", launch=["jupyterlite"], pdf="course.pdf")
-    course.toc("week 1/sheet")
+    course.toc("week 1/sheet", "otter", "released")
+    marks = ["BEGIN QUESTION\nname: q1", "BEGIN SOLUTION", "END SOLUTION", "BEGIN TESTS", "END TESTS", "END QUESTION"]
+    raw_cells = [{"cell_type": "raw", "metadata": {}, "source": f"# {mark}"} for mark in marks]
+    course.chapter("otter", *raw_cells[:2], code("n = 6  # SOLUTION"), *raw_cells[2:4], code("n * 7"), *raw_cells[4:])
+    unsolved_gap = code("# YOUR CODE HERE\nraise NotImplementedError()") | {"metadata": {"nbgrader": {"solution": True}}}
+    course.chapter("released", unsolved_gap, bookstitch={"saved": True})
     course.write("data/size.txt", "3")
     course.write("week 1/kit.py", "size = int(open('../data/size.txt').read())")
     course.write("week 1/key.txt", HIDDEN)
@@ -88,6 +93,12 @@ def test_visible_tests_judge_the_readers_answers_in_any_order(course: Course) ->
         assert verdict.inner_text().startswith("The code has changed")
         assert "AssertionError" in run(test)
         assert verdict.inner_text() == "✗ A test fails."
+        page.goto(page.url.replace("week%201/sheet", "otter"))
+        test = page.locator(".bookstitch-editable").last
+        for answer, sign in (("n = 5", "✗"), ("n = 6", "✓")):
+            page.locator(".bookstitch-editable textarea").first.fill(answer)
+            run(test)
+            assert test.get_by_role("status").inner_text().startswith(sign)
 
 
 @pytest.mark.browser
@@ -95,7 +106,7 @@ def test_jupyterlite_and_the_pdf_have_the_students_version(course: Course) -> No
     from pypdf import PdfReader
 
     lite = course.root / "_build/html/lite/files"
-    assert {path.relative_to(lite).as_posix() for path in lite.rglob("*.*")} == {
+    assert {path.relative_to(lite).as_posix() for path in lite.glob("*/*")} == {
         "data/size.txt",
         "week 1/kit.py",
         "week 1/sheet.ipynb",

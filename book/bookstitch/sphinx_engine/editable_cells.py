@@ -18,7 +18,7 @@ from bookstitch.caching.fingerprints import digest
 from bookstitch.markup import tag
 from bookstitch.notebooks.assignments import is_assignment, is_gap, is_visible_test, public_version
 from bookstitch.notebooks.discovery import Demo
-from bookstitch.notebooks.public import edition
+from bookstitch.notebooks.public import edition, has_secrets
 from bookstitch.notebooks.runner import NUMBER, Result, cell_name, with_outputs
 from bookstitch.problems import BookError
 from bookstitch.stitching.build_state import build_of, page_of
@@ -38,6 +38,8 @@ def mark(env: Any, made: nodes.Element, result: Result, notebook: Any, cells: li
     solved_cells = cells
     if is_assignment(demo.content) and not build.dry:
         solved_cells = public_version(with_outputs(build.settings, result), solutions=True).cells
+    lacks_solutions = has_exercises and any(map(is_gap, cells)) and not has_secrets(build.settings, demo)
+    can_pass_trial = not (result.failure or lacks_solutions)
     for cell in notebook.cells:
         box = box_by_number.get(cell.metadata.get(NUMBER))
         is_exercise = has_exercises and box is not None and (is_gap(cell) or is_visible_test(cell))
@@ -51,7 +53,7 @@ def mark(env: Any, made: nodes.Element, result: Result, notebook: Any, cells: li
         elif not build.dry:
             box["classes"].append("bookstitch-editable")
             box += program(env, demo, where, forgive_gaps(up_to(cell, cells)))
-            if not result.failure:  # it would fail again, and the build has reported it
+            if can_pass_trial:
                 page_of(env).programs.append(editable.program(build.settings, demo, where, up_to(cell, solved_cells)))
     if problems:
         raise BookError(problems)
