@@ -9,6 +9,7 @@ Run it from the root::
 
     nox -s bench                                                    # all that the page of measures shows
     nox -s bench -- --workloads W1,W2 --peers durable,dbos          # only some of it
+    nox -s bench -- generator                                       # the book generator instead (`generator`)
 
 or, with the extras ``bench`` and ``cluster`` installed, as ``PYTHONPATH=tests python -m bench``. The book's page is written from
 result files by ``PYTHONPATH=tests python -m bench.page book/measures/bench.json``; `merge` puts what was measured again into one.
