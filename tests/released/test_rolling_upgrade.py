@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 import json
 import os
-import socket
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -13,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from support import earlier_release
+from support.ports import HOST, free_port
 from support.postgres_servers import Schema, require, wait_for
 
 pytestmark = pytest.mark.slow
@@ -22,8 +22,6 @@ PREVIOUS = earlier_release.PREVIOUS
 NEW = None
 FORGOTTEN, REMEMBERED = [["email", "name"]] * 2, [["name"], ["email"]]
 ARRAY = "array([0, 1, 2])"
-HOST = "127.0.0.77" if sys.platform == "linux" else "127.0.0.1"
-"""No other test binds this address, so a port stays free until its node starts."""
 
 
 class Process:
@@ -121,9 +119,7 @@ def test_postgresql_switches_when_it_is_migrated(start) -> None:
 @pytest.fixture
 def node(start, tmp_path: Path):
     """``node(commit, number)`` starts one of four nodes. The first three are the seeds."""
-    with ExitStack() as held:
-        listeners = [held.enter_context(socket.create_server((HOST, 0))) for _ in range(4)]
-        addresses = [f"{HOST}:{each.getsockname()[1]}" for each in listeners]
+    addresses = [f"{HOST}:{free_port()}" for _ in range(4)]
 
     def start_node(commit: str | None, number: int, **keywords) -> Process:
         return start(commit, "node", tmp_path / str(number), f"node-{number}", addresses[number], *addresses[:3], **keywords)
