@@ -19,8 +19,6 @@ ALLOWED_REASONS = (
     "it needs a database",
     "Python 3.11 has no",
     "Python 3.12",
-    "Windows has no",
-    "a browser's Python has no",
     "a longdouble is a float",
     # Another session runs the test.
     "nox -s jupyter-book-2",
