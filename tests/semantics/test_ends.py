@@ -175,7 +175,7 @@ async def test_cancelling_a_parent_ends_a_child_that_does_not_run(how: str) -> N
             withdraw("ends-still")
         await handle.cancel()
         if how != "paused":  # it cleans up when its code is back
-            while (await child.journal())[-1].name != "cancel requested":
+            while not (await child.metadata()).has_waiting_cancel:
                 await asyncio.sleep(0.001)
             variant[0] = "a"
             REGISTRY.add(still)
