@@ -78,7 +78,7 @@ class Outline:
             return paths
         texts = [text for index, text in self.indexes.items() if folder.is_relative_to(index.parent)]
         linked_lessons = max((self.linked_from(text, lessons) for text in texts), key=len, default=[])
-        if len(linked_lessons) < max(2, len(lessons) / 3):  # a few links are no table of contents
+        if len(linked_lessons) < max(2, len(lessons) / 3):  # a few links are not a table of contents
             return paths
         other_lessons = [path for path in lessons if path not in linked_lessons]
         sequence = []
