@@ -1,7 +1,7 @@
 """Ports for servers whose address must be known before they start. Any other server should bind port 0.
 
 A port that the system chose and a test released may be taken by any outgoing connection. These ports lie below the range from
-which the system chooses, and each process has a block of its own.
+which the system chooses, and each process takes them from blocks of its own.
 """
 
 import atexit
@@ -16,24 +16,27 @@ BLOCK_STARTS = range(20_000, 32_000, BLOCK_SIZE)  # Linux chooses from 32,768 up
 
 
 def free_port() -> int:
-    """Return a port that is free for TCP and UDP, and that no other process gets from this function while this one lives."""
-    for port in itertools.islice(_own_ports(), BLOCK_SIZE):
+    """Return a port that is free for TCP and UDP. While this process lives, nobody gets that port from this function again."""
+    for port in _own_ports():
         if _is_free(port):
             return port
-    raise OSError("every port in this process's block is in use")
+    raise OSError("every block of ports is claimed")
 
 
 @cache
 def _own_ports() -> Iterator[int]:
-    """Claim a block by listening on its first port until this process ends. Returns the other ports, in an endless cycle."""
-    for start in BLOCK_STARTS:
-        try:
-            claim = socket.create_server((HOST, start))
-        except OSError:
-            continue
-        atexit.register(claim.close)
-        return itertools.cycle(range(start + 1, start + BLOCK_SIZE))
-    raise OSError("every block of ports is claimed")
+    """Return one iterator for all callers. It never repeats a port, since a caller may take several before it binds any."""
+    return itertools.chain.from_iterable(map(_claim_block, BLOCK_STARTS))
+
+
+def _claim_block(start: int) -> range:
+    """Claim a block by listening on its first port until this process ends. Returns its other ports, or none if it is taken."""
+    try:
+        claim = socket.create_server((HOST, start))
+    except OSError:
+        return range(0)
+    atexit.register(claim.close)
+    return range(start + 1, start + BLOCK_SIZE)
 
 
 def _is_free(port: int) -> bool:

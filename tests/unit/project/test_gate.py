@@ -110,12 +110,19 @@ def test_two_processes_never_get_the_same_port():
     assert int(subprocess.check_output([sys.executable, "-c", program], cwd=ROOT / "tests")) not in own_ports
 
 
+def test_a_process_never_gets_the_same_port_twice():
+    own_ports = [ports.free_port() for _ in range(ports.BLOCK_SIZE + 1)]
+    assert len(set(own_ports)) == len(own_ports)
+
+
 @pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM], ids=["tcp", "udp"])
-def test_a_port_in_use_is_not_handed_out_again(kind):
-    port = ports.free_port()
+def test_a_port_in_use_is_passed_over(kind, monkeypatch):
+    used_port = ports.free_port()
+    unused_port = ports.free_port()
+    monkeypatch.setattr(ports, "_own_ports", lambda: iter([used_port, unused_port]))
     with socket.socket(type=kind) as server:
-        server.bind((ports.HOST, port))
-        assert port not in [ports.free_port() for _ in range(ports.BLOCK_SIZE)]
+        server.bind((ports.HOST, used_port))
+        assert ports.free_port() == unused_port
 
 
 @pytest.mark.slow
