@@ -1,7 +1,8 @@
 """After any edit, an incremental build gives the same site as a clean one.
 
-The book has one of each thing that an author can add. Each thing has a name, which its files are called by, and a word, which the
-site shows. The test changes, renames, removes and restores every thing, in a seeded order. BOOKSTITCH_SEED draws another order.
+A book with demos and an adopted course have one of each thing that an author can add. Each thing has a name, which its files are
+called by, and a word, which the site shows. The test changes, renames, removes and restores every thing, in a seeded order.
+BOOKSTITCH_SEED draws another order.
 """
 
 import json
@@ -9,20 +10,21 @@ import os
 import random
 import shutil
 import sys
-from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
 pytest.importorskip("myst_nb", reason="the extra `book` is not installed")
 
-from bookmaker import code, markdown, marker, printed, ran
+from bookmaker import Book, code, markdown, marker, printed, ran
+from bookstitch.adoption.course import adopt
 from bookstitch.sphinx_engine import commands
 from sphinxbook import new_project
 
 pytestmark = pytest.mark.slow
 
 EDITS_BETWEEN_CLEAN_BUILDS = 12
+SOLUTION = "never-published"
 SHOW_FOLDER = "from pathlib import Path\ntexts = [(path.name, path.read_text()) for path in sorted({}.rglob('*.txt'))]\n"
 LIBRARY = """
 import importlib, pkgutil
@@ -59,7 +61,11 @@ def printing(word):
     return f"print({word[::-1]!r}[::-1])"
 
 
-FIXED_FILES = {
+def quiz(word):
+    return directive("{quiz}", f":predict:\nWhich?\n\n```python\n{printing(word)}\n```\n\n- [x] `{word}`\n- [ ] `0`\n\n  No.")
+
+
+BOOK_FILES = {
     "index.md": "# Shop\n\n" + directive("{toctree}", ":glob:\npages/*"),
     "library/__init__.py": LIBRARY,
     "shop/look.py": SHOW_FOLDER.format("Path()") + "import library\nprint(texts, library.WORDS)",
@@ -77,7 +83,7 @@ FIXED_FILES = {
 }
 """The programs that read the data below, and their pages."""
 
-DATA = {
+BOOK_DATA = {
     "a session's data": lambda name, word: {f"shop/.hidden/{name}.txt": word},
     "a drawing's data": lambda name, word: {f"for-figures/inner/{name}.txt": word},
     "a notebook's data": lambda name, word: {f"for-notebooks/{name}.txt": word},
@@ -86,7 +92,7 @@ DATA = {
 }
 """The files of each thing. A change keeps their size and time, because results must depend on their content alone."""
 
-THINGS = DATA | {
+BOOK_THINGS = BOOK_DATA | {
     "a page's title": lambda name, word: {
         f"pages/{name}.md": f"# {word}\n",
         "pages/link.md": f"# Link\n\n[]({name}.md)\n",
@@ -99,10 +105,7 @@ THINGS = DATA | {
         f"{name}.csv": word,
         "pages/download.md": f"# Download\n\n[The table](../{name}.csv)\n",
     },
-    "a quiz": lambda name, word: {
-        f"pages/{name}.md": "# Quiz\n\n"
-        + directive("{quiz}", f":predict:\nWhich?\n\n```python\n{printing(word)}\n```\n\n- [x] `{word}`\n- [ ] `0`\n\n  No."),
-    },
+    "a quiz": lambda name, word: {f"pages/{name}.md": f"# Quiz\n\n{quiz(word)}"},
     "a text notebook's code": lambda name, word: {
         f"demos/02-{name}.py": f"# %% [markdown]\n# # Code\n\n# %%\n{printing(word)}\n",
         "pages/code.md": f"# Code\n\n{marker(2)}",
@@ -130,6 +133,53 @@ THINGS = DATA | {
     },
 }
 
+COURSE_FILES = {
+    "README.md": "# Course\n",
+    "_toc.yml": "format: jb-book\nroot: README.md\nchapters:\n  - glob: week/*\n",
+    "week/reader.ipynb": notebook(
+        markdown("# Reader"), code(SHOW_FOLDER.format("Path('../tables')") + "import library\nprint(texts, library.WORDS)")
+    ),
+    "week/library/__init__.py": LIBRARY,
+    "tables/fixed.txt": "tea",
+}
+
+COURSE_DATA = {
+    "a chapter's data": lambda name, word: {f"tables/{name}.txt": word},
+    "a chapter's module": lambda name, word: {f"week/library/{name}.py": f"WORD = {word!r}"},
+}
+
+COURSE_THINGS = COURSE_DATA | {
+    "a chapter's code, and an excerpt of it": lambda name, word: {
+        f"week/{name}.ipynb": notebook(markdown("# Code"), code(printing(word), "quoted")),
+        "week/excerpt.md": "# Excerpt\n\n" + directive(f"{{demo}} {name}.ipynb", ":cell: quoted"),
+    },
+    "a chapter's title, and a link to it": lambda name, word: {
+        f"week/{name}.ipynb": notebook(markdown(f"# {word}\n\n## About {word}")),
+        "week/link.ipynb": notebook(markdown(f"# Link\n\n[]({name}.ipynb) [there]({name}.ipynb#About-{word})")),
+    },
+    "a chapter's pictures and download": lambda name, word: {
+        f"week/{name}.svg": svg(word),
+        f"week/{name}.csv": word,
+        "week/files.ipynb": notebook(markdown(f"# Files\n\n![]({name}.svg) <img src='{name}.svg'> [The table]({name}.csv)")),
+    },
+    "a quiz in a text notebook": lambda name, word: {
+        f"week/{name}.md": f"---\njupytext:\n  text_representation: {{format_name: myst}}\n---\n# Quiz\n\n{quiz(word)}",
+    },
+    "the saved output of a chapter that cannot run": lambda name, word: {
+        f"week/{name}.ipynb": notebook(markdown("# Old"), ran("import no_such_package", printed(word))),
+    },
+    "a file that one chapter writes and a later one reads": lambda name, word: {
+        f"week/a-{name}.ipynb": notebook(markdown("# Writes"), code(f"with open('out.dat', 'w') as f: f.write({word[::-1]!r})")),
+        "week/z.ipynb": notebook(markdown("# Reads"), code("print(open('out.dat').read()[::-1])")),
+    },
+    "an assignment": lambda name, word: {
+        f"week/{name}.ipynb": notebook(
+            markdown(f"# Sheet\n\n{word}"), code(f"### BEGIN SOLUTION\nprint({SOLUTION!r})\n### END SOLUTION")
+        ),
+        "week/sheets.md": f"# Sheets\n\n{{download}}`{name}.ipynb`",
+    },
+}
+
 
 class Version(NamedTuple):
     name: str
@@ -139,14 +189,14 @@ class Version(NamedTuple):
 class Author:
     """Edits the book's files, and knows which words its site must show."""
 
-    def __init__(self, folder: Path):
-        self.book = new_project(folder)
-        self.book.configure(sources=["library"])
+    def __init__(self, book: Book, fixed_files, things):
+        self.book = book
+        self.things = things
         self.versions: dict[str, Version] = {}
         self.words_ever_used: list[str] = []
-        for path, text in FIXED_FILES.items():
+        for path, text in fixed_files.items():
             self.book.write(path, text)
-        for thing in THINGS:
+        for thing in things:
             self.add(thing)
 
     def new_version(self):
@@ -155,7 +205,7 @@ class Author:
         return Version(f"name{number:03}", self.words_ever_used[-1])
 
     def files_of(self, thing):
-        return THINGS[thing](*self.versions[thing])
+        return self.things[thing](*self.versions[thing])
 
     def add(self, thing):
         self.versions[thing] = self.new_version()
@@ -182,16 +232,28 @@ class Author:
             status = file.stat()
             if file.read_text("utf8") != text:
                 file.write_text(text, "utf8")
-            if thing in DATA:
+            if thing in BOOK_DATA | COURSE_DATA:
                 os.utime(file, ns=(status.st_atime_ns, status.st_mtime_ns))
 
 
-def draw_edits(seed):
+def author_of_a_book(folder):
+    book = new_project(folder)
+    book.configure(sources=["library"])
+    return Author(book, BOOK_FILES, BOOK_THINGS)
+
+
+def author_of_a_course(folder):
+    author = Author(Book(folder / "course"), COURSE_FILES, COURSE_THINGS)
+    adopt(author.book.root)
+    return author
+
+
+def draw_edits(things, seed):
     """Return every edit of every thing, interleaved at random."""
-    things = [*THINGS] * 4
-    random.Random(seed).shuffle(things)
-    remaining_edits = {thing: iter([Author.change, Author.rename, Author.remove, Author.add]) for thing in THINGS}
-    return [(next(remaining_edits[thing]), thing) for thing in things]
+    turns = [*things] * 4
+    random.Random(seed).shuffle(turns)
+    remaining_edits = {thing: iter([Author.change, Author.rename, Author.remove, Author.add]) for thing in things}
+    return [(next(remaining_edits[thing]), thing) for thing in turns]
 
 
 def build_site(root):
@@ -206,13 +268,14 @@ def result_names(root):
     return sorted(path.name for path in (root / "_build/.bookstitch/results").rglob("*-*.json"))
 
 
-def test_an_incremental_build_equals_a_clean_one_after_any_edits(tmp_path, monkeypatch):
+@pytest.mark.parametrize("new_author", [author_of_a_book, author_of_a_course], ids=["book", "course"])
+def test_an_incremental_build_equals_a_clean_one_after_any_edits(new_author, tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")  # Python itself misses an edit that keeps a file's size and time
     monkeypatch.setattr("sys.path", list(sys.path))
-    author = Author(tmp_path)
+    author = new_author(tmp_path)
     root = author.book.root
     build_site(root)
-    edits = draw_edits(int(os.environ.get("BOOKSTITCH_SEED", 1)))
+    edits = draw_edits(author.things, int(os.environ.get("BOOKSTITCH_SEED", 1)))
     for count, (edit, thing) in enumerate(edits, 1):
         last_edit = f"edit {count}: {edit.__name__} {thing}"
         edit(author, thing)
@@ -221,6 +284,7 @@ def test_an_incremental_build_equals_a_clean_one_after_any_edits(tmp_path, monke
         everything = b"".join(site.values())
         words_shown = {word for word in author.words_ever_used if word.encode() in everything}
         assert words_shown == {version.word for version in author.versions.values()}, last_edit
+        assert SOLUTION.encode() not in everything, last_edit
 
         if count % EDITS_BETWEEN_CLEAN_BUILDS == 0 or count == len(edits):
             clean_root = shutil.copytree(root, tmp_path / f"clean-{count}", ignore=shutil.ignore_patterns("_build"))

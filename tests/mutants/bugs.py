@@ -760,7 +760,7 @@ BUGS = [
         "bookstitch/sphinx_engine/incremental.py",
         "present.get(key) != stamp",
         "False",
-        "book/test_second_build.py::test_an_incremental_build_equals_a_clean_one_after_any_edits",
+        "book/test_second_build.py::test_an_incremental_build_equals_a_clean_one_after_any_edits[book]",
     ),
     Bug(
         "second build",
@@ -768,7 +768,7 @@ BUGS = [
         "bookstitch/sphinx_engine/incremental.py",
         "        or name in stale\n",
         "",
-        "book/test_second_build.py::test_an_incremental_build_equals_a_clean_one_after_any_edits",
+        "book/test_second_build.py::test_an_incremental_build_equals_a_clean_one_after_any_edits[book]",
     ),
     Bug(
         "second build",
@@ -776,6 +776,6 @@ BUGS = [
         "bookstitch/sphinx_engine/incremental.py",
         "path.unlink(missing_ok=True)",
         "pass",
-        "book/test_second_build.py::test_an_incremental_build_equals_a_clean_one_after_any_edits",
+        "book/test_second_build.py::test_an_incremental_build_equals_a_clean_one_after_any_edits[book]",
     ),
 ]
