@@ -7,6 +7,8 @@ The value gets a note (`marks`) that names its class. Processes differ in what t
 2. A reader of a journal gets the settled class, or raises `MissingType`. It may import the module, which a worker had loaded.
 
 Any other reader, such as a client, gets the subclass if it has it, and otherwise the declared type.
+
+Every reader follows a class that was moved, provided that neither the writer nor the reader knows a second class of its name.
 """
 
 from __future__ import annotations
@@ -18,6 +20,9 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import lru_cache
 from importlib import import_module
+from importlib.util import find_spec
+from itertools import accumulate
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from durable.journal.values import marks
@@ -31,21 +36,27 @@ _MAIN = ("__main__", "__mp_main__")
 
 
 class ClassNote(NamedTuple):
-    """The words of a note, such as ``["shop:Settled", "Event", ":Payment.Settled"]``. Blanked, they are ``[":Settled"]``."""
+    """The words of a note, such as ``["shop:Settled", "Event", "*Settled", ":Payment.Settled"]``, or blanked, ``[":Settled"]``.
+
+    Release 0.3.0 takes every word after the first for a base.
+    """
 
     module: str
     """Empty if the note is blank."""
     name: str
     base_names: tuple[str, ...]
+    shared_names: tuple[str, ...]
+    """The short name or the qualified name, if the writer knew another subclass by it."""
     qualified_name: str
-    """Empty if release 0.3.0 wrote the note. That release takes this word for one more base."""
+    """Empty if release 0.3.0 wrote the note."""
 
     @classmethod
     def parse(cls, words: Sequence[str]) -> ClassNote:
         module, _, name = words[0].partition(":")
-        if len(words) > 1 and words[-1].startswith(":"):
-            return cls(module, name, tuple(words[1:-1]), words[-1][1:])
-        return cls(module, name, tuple(words[1:]), "")
+        base_names = tuple(word for word in words[1:] if not word.startswith(("*", ":")))
+        shared_names = tuple(word[1:] for word in words[1:] if word.startswith("*"))
+        qualified_name = words[-1][1:] if len(words) > 1 and words[-1].startswith(":") else ""
+        return cls(module, name, base_names, shared_names, qualified_name)
 
 
 class _Lookups(NamedTuple):
@@ -62,29 +73,59 @@ _LOOKUPS: ContextVar[_Lookups | None] = ContextVar("durable_class_lookups", defa
 
 
 @kept
-def lineage(kind: type) -> tuple[str, ...]:
-    """Return the words of the `ClassNote` for a class. There are none unless one of its bases is a record."""
-    bases = [
+def lineage(kind: type) -> tuple[type, ...]:
+    """Return the bases of a class that are records. A class without any needs no note."""
+    return tuple(
         base
         for base in kind.__mro__[1:]
         if is_record(base) and base is not origin_of(kind) and origin_of(base).__module__.partition(".")[0] not in _LIBRARIES
-    ]
-    names = [f"{kind.__module__}:{kind.__name__}", *(base.__name__ for base in bases), f":{kind.__qualname__}"]
-    return tuple(map(marks.word, names)) if bases else ()
+    )
 
 
 def note(kind: type, hint: Any) -> tuple[str, ...]:
     """Return the note for a value of this class where ``hint`` is declared. It is empty if the value needs none."""
-    return () if hint is kind or class_of(hint) in (kind, origin_of(kind)) else lineage(kind)
+    return () if hint is kind or class_of(hint) in (kind, origin_of(kind)) else _words_of(kind)
+
+
+def _words_of(kind: type) -> tuple[str, ...]:
+    return _cached_words(kind, len(sys.modules))  # each import may bring a namesake
+
+
+@kept
+def _cached_words(kind: type, _module_count: int) -> tuple[str, ...]:
+    bases = lineage(kind)
+    if not bases:
+        return ()
+    relatives = [relative for base in bases for relative in _descendants(base) if not _is_same_class(relative, kind)]
+    taken_names = {name for relative in relatives for name in (relative.__name__, relative.__qualname__)}
+    shared_names = sorted(taken_names & {kind.__name__, kind.__qualname__})
+    words = [
+        f"{kind.__module__}:{kind.__name__}",
+        *(base.__name__ for base in bases),
+        *(f"*{name}" for name in shared_names),
+        f":{kind.__qualname__}",
+    ]
+    return tuple(map(marks.word, words))
+
+
+def _is_same_class(one: type, other: type) -> bool:
+    """Whether two classes come from one definition, which a notebook or a program that imports itself may run twice."""
+    if one.__qualname__ != other.__qualname__:
+        return False
+    return _is_same_module(one.__module__, other.__module__) or _is_same_module(other.__module__, one.__module__)
 
 
 # --- settling
 
 
-def are_loaded(data: bytes) -> bool:
-    """Whether each class that some stored JSON names is an attribute of a loaded module."""
-    notes = map(ClassNote.parse, marks.class_notes(data))
-    return all(_find_in_module(note) is not None for note in notes if note.module)
+def is_settled(data: bytes) -> bool:
+    """Whether each note in some stored JSON is blank, or is what this process writes for an attribute of a loaded module."""
+    for words in marks.class_notes(data):
+        note = ClassNote.parse(words)
+        kind = _find_in_module(note)
+        if note.module and (kind is None or _words_of(kind) != words):
+            return False
+    return True
 
 
 def settle(data: bytes, classes: dict[ClassNote, type]) -> bytes:
@@ -93,7 +134,7 @@ def settle(data: bytes, classes: dict[ClassNote, type]) -> bytes:
     def settle_note(words: Sequence[str]) -> Sequence[str]:
         note = ClassNote.parse(words)
         if note in classes:
-            return lineage(classes[note]) or words
+            return _words_of(classes[note]) or words
         return _blank_note(words) if _find_in_module(note) is None else words
 
     return marks.replace_class_notes(data, settle_note)
@@ -136,7 +177,7 @@ def choose(declared: type, note: ClassNote) -> type:
         return declared
     lookups = _LOOKUPS.get() or _Lookups(False, {})
     kind = _find(declared, note)
-    if kind is None and _is_among_bases(declared, note):
+    if kind is None:
         kind = _recover(declared, note, is_recorded=lookups.is_recorded)
     if kind is None or not issubclass(kind, declared):
         return declared
@@ -152,17 +193,14 @@ def _find(declared: type, note: ClassNote) -> type | None:
     # The class may be local, defined twice in a notebook, or in a file that only one process runs as its program.
     namesakes = _namesakes(declared, note)
     in_module = [kind for kind in namesakes if _is_same_module(kind.__module__, note.module)]
-    if in_module:
-        return in_module[-1]
-    if note.module in _MAIN and len({kind.__module__ for kind in namesakes}) == 1:
-        return namesakes[-1]
-    return attribute
+    return in_module[-1] if in_module else attribute
 
 
 def _recover(declared: type, note: ClassNote, *, is_recorded: bool) -> type | None:
-    """Deal with a subclass that is not loaded. Returns None if the declared type is to decide."""
+    """Deal with a class that is not loaded under its noted name. Returns None if the declared type is to decide."""
+    is_subclass = _is_among_bases(declared, note)
     problem = "its module has no such class"
-    if is_recorded:
+    if is_recorded and (is_subclass or note.qualified_name):  # release 0.3.0 has not settled its notes
         try:
             import_module(note.module)
         except (Exception, SystemExit) as error:  # importing runs the author's code
@@ -170,7 +208,9 @@ def _recover(declared: type, note: ClassNote, *, is_recorded: bool) -> type | No
         kind = _find(declared, note)
         if kind is not None:
             return kind
-    kind = _find_pickled(declared, note, is_recorded=is_recorded)
+    if not is_subclass:
+        return None
+    kind = _find_pickled(declared, note, is_recorded=is_recorded) or _find_moved(declared, note)
     if kind is not None:
         return kind
     if not note.qualified_name:  # release 0.3.0 has read this value by the short name alone
@@ -181,9 +221,30 @@ def _recover(declared: type, note: ClassNote, *, is_recorded: bool) -> type | No
             return None
     full_name = f"{note.module}.{note.qualified_name or note.name}"
     if is_recorded:
-        raise MissingType(f"it holds a {full_name}, but {problem}. If the class was renamed or moved, leave an alias there")
+        raise MissingType(f"it holds a {full_name}, but {problem}. If the class is elsewhere now, leave an alias there")
     _warn_once(full_name[:200], declared.__qualname__)
     return None
+
+
+def _find_moved(declared: type, note: ClassNote) -> type | None:
+    """Find the only subclass with the noted name, in any module. If the writer knew two, the one that is left may be the other."""
+    for name, name_of in (note.qualified_name, attrgetter("__qualname__")), (note.name, attrgetter("__name__")):
+        kinds = [kind for kind in _descendants(declared) if marks.word(name_of(kind)) == name]
+        is_unambiguous = name not in note.shared_names and kinds and all(_is_same_class(kind, kinds[-1]) for kind in kinds)
+        if is_unambiguous:
+            return None if _is_importable(note.module) else kinds[-1]
+    return None
+
+
+def _is_importable(module_name: str) -> bool:
+    """Whether a module that is not loaded may exist, and so may still have the class. This imports nothing."""
+    for name in accumulate(module_name.split("."), lambda package, part: f"{package}.{part}"):
+        if name not in sys.modules:
+            try:
+                return find_spec(name) is not None
+            except (ImportError, ValueError):  # its parent is no package, or the name is malformed
+                return False
+    return False
 
 
 def _find_pickled(declared: type, note: ClassNote, *, is_recorded: bool) -> type | None:

@@ -1,5 +1,7 @@
 """A note leads to the value's own class, to the declared class, or to an error, and never to a third class."""
 
+import importlib
+import sys
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
@@ -39,6 +41,10 @@ class Booked(Event):
 Reserved = Booked
 
 
+class Shipped(Event):
+    pass
+
+
 def read_from_journal(*words: str) -> Event:
     data = rb'{"cents":1,"\u0024durable.class":%b}' % encode_value(words)
     return value_type(Event).decode(data, is_recorded=True)
@@ -56,17 +62,71 @@ def test_namesakes_keep_their_classes():
         pytest.param([f"{__name__}:Booked", "Incident", ":Booked"], id="renamed base"),
         pytest.param(["__main__:Booked", "Event", ":Booked"], id="written by a program"),
         pytest.param(["absent_module:Booked", "Event"], id="moved since 0.3.0"),
+        pytest.param(["absent_module:Booked", "Event", ":Booked"], id="module renamed"),
+        pytest.param(["decimal.absent:Booked", "Event", ":Booked"], id="package flattened"),
+        pytest.param(["decimal:Booked", "Event", ":Booked"], id="moved out of its module"),
+        pytest.param([f"{__name__}:Booked", "Event", ":main.<locals>.Booked"], id="moved out of a function"),
     ],
 )
 def test_subclass_is_found(words):
     assert read_from_journal(*words) == Booked(1)
 
 
-@pytest.mark.parametrize("name", ["Booked", "Event"])
-def test_namesake_from_another_module_is_missing(name):
+def test_nested_namesakes_can_be_moved_together():
+    events = [Payment.Settled(1), Refund.Settled(1)]
+    data = encode_value(events).replace(__name__.encode(), b"absent_module")
+    assert value_type(list[Event]).decode(data, is_recorded=True) == events
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        pytest.param(["absent_module:Booked", "Event", "*Booked", ":Booked"], id="the writer knew a namesake"),
+        pytest.param(["__main__:Booked", "Event", "*Booked", ":Booked"], id="the program knew a namesake"),
+        pytest.param(["absent_module:Settled", "Event", ":Settled"], id="the reader knows two"),
+        pytest.param(["absent_module:Event", "Event", ":Event"], id="named like its base"),
+    ],
+)
+def test_namesake_does_not_replace_a_missing_class(words):
     with pytest.raises(EncodingError, match="leave an alias") as refusal:
-        read_from_journal(f"absent_module:{name}", "Event", f":{name}")
+        read_from_journal(*words)
     assert is_type_missing(refusal.value)
+
+
+@pytest.fixture
+def write_module(tmp_path, monkeypatch):
+    """Return a function that writes the module ``provider``, with this module's `Event` in it, and does not import it."""
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setitem(sys.modules, "events", sys.modules[__name__])
+    yield lambda source: (tmp_path / "provider.py").write_text(f"from events import Event\n{source}")
+    sys.modules.pop("provider", None)
+
+
+def test_module_that_fails_to_import_has_not_moved(write_module):
+    write_module("import absent_package")
+    with pytest.raises(EncodingError, match="absent_package"):
+        read_from_journal("provider:Booked", "Event", ":Booked")
+
+
+def test_senders_class_has_not_moved_while_its_module_exists(write_module):
+    write_module("raise AssertionError")
+    declared = value_type(Event)
+    data = declared.settle_classes(encode_value(Booked(1)).replace(__name__.encode(), b"provider"), keep_subclasses=True)
+    assert declared.decode(data, is_recorded=True) == Event(1)
+
+
+def test_replay_imports_a_subclass_whose_base_was_renamed(write_module):
+    write_module("class Charged(Event): ...")
+    assert type(read_from_journal("provider:Charged", "Incident", ":Charged")).__name__ == "Charged"
+
+
+def test_settling_notes_a_namesake_that_was_imported_later(write_module):
+    declared = value_type(Event)
+    senders_json = encode_value(Shipped(1))
+    write_module("class Shipped(Event): ...")
+    importlib.import_module("provider")
+    assert b'"*Shipped"' not in senders_json
+    assert b'"*Shipped"' in declared.settle_classes(senders_json, keep_subclasses=True)
 
 
 def test_subclass_may_add_a_zoned_time():
