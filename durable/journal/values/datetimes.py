@@ -19,6 +19,7 @@ import msgspec
 
 MARK = b"\\u005b"
 _ZONE = re.compile(rb'(?<=\d)\\u005b([^"\]]*\])(?=")')
+_WHOLE_TIME_OR_ZONE = re.compile(rb'(?<!\\)("(?:[\d-]{10}T)?\d\d:\d\d:\d\d[\d:.+-]*\\u005b[\w/+-]*\]")|' + _ZONE.pattern)
 _TAG = f"zone-{id(MARK):x}{hash(__name__):x}:"
 _TAG_BYTES = _TAG.encode()
 
@@ -76,8 +77,11 @@ def has_mark(data: bytes) -> bool:
 
 
 def as_text(data: bytes) -> bytes:
-    """Respell whatever would be read as a zone in some JSON, so that it is ordinary text."""
-    return _ZONE.sub(rb"[\1", data)
+    """Respell whatever would be read as a zone in some JSON, so that it is ordinary text.
+
+    A whole time as `form` writes it stays, because a workflow may read such a value as `msgspec.Raw`, and pass it on.
+    """
+    return _WHOLE_TIME_OR_ZONE.sub(lambda match: match[1] or b"[" + match[2], data)
 
 
 def tag_zones(data: bytes) -> bytes:

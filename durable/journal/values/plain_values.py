@@ -138,11 +138,15 @@ def _checks_of(kind: type, encoding: int) -> _Checks | None:
     unbounded = []
     for field in fields(kind) or ():
         may_hold_subclass = encoding > 1 and holds(field.hint, is_record)
-        if may_hold_subclass or not is_sure(field.hint, (kind,)):
+        if may_hold_subclass or holds(field.hint, _is_raw) or not is_sure(field.hint, (kind,)):
             doubtful.append(field.name)
         elif not is_short(field.hint):
             unbounded.append(field.name)
     return _Checks(tuple(doubtful), tuple(unbounded))
+
+
+def _is_raw(kind: Any) -> bool:
+    return kind is msgspec.Raw
 
 
 def _is_written(kind: Any) -> bool:
@@ -154,10 +158,10 @@ def _is_written(kind: Any) -> bool:
 
 
 def is_sure(hint: Any, above: tuple[Any, ...] = ()) -> bool:
-    """Whether msgspec certainly writes every value of a declared type as it is."""
+    """Whether msgspec certainly writes every value of a declared type as it is. Only a `msgspec.Raw` may need respelling first."""
     hint = bare(hint)
     kind, inner = class_of(hint), typing.get_args(hint)
-    if hint in WHOLE or hint in above or kind is typing.Literal:
+    if hint in WHOLE or _is_raw(hint) or hint in above or kind is typing.Literal:
         return True
     if members(hint) or kind in (list, tuple, dict):
         parts = inner[1:] if kind is dict else inner

@@ -254,6 +254,8 @@ def _reader_of_marks(declared: Any, found: int) -> Callable[[Any], Any] | None:
         return functools.partial(_read_record, hint, found)
     if hint is Any:
         return registered_types.read
+    if hint is msgspec.Raw:
+        return _read_raw
     if kind in _OF_ANY and not typing.get_args(hint):
         return lambda value: read(_OF_ANY[kind], value, found)
     return functools.partial(_read_json, hint) if is_json(hint) else None
@@ -306,6 +308,11 @@ def _read_json(hint: Any, value: Any) -> Any:
     if type(made) is not type(value) and type(value) is dict and Any not in members(hint):
         raise TypeError(f"expected {hint}, got {type(made).__qualname__}")
     return made
+
+
+def _read_raw(value: Any) -> msgspec.Raw:
+    """The marks become data, and lose their prefix, which differs in each process."""
+    return msgspec.Raw(marks.as_data(marks.stored(datetimes.remove_tags(encode(value)))))
 
 
 def _read_moment(kind: Any, text: Any) -> Any:

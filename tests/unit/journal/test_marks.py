@@ -69,6 +69,17 @@ def test_raw_json_stays_data(body, wrap):
     assert ANY.decode(encode_value(value)) == msgspec.json.decode(msgspec.json.encode(value))
 
 
+def test_zoned_time_that_is_passed_on_as_raw_json_keeps_its_zone():
+    webhook = value_type(Webhook).decode(encode_value({"body": {"at": AT}}))
+    assert value_type(Release).decode(encode_value(webhook.body)).at.tzinfo == AT.tzinfo
+
+
+def test_array_that_is_read_as_raw_json_is_the_same_in_every_process():
+    np = pytest.importorskip("numpy")
+    webhook = value_type(Webhook).decode(encode_value({"body": np.arange(2)}))
+    assert bytes(webhook.body).startswith(b'{"$durable.type":"numpy.ndarray",')
+
+
 @pytest.mark.parametrize("hint", [Any, dict[str, int], Release])
 def test_unknown_mark_is_refused_but_can_be_shown(hint):
     data = rb'{"cents":1,"\u0024durable.future":2}'
