@@ -12,12 +12,14 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 import msgspec
 
 from durable.journal.codec import value_type
-from durable.journal.values import datetimes, digests, marks, round_trips
+from durable.journal.entries import ENCODING
+from durable.journal.values import digests, marks, pydantic_values, round_trips
 from durable.journal.values.type_introspection import is_model, is_of_pydantic
 
 _NO_PRECISION = b'"dtype":["Decimal",null,'
@@ -25,28 +27,47 @@ _FULL_PRECISION = b'"dtype":["Decimal",38,'
 _split = msgspec.json.Decoder(list[msgspec.Raw] | dict[str, msgspec.Raw]).decode
 
 
+class _Writer(NamedTuple):
+    """The packages of a process, as far as they decide a model's JSON."""
+
+    reads_names: bool
+    """False for pydantic 2.10, which reads a field only by its alias."""
+    sorts_inner_sets: bool
+    """False for release 0.3.0, which left a set below a deque or another set in Python's order."""
+
+
+_EARLIER_WRITERS = [
+    _Writer(reads_names=False, sorts_inner_sets=True),
+    _Writer(reads_names=True, sorts_inner_sets=False),
+    _Writer(reads_names=False, sorts_inner_sets=False),
+]
+
+
 def are_equivalent(recorded: bytes, attempted: bytes, value: Any, encoding: int) -> bool:
     """Whether recorded JSON means the same as ``attempted``, in which ``value`` has just been written."""
     try:
-        models = {}
-        for model in _foreign_parts(value):
-            model_json = value_type(type(model)).encode(model, bytes_max=sys.maxsize, encoding=encoding)
-            models[marks.without_notes(model_json)] = model
-        return _are_equivalent(recorded.replace(_NO_PRECISION, _FULL_PRECISION), attempted, models)
+        return _are_equivalent(recorded.replace(_NO_PRECISION, _FULL_PRECISION), attempted, _by_json(value, encoding))
     except Exception:  # reading runs the author's validators
         return False
 
 
+def _by_json(value: Any, encoding: int) -> dict[bytes, Any]:
+    """Return the `_foreign_parts` of a value, each under its JSON without notes."""
+    models = {}
+    for model in _foreign_parts(value):
+        model_json = value_type(type(model)).encode(model, bytes_max=sys.maxsize, encoding=encoding)
+        models[marks.without_notes(model_json)] = model
+    return models
+
+
 def _are_equivalent(recorded: bytes, attempted: bytes, models: dict[bytes, Any]) -> bool:
-    """``models`` holds the `_foreign_parts` of the value, by their JSON."""
     if marks.are_same(recorded, attempted):
         return True
     if digests.is_digest(recorded):
-        spellings = attempted, attempted.replace(_FULL_PRECISION, _NO_PRECISION)
-        return any(digests.is_digest_of(recorded, spelling) for spelling in spellings)
+        return any(digests.is_digest_of(recorded, spelling) for spelling in _spellings(attempted, models))
     model = models.get(marks.without_notes(attempted))
     if isinstance(model, msgspec.Raw):  # release 0.3.0 has read and copied it with its marks
-        return attempted in (marks.as_data(recorded), datetimes.without_zones(recorded))
+        return attempted == marks.as_data(recorded)
     if model is not None:
         return _is_same_model(recorded, attempted, model)
     recorded_parts = _json_parts(recorded)
@@ -54,6 +75,39 @@ def _are_equivalent(recorded: bytes, attempted: bytes, models: dict[bytes, Any])
     if not recorded_parts or list(recorded_parts) != list(attempted_parts):
         return False
     return all(_are_equivalent(part, attempted_parts[key], models) for key, part in recorded_parts.items())
+
+
+def _spellings(attempted: bytes, models: dict[bytes, Any]) -> Iterator[bytes]:
+    """Yield the ways in which an argument may have been written before. A digest cannot be read, so each must be tried."""
+    yield attempted
+    yield attempted.replace(_FULL_PRECISION, _NO_PRECISION)
+    for writer in _EARLIER_WRITERS if models else ():
+        yield _respell(marks.without_notes(attempted), models, writer)
+
+
+def _respell(data: bytes, models: dict[bytes, Any], writer: _Writer) -> bytes:
+    """Return JSON without notes as an earlier writer would have written the models in it."""
+    model = models.get(data)
+    if is_model(type(model)):
+        way = _way_of(model, data)
+        if way is not None:
+            if not writer.reads_names and pydantic_values.needs_aliases(model):
+                way = pydantic_values.BY_ALIAS
+            return msgspec.json.encode(pydantic_values.form(model, way, sorts_inner_sets=writer.sorts_inner_sets))
+        models = _by_json(list(round_trips.parts_of(model)), ENCODING)
+    parts = {key: msgspec.Raw(_respell(part, models, writer)) for key, part in _json_parts(data).items()}
+    if not parts:
+        return data
+    return marks.stored(msgspec.json.encode(parts if data.startswith(b"{") else list(parts.values())))
+
+
+def _way_of(model: Any, model_json: bytes) -> dict[str, bool] | None:
+    """Return the way in which pydantic has written a model, or None if it was written field by field."""
+    for way in pydantic_values.WAYS:
+        with suppress(ValueError):
+            if msgspec.json.encode(pydantic_values.form(model, way)) == model_json:
+                return way
+    return None
 
 
 def _json_parts(data: bytes) -> dict[Any, bytes]:

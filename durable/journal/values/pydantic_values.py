@@ -19,7 +19,8 @@ from durable.journal.values.pydantic_plans import ModelPlan
 from durable.journal.values.type_introspection import Field, kept
 
 _WHOLE = {"round_trip": True}
-WAYS: tuple[dict[str, bool], ...] = ({}, _WHOLE, {**_WHOLE, "by_alias": False}, {**_WHOLE, "by_alias": True})
+BY_ALIAS = {**_WHOLE, "by_alias": True}
+WAYS: tuple[dict[str, bool], ...] = ({}, _WHOLE, {**_WHOLE, "by_alias": False}, BY_ALIAS)
 """The ways to write a value, in the order in which they are tried: pydantic's JSON as others see it; without computed fields, which
 some models refuse to read; also without aliases; and with them, because pydantic 2.10 reads fields by nothing else."""
 
@@ -101,24 +102,24 @@ def _may_write_less(schema: dict[str, Any]) -> bool:
     return not str(module).startswith("pydantic._internal.")
 
 
-def form(value: Any, way: dict[str, bool]) -> Any:
+def form(value: Any, way: dict[str, bool], *, sorts_inner_sets: bool = True) -> Any:
     """Return pydantic's JSON of a value, in one of the `WAYS`, for msgspec to write."""
     adapter, _ = _adapter(type(value))
-    return _settled(adapter.dump_python(value, mode="json", **way), adapter.dump_python(value, **way))
+    return _settled(adapter.dump_python(value, mode="json", **way), adapter.dump_python(value, **way), sorts_inner_sets)
 
 
-def _settled(as_json: Any, value: Any) -> Any:
+def _settled(as_json: Any, value: Any, sorts_inner_sets: bool) -> Any:
     """Return what pydantic wrote, with sets sorted, and dates and times with their zones."""
     if isinstance(value, set | frozenset) and isinstance(as_json, list):
-        return sets.in_order(_sort_within_members(as_json, value))
-    if isinstance(value, deque):
+        return sets.in_order(_sort_within_members(as_json, value) if sorts_inner_sets else as_json)
+    if isinstance(value, deque) and sorts_inner_sets:
         return _sort_inner_sets(as_json, value)
     if isinstance(value, datetime | time) and isinstance(as_json, str) and not datetimes.is_plain(value):
         return datetimes.form(value)
     if isinstance(value, dict) and isinstance(as_json, dict) and len(value) == len(as_json):
-        return {key: _settled(item, value[of]) for (key, item), of in zip(as_json.items(), value, strict=True)}
+        return {key: _settled(item, value[of], sorts_inner_sets) for (key, item), of in zip(as_json.items(), value, strict=True)}
     if isinstance(value, list | tuple) and isinstance(as_json, list) and len(value) == len(as_json):
-        return [_settled(item, of) for item, of in zip(as_json, value, strict=True)]
+        return [_settled(item, of, sorts_inner_sets) for item, of in zip(as_json, value, strict=True)]
     return as_json
 
 
@@ -151,6 +152,15 @@ def _unordered_text(as_json: Any) -> str:
     if isinstance(as_json, list):
         return f"[{','.join(sorted(map(_unordered_text, as_json)))}]"
     return repr(as_json)
+
+
+def needs_aliases(model: Any) -> bool:
+    """Whether a model comes back changed, or not at all, if its fields are read as pydantic 2.10 reads them."""
+    adapter, _ = _adapter(type(model))
+    try:
+        return bool(adapter.validate_json(adapter.dump_json(model, round_trip=True)) != model)
+    except ValueError:
+        return True
 
 
 def from_json(kind: Any, data: bytes) -> Any:

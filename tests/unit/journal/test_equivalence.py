@@ -53,6 +53,26 @@ def test_raw_json_that_was_recorded_with_a_mark_is_forgiven():
     assert are_equivalent(b"[%b]" % body, encode_value(arguments), arguments, 2)
 
 
+class Ticket(pydantic.BaseModel):
+    ticket_id: int = pydantic.Field(0, alias="ticketId")
+    tags: deque[set[str]] = deque()
+
+
+def test_digest_of_a_model_that_pydantic_2_10_read_by_its_aliases_is_forgiven():
+    padding = b"x" * 70_000
+    arguments = [[Ticket(ticketId=7), Order(order_id=8, tags=[]), padding.decode()]]
+    recorded = b'[[{"ticketId":7,"tags":[]},{"order_id":8,"tags":[],"is_gift":false},"%b"]]' % padding
+    assert are_equivalent(digests.abridged(recorded), encode_value(arguments), arguments, 2)
+    assert not are_equivalent(digests.abridged(recorded.replace(b"7", b"9")), encode_value(arguments), arguments, 2)
+
+
+def test_digest_of_inner_sets_in_pythons_order_is_forgiven():
+    """Release 0.3.0 wrote them so, and a program with a fixed PYTHONHASHSEED replayed."""
+    ticket = Ticket(tags=[{f"tag {number}" for number in range(10_000)}])
+    recorded = b"[%b]" % ticket.model_dump_json().encode()
+    assert are_equivalent(digests.abridged(recorded), encode_value([ticket]), [ticket], 2)
+
+
 def test_digest_of_decimals_without_a_precision_is_forgiven():
     pl = pytest.importorskip("polars")
     arguments = [pl.Series(["1.10"] * 20_000).cast(pl.Decimal(38, 2))]
