@@ -7,8 +7,7 @@ the execution                                     then
 ================================================= ====================================================================
 is a schedule, or is corrupt                      it ends at once, because there is no clean-up to wait for
 has not begun, and has no message                 the same
-is cancelled, has only waited, and no wait is due it ends at once, because it has no step to undo
-is cancelled, has only waited, and is unknown     the same, even if a wait is due: no version of it is registered
+is cancelled, has only waited, and no wait is due the same, unless the registered code has a ``try`` or a ``with``
 is cancelled otherwise                            the cancel waits in its own outbox, with its time
 is past its deadline                              the deadline is enforced when the code is loaded
 ================================================= ====================================================================
@@ -147,7 +146,10 @@ def _may_have_to_clean_up(engine: NodeState, execution: Execution, cancel: Answe
     has_only_waited = all(type(row) is Command and row.entry_type in (EntryType.SLEEP, EntryType.RECEIVE) for row in later_rows)
     if start.run or not has_only_waited or deadlines.is_cause_of(cancel):
         return True
-    if execution.workflow_name not in REGISTRY.workflows:
+    versions = REGISTRY.versions(start.workflow, start.module).values()
+    if any(version.has_handlers for version in versions):
+        return True  # it may release something that was taken before the submit, such as a seat
+    if not versions and start.encoding == 0:
         return False  # programs of the first release cancel a deleted workflow that has a message, and wait for its end
     return any(_was_due(execution, command, number, cancel.at_ms) for number, command in enumerate(commands))
 

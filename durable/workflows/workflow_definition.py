@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import dis
 import inspect
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
+from types import CodeType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from durable.errors import EncodingError, WorkflowError
@@ -92,6 +94,19 @@ class Workflow(Generic[I, O]):
         return self._signature.parameters[0].default if self.takes_input else None
 
     @cached_property
+    def has_handlers(self) -> bool:
+        """Whether it may react to a cancel: its code has a ``try`` or a ``with``, or names an async helper that has one."""
+        functions: list[Any] = [self.body]
+        for function in functions:  # the list grows meanwhile
+            if not hasattr(function, "__code__"):
+                return True
+            steps = (step for code in _nested_codes(function.__code__) for step in dis.get_instructions(code))
+            if any(step.opname == "PUSH_EXC_INFO" for step in steps):
+                return True
+            functions += [helper for helper in _async_helpers(function) if helper not in functions]
+        return False
+
+    @cached_property
     def input_type(self) -> ValueType[I]:
         return value_type(self._signature.hint(self._signature.parameters[0].name) if self.takes_input else type(None))
 
@@ -146,3 +161,20 @@ if TYPE_CHECKING:
 
     class WorkflowWithDefault(Workflow[I, O]):
         """What type checkers see if the input has a default, so that it may be left out."""
+
+
+def _nested_codes(code: CodeType) -> Iterator[CodeType]:
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _nested_codes(constant)
+
+
+def _async_helpers(function: Any) -> list[Any]:
+    """Return the async functions and the bodies of the workflows that a function names."""
+    values = [function.__globals__.get(name) for code in _nested_codes(function.__code__) for name in code.co_names]
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # the variable has no value yet
+            values.append(cell.cell_contents)
+    bodies = [value.body if isinstance(value, Workflow) else value for value in values]
+    return [body for body in bodies if inspect.isfunction(body) and inspect.iscoroutinefunction(body)]

@@ -58,7 +58,6 @@ async def _book(ctx: Context, waits: list[tuple[str, int]]) -> None:
             await ctx.start(child, start_of_tick(ctx, tick))
         saga.on_rollback(undo, ctx.workflow_id, f"{kind} {tick}")
 
-    ctx.state["booked"] = True  # without a step, a cancel would end the booking at once while its code is missing
     async with ctx.saga() as saga:
         await asyncio.gather(*(wait_for(*wait) for wait in waits), ctx.receive("never"))
 

@@ -30,7 +30,6 @@ def test_the_journal_names_the_limit_of_a_queued_execution(store, capsys) -> Non
 
 def test_cancel_and_show_say_that_a_cancel_waits_for_the_code(deploy, capsys) -> None:
     async def order(ctx: Context) -> str:
-        ctx.state["invoiced"] = True
         return await ctx.receive("paid", str)
 
     store = deploy()

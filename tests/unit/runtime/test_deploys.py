@@ -371,6 +371,40 @@ async def test_the_cancel_of_an_execution_that_has_only_waited_needs_no_code() -
         assert await handle.status() is Status.CANCELLED
 
 
+async def hold_seat(ctx: Context) -> None:
+    try:
+        await ctx.receive("paid")
+    except asyncio.CancelledError:
+        await ctx.call(do, "release")
+        raise
+
+
+@pytest.mark.parametrize(("holds_seat", "clean_ups"), [(True, ["release"]), (False, [])])
+@in_virtual_time
+async def test_the_cancel_of_an_execution_that_has_only_waited_waits_for_a_handler(holds_seat: bool, clean_ups: list[str]) -> None:
+    is_deploy_bad = False
+
+    async def booking(ctx: Context) -> None:
+        await (ctx.sleep(1) if is_deploy_bad else hold_seat(ctx))
+
+    async def reminder(ctx: Context) -> None:
+        await (ctx.sleep(1) if is_deploy_bad else ctx.receive("paid"))
+
+    order = booking if holds_seat else reminder
+    async with await open_node(park_after=0) as runtime:
+        handle = await runtime.submit(durable.workflow(ORDER)(order))
+        await asyncio.sleep(10)
+        is_deploy_bad = True
+        await handle.cancel()
+        await asyncio.sleep(10)
+        assert await handle.status() is (Status.DIVERGED if holds_seat else Status.CANCELLED)
+        is_deploy_bad = False
+        durable.workflow(ORDER)(order)
+        await asyncio.sleep(10)
+        assert await handle.status() is Status.CANCELLED
+        assert clean_ups == DONE
+
+
 @in_virtual_time
 async def test_the_cancel_of_a_later_run_waits_for_the_code_although_that_run_has_only_waited() -> None:
     async def order(ctx: Context, is_charged: bool = False) -> None:
@@ -420,7 +454,7 @@ async def test_a_cancel_without_code_keeps_its_turn(events: str, clean_ups: list
     durable.workflow(ORDER, version=2 if has_begun else 1)(prepaid_order)
     await node._desk.ask(Submit(ORDER, 2, b"null", "order"))
     await asyncio.sleep(10)
-    deploy(1)
+    withdraw(ORDER)
     for event in events.split():
         handle = node.handle("order")
         await (handle.send("paid") if event == "pay" else getattr(handle, event)())
