@@ -293,7 +293,7 @@ def encode(writes: Mapping[bytes, bytes | None], cipher: Cipher = PLAIN) -> list
                 row.rest = data
             if is_sealed:
                 row.hide(cipher.seal(key, data))
-    if rewritten:  # only a retry or an upgrade overwrites journal rows, so all other inserts are spared the check for a conflict
+    if rewritten:  # only a retry or a new start overwrites journal rows, so all other inserts are spared the check for a conflict
         old[1].extend(entry for entry in new[1] if entry.workflow_id in rewritten)
     return [msgspec.json.encode(rows).decode() if rows else None for rows in (*new, *old)]
 

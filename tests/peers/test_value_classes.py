@@ -65,6 +65,22 @@ def test_setting_decides_the_class_on_every_way(deploy, keep_subclasses, expecte
     check_replay(everywhere, store.client.export(handle.workflow_id))  # which does not know the setting
 
 
+@durable.workflow("classes-queued", limit=durable.Limit(at_once=1))
+async def queued(ctx: Context, member: Member) -> str:
+    await ctx.receive("end")
+    return type(member).__name__
+
+
+def test_input_is_settled_after_its_start_was_stored(deploy):
+    store = deploy(NodeConfig(keep_subclasses=False))
+    first = store.client.submit(queued, StoredMember())
+    until(first.journal)
+    second = store.client.submit(queued, StoredMember(), send=("end", None))
+    until(lambda: second.metadata().waits_for_limits)
+    first.send("end")
+    assert second.result(60) == "Member"
+
+
 @durable.workflow("classes-inbox")
 async def inbox(ctx: Context, member: Member) -> Member:
     ctx.state["member"] = await ctx.receive("message", Member)
