@@ -5,13 +5,16 @@ from __future__ import annotations
 import copy
 import json
 import random
-from contextlib import suppress
+import re
+from pathlib import Path
 from typing import Any
 
 import nbformat
 import pytest
 from bookmaker import code, displayed, markdown, printed, ran
-from bookstitch.notebooks.assignments import is_assignment, is_gap, is_visible_test, public_version
+from bookstitch.config.settings import Settings
+from bookstitch.notebooks.assignments import fault_in_marks, is_assignment, is_gap, is_visible_test, public_version
+from bookstitch.notebooks.public import has_secrets, public_file, read_assignment
 
 Cell = dict[str, Any]
 SOLVED = "def f():\n    ### BEGIN SOLUTION\n    return secret\n    ### END SOLUTION"
@@ -57,6 +60,9 @@ SECRETS = {
     "otter config": [raw("# ASSIGNMENT CONFIG\ntoken: secret")],
     "otter ignored": block("QUESTION", code("## Ignore ##\nsecret"), code("secret # IGNORE\nseed(secret) # SEED")),
     "otter on colab": [markdown("Why?\n```otter\n# BEGIN SOLUTION\n```\nsecret"), markdown("```otter\n# END SOLUTION\n```")],
+    "otter with windows lines": [markdown("```otter\r\n# BEGIN SOLUTION\r\n```\r\nsecret\r\n```otter\r\n# END SOLUTION\r\n```")],
+    "otter in r markdown": [markdown("<!-- # BEGIN TESTS -->"), code("# HIDDEN\nsecret"), markdown("<!--\n# END TESTS\n-->")],
+    "ruled marks": [code("# ---- BEGIN SOLUTION ----\nsecret\n# ---- END SOLUTION ----")],
     "otter 3": [markdown("```\nBEGIN QUESTION\nname: a\n```"), markdown("**SOLUTION:** secret"), code("## Hidden Test ##\nsecret")],
 }
 
@@ -78,6 +84,7 @@ def test_secret_is_nowhere_in_the_public_version(cells: list[Cell]) -> None:
         code("# SOLUTION\nx = 1"),
         code("# ignore warnings\nx = 1"),
         code("print('### BEGIN SOLUTION')"),
+        markdown("<!-- # Begin questions here -->"),
         markdown("Write `### BEGIN SOLUTION` first."),
         markdown(f"```python\n{SOLVED}\n```"),
     ],
@@ -143,9 +150,8 @@ def test_otter_test_accepts_only_the_output_of_the_teacher(source: str, shown: s
     "cell",
     [code("### BEGIN SOLUTION\nx"), code("### BEGN SOLUTION\nx\n### END SOLUTION"), raw("# BEGIN TESTS"), raw("# END TESTS")],
 )
-def test_mark_without_its_partner_is_refused(cell: Cell) -> None:
-    with pytest.raises(ValueError, match=r"cell 2: (BEGIN|END) \w+ has no"):
-        public_version(notebook(code("1"), cell))
+def test_mark_without_its_partner_is_a_fault(cell: Cell) -> None:
+    assert re.match(r"cell 2: (BEGIN|END) \w+ has no", fault_in_marks(notebook(code("1"), cell)))
 
 
 def test_region_stays_secret_among_random_marks() -> None:
@@ -155,7 +161,71 @@ def test_region_stays_secret_among_random_marks() -> None:
     accepted_count = 0
     for _ in range(2000):
         source = "\n".join([*chance.choices(lines, k=2), chance.choice([SOLVED, TESTS]), *chance.choices(lines, k=2)])
-        with suppress(ValueError):
+        if not fault_in_marks(notebook(code(source))):
             assert "secret" not in "".join(public_sources(code(source))), source
             accepted_count += 1
     assert accepted_count > 50
+
+
+@pytest.mark.parametrize("call", ["", "test_x(x, globals())  # IGNORE", "test_x(x, globals())"])
+def test_otter_test_function_is_called(call: str) -> None:
+    (check,) = public_sources(*block("TESTS", ran(f"def test_x(x, env):\n    assert x == env['x'] == 3\n{call}")))
+    exec(check, {"x": 3})
+    with pytest.raises(AssertionError):
+        exec(check, {"x": ...})
+
+
+def test_otter_test_that_never_ran_judges_nothing() -> None:
+    (cell,) = public_version(notebook(*block("TESTS", code("x == 3"))))["cells"]
+    assert not is_visible_test(cell)
+
+
+def settings_of(root: Path, **options: Any) -> Settings:
+    return Settings.make(root, root / "_build", options)
+
+
+def published_text(root: Path, name: str, text: str, **options: Any) -> str:
+    (root / name).parent.mkdir(parents=True, exist_ok=True)
+    (root / name).write_text(text)
+    return public_file(settings_of(root, **options), root / name).read_text()
+
+
+OWN_TESTS = json.dumps(notebook(graded(code("assert shown\n# GEHEIM #1\nsecret\n# OFFEN\nassert last"), grade=True)))
+CONFIGS = {
+    "attributes": "c.ClearHiddenTests.begin_test_delimeter = 'GEHEIM #1'  # ours\nc.ClearHiddenTests.end_test_delimeter = u'OFFEN'",
+    "keywords": 'print "old"\r\nc.ClearHiddenTests.update(begin_test_delimeter="GEHEIM #1",\r\n end_test_delimeter="OFFEN")',
+    "mapping": '{"ClearMarkScheme": {"begin_mark_scheme_delimeter": "GEHEIM", "end_mark_scheme_delimeter": "OFFEN"}}',
+}
+
+
+@pytest.mark.parametrize("config", CONFIGS.values(), ids=CONFIGS)
+def test_delimiters_of_the_course_count(tmp_path: Path, config: str) -> None:
+    (tmp_path / "nbgrader_config.py").write_text(f"# c.ClearSolutions.begin_solution_delimeter = 'shown'\n{config}")
+    text = published_text(tmp_path / "source", "ps1/sheet.ipynb", OWN_TESTS, chapters=True)
+    assert [cell["source"] for cell in json.loads(text)["cells"]] == ["assert shown\nassert last"]
+    assert "GEHEIM" not in text
+
+
+@pytest.mark.parametrize("value", ["WORD", "'GE' + 'HEIM'", "f'{WORD}'"])
+def test_computed_delimiter_withholds_the_notebook(tmp_path: Path, value: str) -> None:
+    (tmp_path / "nbgrader_config.py").write_text(f"c.ClearHiddenTests.begin_test_delimeter = {value}")
+    assert "secret" not in published_text(tmp_path, "sheet.ipynb", OWN_TESTS, chapters=True)
+    assert "is not a plain string" in read_assignment(settings_of(tmp_path, chapters=True), tmp_path / "sheet.ipynb").defect
+
+
+def test_module_with_marks_loses_its_solution(tmp_path: Path) -> None:
+    assert published_text(tmp_path, "kit.py", SOLVED, chapters=True) == UNSOLVED
+    assert published_text(tmp_path, "kit.py", SOLVED) == SOLVED
+
+
+def test_unreadable_notebook_is_withheld_only_for_its_marks(tmp_path: Path) -> None:
+    page = "---\nkernelspec: {name: python3}\n---\n:::{code-cell}\n%s\n:::"
+    assert published_text(tmp_path, "a.md", page % SOLVED, chapters=True) == ""
+    assert published_text(tmp_path, "a.md", page % "hidden = solution", chapters=True) == page % "hidden = solution"
+
+
+def test_released_solutions_are_no_secret(tmp_path: Path) -> None:
+    settings = settings_of(tmp_path, assignments="solutions")
+    for source, is_secret in ((SOLVED, False), (TESTS, True)):
+        (tmp_path / "a.ipynb").write_text(json.dumps(notebook(code(source))))
+        assert has_secrets(settings, read_assignment(settings, tmp_path / "a.ipynb")) == is_secret

@@ -148,14 +148,12 @@ def test_check_names_a_wrong_path_and_runs_nothing(tmp_path: Path) -> None:
     assert not (tmp_path / "ran").exists()
 
 
-@pytest.mark.parametrize("option", ["chapters: true", "on_error: saved", "assignments: exercises", "assignments: student"])
+@pytest.mark.parametrize("option", ["chapters: true", "on_error: saved", "assignments: exercises"])
 def test_jupyter_book_2_says_what_it_cannot_do(tmp_path: Path, option: str) -> None:
     course = Course(tmp_path)
     course.write("myst.yml", "")
     course.write("bookstitch.yml", f"bookstitch_{option}")
-    course.notebook("01-sheet", ran("### BEGIN SOLUTION\n1\n### END SOLUTION"))
-    expected = "would publish its solutions" if "student" in option else f"{option.partition(':')[0]}.* works only in Sphinx"
-    with pytest.raises(BookError, match=expected):
+    with pytest.raises(BookError, match=f"{option.partition(':')[0]}.* works only in Sphinx"):
         open_book(tmp_path, dry=True)
 
 

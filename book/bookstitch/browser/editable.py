@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ast
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -45,7 +45,13 @@ def program(settings: Settings, demo: Demo, where: str, cells: list[Any]) -> Pro
     else:
         top = settings.notebooks
         used = used_files(top, sources)
-    return Program(where, code, used, digest(code, fingerprints(settings, used)), top)
+    return with_files(settings, Program(where, code, [], "", top), used)
+
+
+def with_files(settings: Settings, wanted: Program, paths: Iterable[Path]) -> Program:
+    """Return a program with these files instead of its own."""
+    paths = sorted(paths)
+    return wanted._replace(files=paths, digest=digest(wanted.cells, fingerprints(settings, paths)))
 
 
 def used_files(folder: Path, sources: list[str]) -> list[Path]:

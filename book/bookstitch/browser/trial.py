@@ -1,16 +1,20 @@
 """Runs the author's code in the browser's Python, under Node, so that the build finds what would fail in a page.
 
 A trial that passed is a result in the `store`, like that of a notebook. So a checkout with committed results runs no trial.
+With `Settings.falls_back`, a cell that fails does not stop the build, and its failure is kept as a result too.
 """
 
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import tempfile
+import textwrap
 from collections.abc import Iterable
+from itertools import takewhile
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from bookstitch.browser import editable, runtime
 from bookstitch.browser.bundle import figures
@@ -19,34 +23,78 @@ from bookstitch.caching import store
 from bookstitch.caching.fingerprints import fingerprints
 from bookstitch.config.settings import Settings
 from bookstitch.files import files
+from bookstitch.notebooks.failures import CAUSE_CHARS_MAX
 from bookstitch.problems import BookError
 from bookstitch.stitching.build_state import Program
 
 KIND = "browser-trial"
 START_TIMEOUT_S = 300  # for Python to start and to import the live figures, on a busy machine
 QUOTED_CHARS = 2000
-FOR_A_PACKAGE = "if PyPI has it for Pyodide, add it to bookstitch_packages"
+REMEDIES = {  # by the type of the error
+    "ModuleNotFoundError": "if PyPI has it for Pyodide, add it to bookstitch_packages",
+    "FileNotFoundError": "a cell gets only the files whose names its readers can see",
+}
 FOR_A_CELL = "if the editable cell does not need that cell, tag it skip-in-browser"
+FOR_ITSELF = "correct the cell, or remove its tag editable; an exercise stays plain with the tag skip-in-browser"
+PASSED = "passed"
+
+Failure = dict[str, Any]
+"""The `error`, and the `number` of the cell that raised it, unless Python itself failed."""
 
 
-def try_all(settings: Settings, bundle: Path, programs: Iterable[Program]) -> dict[Path, bool]:
-    """Import the live figures, and run the editable cells. Returns whether each result is new. Raises `BookError`."""
+class Verdict(NamedTuple):
+    """How one trial ended."""
+
+    program: Program | None  # None for the import of the live figures
+    failure: Failure | None
+    is_new: bool
+
+
+def try_all(settings: Settings, bundle: Path, programs: Iterable[Program]) -> dict[Path, Verdict]:
+    """Import the live figures, and run the editable cells. Returns the verdicts by their results' files. Raises `BookError`."""
     version = read_json(runtime.manifest(settings) / "package-lock.json")["packages"]["node_modules/pyodide"]["version"]
     code = [path for place in filter(None, (*settings.sources, settings.live)) for path in files(place)]
     common = version, fingerprints(settings, code), settings.packages, settings.distribution
     trials: dict[Path, Program | None] = {store.locate(settings, KIND, common): None} if settings.live else {}
     trials |= {store.locate(settings, KIND, common, each.digest): each for each in programs}
     due = {path: each for path, each in trials.items() if not store.current(settings, path)}
-    answers = carry_out(settings, bundle, [request(settings, each) for each in due.values()]) if due else []
+    new_failures = dict(zip(due, failures_of(settings, bundle, list(due.values())), strict=True))
+    verdicts = {}
     problems = []
-    for (path, each), failed in zip(due.items(), answers, strict=False):
-        if failed:
-            problems.append(complaint(each, failed))
-        else:
-            store.save(settings, path, "passed", {})
+    for path, program in trials.items():
+        failure = new_failures[path] if path in due else kept_failure(path)
+        verdicts[path] = Verdict(program, failure, is_new=path in due)
+        if failure and not (program and settings.falls_back):
+            problems.append(complaint(program, failure))
+        elif path in due:
+            store.save(settings, path, failure or PASSED, {})
     if problems:
         raise BookError(problems)
-    return {path: path in due for path in trials}
+    return verdicts
+
+
+def kept_failure(path: Path) -> Failure | None:
+    value = store.read(path)["value"]
+    return value if isinstance(value, dict) else None
+
+
+def failures_of(settings: Settings, bundle: Path, programs: list[Program | None]) -> list[Failure | None]:
+    """Try the programs, and start Python again after one has crashed it."""
+    if not programs:
+        return []
+    failures = carry_out(settings, bundle, [request(settings, each) for each in programs])
+    last_program = programs[len(failures) - 1]
+    crash = failures[-1]
+    if last_program and crash:
+        doomed_programs = takewhile(lambda each: each and begins_with(each, last_program), programs[len(failures) :])
+        failures += [{**crash, "number": last_program.cells[-1]["number"]} for _ in doomed_programs]
+    return failures + failures_of(settings, bundle, programs[len(failures) :])
+
+
+def begins_with(program: Program, earlier_program: Program) -> bool:
+    """Whether a program runs all cells of another first, and so would crash or hang in the same way."""
+    earlier_code = [cell["code"] for cell in earlier_program.cells]
+    return [cell["code"] for cell in program.cells[: len(earlier_code)]] == earlier_code
 
 
 def request(settings: Settings, program: Program | None) -> dict[str, object]:
@@ -55,18 +103,41 @@ def request(settings: Settings, program: Program | None) -> dict[str, object]:
     return {"cells": program.cells, "files": str(editable.archive(settings, program) or "")}
 
 
-def complaint(program: Program | None, failed: dict[str, Any]) -> str:
+def complaint(program: Program | None, failure: Failure) -> str:
     if program is None:
-        return f"the live figures and exercises cannot be imported in a browser:\n{failed['error'].strip()[-QUOTED_CHARS:]}"
-    is_earlier = failed.get("number", program.cells[-1]["number"]) != program.cells[-1]["number"]
-    said = failed["error"].strip()  # a cell's exception, or the whole error if the failure was outside the cells
-    error = said.partition("\n")[0][:QUOTED_CHARS] if "number" in failed else said[-QUOTED_CHARS:]
-    remedies = [FOR_A_PACKAGE] * error.startswith("ModuleNotFoundError") + [FOR_A_CELL] * is_earlier
-    cause = f"cell {failed['number']} raises {error}" if is_earlier else error
+        return f"the live figures and exercises cannot be imported in a browser:\n{failure['error'].strip()[-QUOTED_CHARS:]}"
+    cause, remedies = explain(program, failure)
     return "; ".join([f"{program.where}: is editable, but cannot run in a browser: {cause}", *remedies])
 
 
-def carry_out(settings: Settings, bundle: Path, requests: list[dict[str, object]]) -> list[dict[str, Any] | None]:
+def explain(program: Program, failure: Failure) -> tuple[str, list[str]]:
+    """Return the cause of a cell's failure, and the remedies that fit it."""
+    own_number = program.cells[-1]["number"]
+    is_earlier = failure.get("number", own_number) != own_number
+    message = failure["error"].strip()  # a cell's exception, or the whole error if the failure was outside the cells
+    error = message.partition("\n")[0][:QUOTED_CHARS] if "number" in failure else message[-QUOTED_CHARS:]
+    remedies = [remedy for kind, remedy in REMEDIES.items() if error.startswith(kind)]
+    if is_earlier:
+        return f"cell {failure['number']} raises {error}", [*remedies, FOR_A_CELL]
+    return error, remedies
+
+
+def table(failed_trials: Iterable[tuple[Program, Failure]]) -> str:
+    """Return the table that ends a build, with the first of each notebook's cells that fail."""
+    by_notebook: dict[str, list[tuple[Program, Failure]]] = {}
+    for program, failure in failed_trials:
+        by_notebook.setdefault(program.where.rpartition(": ")[0], []).append((program, failure))
+    lines = [f"{len(by_notebook)} notebook(s) have cells that cannot run in a browser, and so are not editable:"]
+    for name, trials in by_notebook.items():
+        numbers = sorted({program.cells[-1]["number"] for program, _ in trials})
+        cause, remedies = explain(*trials[0])
+        lines.append(f"  {name}: cell {', '.join(map(str, numbers))}")
+        lines.append(f"      cause   {textwrap.shorten(cause, CAUSE_CHARS_MAX)}")
+        lines.append(f"      remedy  {'; '.join(remedies) or FOR_ITSELF}")
+    return "\n".join(re.sub(r"[\x00-\x1f\x7f-\x9f]", "?", line) for line in lines)
+
+
+def carry_out(settings: Settings, bundle: Path, requests: list[dict[str, object]]) -> list[Failure | None]:
     """Return the error of each request, or None if it passed. The list ends with the first request that crashes Python."""
     timeout_s = START_TIMEOUT_S + settings.timeout_s * len(requests)
     pyodide = runtime.pyodide(settings) / "vendor" / "pyodide"

@@ -48,7 +48,7 @@ class Settings:
     subtitle: str = ""
     chapters: bool = False  # whether bookstitch, and not MyST-NB, runs the notebooks that are pages
     falls_back: bool = False  # whether a notebook that cannot run shows its saved outputs, instead of stopping the build
-    assignments: str = "student"  # one of `options.ASSIGNMENTS`
+    assignments: str = ""  # one of `options.ASSIGNMENTS`, or empty if the author has not chosen
 
     @classmethod
     def make(cls, root: Path, build: Path, options: Mapping[str, Any], file: str = "_config.yml") -> Settings:
@@ -92,6 +92,11 @@ class Settings:
             style=given["style"],
             gallery=Path(os.path.normpath(root / given["gallery"])) if given["gallery"] else None,
         )
+
+    @property
+    def guards_solutions(self) -> bool:
+        """Whether a solution that cannot be taken out stops the build. A book that sets neither option is only told."""
+        return bool(self.assignments) or self.chapters
 
     @property
     def python_path(self) -> tuple[Path, ...]:

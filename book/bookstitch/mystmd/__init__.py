@@ -6,7 +6,7 @@ notebooks as it does for Sphinx, changes the trees, and reports the problems of 
 A plugin cannot parse a notebook's prose. So the notebooks are hidden pages of the book, which MyST parses and Python fills with
 outputs and labels. A marker becomes an `embed` of such a label, and MyST copies the cells in.
 
-Reading order: `project`, `tree`, `cells`, `unsupported`, `notebook`, `page`, `__main__`, `commands`.
+Reading order: `project`, `tree`, `cells`, `unsupported`, `solutions`, `notebook`, `page`, `__main__`, `commands`.
 None of them imports Sphinx.
 """
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from bookstitch.config.config_files import MYST
-from bookstitch.mystmd import REPORT, notebook
+from bookstitch.mystmd import REPORT, notebook, solutions
 from bookstitch.mystmd.page import Stitcher
 from bookstitch.mystmd.project import open_book
 from bookstitch.mystmd.tree import Node
@@ -54,7 +54,11 @@ class Session:
             path = Path(question["file"]).absolute()
             if question["preview"] and path in self.pages:  # a file has changed
                 self.refresh()
-            self.pages[path] = read(self.build, path, question["tree"]) if self.build else Page()
+            self.pages[path] = Page()
+            if self.build:
+                leaks = solutions.problems_of(self.build.settings, path, question["tree"])
+                self.pages[path] = read(self.build, path, question["tree"])
+                self.pages[path].problems += leaks
             self.is_judged = False
             return {"tree": question["tree"]}
         if self.is_judged:  # MyST asks once for every page

@@ -11,7 +11,6 @@ from typing import Any
 from bookstitch.config.config_files import MYST, read_yaml
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks.discovery import Demo, discover, is_numbered_notebook
-from bookstitch.notebooks.public import edition, has_secrets
 from bookstitch.notebooks.scheduler import results
 from bookstitch.problems import BookError
 from bookstitch.publishing import notebook_links
@@ -37,19 +36,10 @@ def open_book(root: Path, *, dry: bool) -> Build:
     if foreign := [settings.name(demo.path) for demo in demos.values() if not is_readable(demo)]:
         remedy = "convert it with `jupytext --to ipynb`, and keep both files or only the new one"
         raise BookError(f"{name}: Jupyter Book 2 reads only .ipynb and MyST Markdown; {remedy}" for name in foreign)
-    refuse_assignments(settings, list(demos.values()))
+    if settings.assignments == "exercises" or any(demo.assignments == "exercises" for demo in demos.values()):
+        raise BookError(["bookstitch_assignments: exercises works only in Sphinx and Jupyter Book 1; remove it"])
     notebook_links.check(settings, demos.values())
     return Build(settings, dry, results=results(settings, demos))
-
-
-def refuse_assignments(settings: Settings, demos: list[Demo]) -> None:
-    """Raise `BookError` for a teacher's notebook, because MyST reads and publishes the file itself."""
-    if any(edition(settings, demo) == "exercises" for demo in demos):
-        raise BookError(["bookstitch_assignments: exercises works only in Sphinx and Jupyter Book 1; remove it"])
-    names = [settings.name(demo.path) for demo in demos if has_secrets(settings, demo)]
-    if names:
-        remedy = "give it the students' version, or build with Sphinx or Jupyter Book 1"
-        raise BookError(f"{name}: Jupyter Book 2 would publish its solutions or hidden tests; {remedy}" for name in names)
 
 
 def is_readable(demo: Demo) -> bool:

@@ -8,4 +8,5 @@ For chapters, `named_files` finds their data, `ordering` keeps their writes in t
 overwrite. `failures` remembers why a notebook could not run.
 
 `public` hands a notebook to the site, after `assignments` has removed the `regions` that `nbgrader_marks` and `otter_marks` find.
+`nbgrader_config` reads a course's own delimiters, and `solution_files` says which files of a solution students get.
 """

@@ -7,19 +7,35 @@ of Otter Assign (`otter_marks`). This module removes whatever else would give th
 from __future__ import annotations
 
 import copy
+from itertools import dropwhile
+from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
-from bookstitch.notebooks import nbgrader_marks, otter_marks
-from bookstitch.notebooks.regions import PublicCell, source_of
+from bookstitch.notebooks import nbgrader_config, nbgrader_marks, otter_marks
+from bookstitch.notebooks.regions import Delimiters, PublicCell, source_of
 
 ROLE = "bookstitch_role"  # in the metadata of a public code cell: "gap" or "test"
-TELLING_METADATA = ("widgets", "otter")  # the outputs of widgets, and all of otter's tests
+WITHHELD = "bookstitch_withheld"  # in the metadata of a public code cell: its outputs are left out
+DELIMITERS = "bookstitch_delimiters"  # in the metadata of a teacher's notebook: those of its course
+TELLING_METADATA = ("widgets", "otter", DELIMITERS)  # the first two have the outputs of widgets, and all of otter's tests
+
+
+def note_delimiters(notebook: Any, path: Path) -> None:
+    """Let an assignment carry the delimiters of its course, so that its copies are read in the same way."""
+    delimiters = nbgrader_config.delimiters_for(path)
+    if delimiters and any(nbgrader_marks.is_marked(cell, delimiters) for cell in notebook["cells"]):
+        notebook["metadata"][DELIMITERS] = delimiters
+
+
+def delimiters_of(notebook: Any) -> Delimiters:
+    return dict(notebook.get("metadata", {}).get(DELIMITERS, {}))
 
 
 def is_assignment(notebook: Any) -> bool:
     """Whether a notebook has marks of nbgrader or otter."""
-    return any(otter_marks.is_marked(cell) or nbgrader_marks.is_marked(cell) for cell in notebook["cells"])
+    delimiters = delimiters_of(notebook)
+    return any(otter_marks.is_marked(cell) or nbgrader_marks.is_marked(cell, delimiters) for cell in notebook["cells"])
 
 
 def is_gap(cell: Any) -> bool:
@@ -32,26 +48,29 @@ def is_visible_test(cell: Any) -> bool:
     return bool(cell.get("metadata", {}).get(ROLE) == "test")
 
 
+def from_first_gap(cells: list[Any]) -> list[Any]:
+    """Return the cells of a public version that may depend on an answer."""
+    return list(dropwhile(lambda cell: not is_gap(cell), cells))
+
+
 def public_version(notebook: Any, *, solutions: bool = False) -> Any:
     """Return a copy of a notebook that students may see. Cells may be left out; the others keep their ids and their order.
 
     With ``solutions``, the solutions and their outputs stay, and only hidden tests and mark schemes go.
-    Raises `ValueError` for a mark without its partner, since nobody could tell where the secret ends.
+    A cell with a mark that lacks its partner stays as it is, so ask `fault_in_marks` first.
     """
     public = copy.deepcopy(notebook)
     if not is_assignment(public):
         return public
-    metadata = public.get("metadata", {})
+    verdicts = read_marks(public, solutions=solutions)
     for key in TELLING_METADATA:
-        metadata.pop(key, None)
-    language = metadata.get("kernelspec", {}).get("language") or metadata.get("language_info", {}).get("name", "python")
-    verdicts = read_marks(public["cells"], str(language).lower(), solutions=solutions)
+        public.get("metadata", {}).pop(key, None)
     kept_cells = []
     follows_solution = False  # any later cell may print an answer, or show the solution's code in a traceback
     for cell, verdict in zip(public["cells"], verdicts, strict=True):
         is_changed = verdict.source != source_of(cell)
+        cell.setdefault("metadata", {})
         if cell["cell_type"] == "code" and verdict.role:
-            cell.setdefault("metadata", {})
             cell["metadata"][ROLE] = verdict.role
         follows_solution |= is_gap(cell) and not solutions
         if follows_solution or verdict.has_secret_output:
@@ -64,24 +83,52 @@ def public_version(notebook: Any, *, solutions: bool = False) -> Any:
     return public
 
 
-def read_marks(cells: list[Any], language: str, *, solutions: bool) -> list[PublicCell]:
+def fault_in_marks(notebook: Any) -> str:
+    """Return why nobody can tell where a secret of a notebook ends, or an empty string."""
+    if not is_assignment(notebook):
+        return ""
+    for mark, spellings in delimiters_of(notebook).items():
+        if not all(spellings):
+            return f"the delimiter for {mark} in nbgrader_config.py is not a plain string"
+    verdicts = read_marks(notebook, solutions=False)
+    return next((f"cell {number}: {verdict.fault}" for number, verdict in enumerate(verdicts, 1) if verdict.fault), "")
+
+
+def read_marks(notebook: Any, *, solutions: bool) -> list[PublicCell]:
     """Return what students get of each cell."""
+    cells = notebook["cells"]
+    language = language_of(notebook)
+    delimiters = delimiters_of(notebook)
     otter = otter_marks.Reader(language, solutions) if any(map(otter_marks.is_marked, cells)) else None
     verdicts = []
     for number, cell in enumerate(cells, 1):
+        verdict = PublicCell(source_of(cell))
         try:
-            verdict = otter.read(cell) if otter else PublicCell(source_of(cell))
-            verdicts.append(nbgrader_marks.read(cell, verdict, language, solutions=solutions))
+            if otter:
+                verdict = otter.read(cell)
+            verdict = nbgrader_marks.read(cell, verdict, language, delimiters, solutions=solutions)
             if otter and number == len(cells):
                 otter.finish()
         except ValueError as error:
-            raise ValueError(f"cell {number}: {error}") from None
+            verdict = verdict._replace(fault=str(error))
+        verdicts.append(verdict)
     return verdicts
 
 
+def language_of(notebook: Any) -> str:
+    metadata = notebook.get("metadata", {})
+    names = (
+        metadata.get("kernelspec", {}).get("language"),
+        metadata.get("language_info", {}).get("name"),
+        metadata.get("jupytext", {}).get("main_language"),
+    )
+    return str(next(filter(None, names), "python")).lower()
+
+
 def clear_outputs(cell: Any) -> None:
-    cell.get("metadata", {}).pop("user_expressions", None)  # JupyterLab MyST saves the values of `{eval}` there
+    cell["metadata"].pop("user_expressions", None)  # JupyterLab MyST saves the values of `{eval}` there
     if cell["cell_type"] == "code":
+        cell["metadata"][WITHHELD] = True
         cell["outputs"] = []
         cell["execution_count"] = None
 
@@ -89,6 +136,7 @@ def clear_outputs(cell: Any) -> None:
 def replace_source(cell: Any, source: str) -> None:
     """Give a cell its public text, and remove the pictures that only the secret text showed."""
     cell["source"] = source
+    cell["metadata"].pop("load", None)  # MyST-NB would read the secret text from that file again
     for name in list(cell.get("attachments") or ()):
         if f"attachment:{unquote(name)}" not in unquote(source):
             del cell["attachments"][name]

@@ -20,7 +20,7 @@ from typing import Any
 from bookstitch.config.options import ASSIGNMENTS, is_number
 from bookstitch.config.settings import Settings
 from bookstitch.files import files
-from bookstitch.notebooks.assignments import is_assignment, public_version
+from bookstitch.notebooks.assignments import fault_in_marks, note_delimiters
 from bookstitch.notebooks.cell_options import take_options
 from bookstitch.problems import BookError
 
@@ -164,8 +164,9 @@ def read_notebook(settings: Settings, path: Path, key: Key) -> Demo:
         raise ValueError(f"not a notebook: {error}") from error
     options = dict(content.setdefault("metadata", {}).get("bookstitch", {}))
     check_options(options)
-    if is_assignment(content):
-        public_version(content)  # raises for a mark without its partner
+    note_delimiters(content, path)
+    if (settings.guards_solutions or "assignments" in options) and fault_in_marks(content):
+        raise ValueError(fault_in_marks(content))
     demo = Demo(key, path, content, **options)
     is_listed = any(select(settings, [demo], entry) for entry in settings.saved)
     return replace(demo, saved=True) if is_listed else demo

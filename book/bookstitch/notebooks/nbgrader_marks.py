@@ -1,7 +1,7 @@
 """Reads nbgrader's marks: the metadata of a cell, and the regions of solutions, hidden tests and mark schemes in its text.
 
-The result is that of `nbgrader generate_assignment` with its default options. A region also counts in a cell without the metadata,
-which nbgrader would refuse.
+The result is that of `nbgrader generate_assignment` with its default stubs. A region also counts in a cell without the metadata,
+which nbgrader would refuse. The usual delimiters count beside the course's own (`nbgrader_config`).
 """
 
 from __future__ import annotations
@@ -10,9 +10,10 @@ import hashlib
 import re
 from typing import Any
 
-from bookstitch.notebooks.regions import PublicCell, replace_regions, source_of, without_listings
+from bookstitch.notebooks.regions import Delimiters, PublicCell, replace_regions, source_of, without_listings
 
-MARK = re.compile(r"^[ \t]*[#%/*=<!;-]*[ \t]*(BEGIN|END) (SOLUTION|HIDDEN TESTS?|MARK SCHEME)\b", re.MULTILINE)
+COMMENT_START = r"^[ \t#%/*=<!;-]*"
+MARK = r"(BEGIN|END) (SOLUTION|HIDDEN TESTS?|MARK SCHEME)\b"
 TEXT_STUB = "YOUR ANSWER HERE"
 CODE_STUBS = {
     "python": "# YOUR CODE HERE\nraise NotImplementedError()",
@@ -27,34 +28,42 @@ def grading_of(cell: Any) -> dict[str, Any]:
     return grading if isinstance(grading, dict) else {}
 
 
-def is_marked(cell: Any) -> bool:
+def is_marked(cell: Any, delimiters: Delimiters) -> bool:
     if any(grading_of(cell).get(kind) for kind in ("solution", "grade", "task")):
         return True
-    return bool(MARK.search(source_of(cell) if cell["cell_type"] == "code" else without_listings(source_of(cell))))
+    text = source_of(cell) if cell["cell_type"] == "code" else without_listings(source_of(cell))
+    own_marks = [re.escape(spelling) for spellings in delimiters.values() for spelling in spellings if spelling]
+    return any(re.search(COMMENT_START + mark, text, re.MULTILINE) for mark in (MARK, *own_marks))
 
 
-def read(cell: Any, public: PublicCell, language: str, *, solutions: bool) -> PublicCell:
+def read(cell: Any, public: PublicCell, language: str, delimiters: Delimiters, *, solutions: bool) -> PublicCell:
     """Apply the marks to ``public``, what remains of the cell so far. Raises `ValueError` for a mark without its partner."""
-    if not is_marked(cell):
+    if not is_marked(cell, delimiters):
         return public
     grading = grading_of(cell)
     stub = CODE_STUBS.get(language, "# YOUR CODE HERE") if cell["cell_type"] == "code" else TEXT_STUB
     visible_source = public.source
     for name in ("HIDDEN TESTS", "HIDDEN TEST", "MARK SCHEME"):
-        visible_source = replace_regions(visible_source, name)
-    has_secret_output = public.has_secret_output or visible_source != public.source
-    source = replace_regions(visible_source, "SOLUTION", None if solutions else stub)
+        visible_source = replace_regions(visible_source, name, "", delimiters)
+    has_hidden_part = visible_source != public.source
+    has_secret_output = public.has_secret_output or has_hidden_part
+    source = replace_regions(visible_source, "SOLUTION", None if solutions else stub, delimiters)
     if source != visible_source:
         return PublicCell(source, "gap", has_secret_output)
     if grading.get("solution"):  # without a region, the whole cell is the solution
         return PublicCell(source if solutions or is_unanswered(cell) else stub, "gap", has_secret_output)
-    is_test = grading.get("grade") or visible_source != public.source
-    return PublicCell(source, "test" if is_test and has_code(source) else public.role, has_secret_output)
+    is_test = (grading.get("grade") or has_hidden_part) and has_code(source)
+    return PublicCell(source, "test" if is_test else public.role, has_secret_output)
 
 
 def has_code(source: str) -> bool:
     """Whether there is more than comments and a docstring. A test that has only those would pass every answer."""
     return bool(re.sub(r'(?s)""".*?"""|#[^\n]*', "", source).strip())
+
+
+def is_stub(cell: Any) -> bool:
+    """Whether a cell is code that waits for a student's answer, and has no solution of the teacher's."""
+    return cell["cell_type"] == "code" and bool(grading_of(cell).get("solution")) and is_unanswered(cell)
 
 
 def is_unanswered(cell: Any) -> bool:

@@ -14,8 +14,13 @@ from typing import Any
 
 from bookstitch.notebooks.regions import PublicCell, indentation, replace_regions, source_of
 
-BOUNDARY = re.compile(r"\s*#+\s*(?:(?P<side>begin|end)\s+(?P<block>question|prompt|solution|tests)|assignment\s+config)\b", re.I)
-FENCED_BOUNDARY = re.compile(r"^ *```otter\s*\n(.*?)^ *``` *$", re.MULTILINE | re.DOTALL)  # for Colab, which has no raw cells
+BLOCKS = "question|prompt|solution|tests"
+BOUNDARY = re.compile(rf"\s*#+\s*(?:(?P<side>begin|end)\s+(?P<block>{BLOCKS})|assignment\s+config)\b", re.I)
+# Without raw cells, a boundary is in a fence (Colab and Quarto) or in an HTML comment (R Markdown).
+BOUNDARY_IN_TEXT = re.compile(
+    rf"^(?: *```otter\s*\n|<!--(?=\s*#+ *(?:(?:BEGIN|END) (?:{BLOCKS.upper()})|ASSIGNMENT CONFIG)))(.*?)(?:^ *```[ \r]*$|-->)",
+    re.MULTILINE | re.DOTALL,
+)
 SOLUTION_TAG = "otter_assign_solution_cell"  # in the autograder's copy, which has no boundaries left
 SOLUTION_LINE = re.compile(r"# ?SOLUTION")
 SOLVED_STATEMENT = re.compile(r"^[ \t]*[^#\s].*# ?SOLUTION( NO PROMPT)?[ \t]*$", re.MULTILINE)
@@ -36,7 +41,7 @@ def is_marked(cell: Any) -> bool:
     if has_solution_tag(cell):
         return True
     if cell["cell_type"] == "markdown":
-        return bool(FENCED_BOUNDARY.search(source) or OLD_CONFIG.search(source))
+        return bool(BOUNDARY_IN_TEXT.search(source) or OLD_CONFIG.search(source))
     return bool(BOUNDARY.match(source) if cell["cell_type"] == "raw" else SOLVED_STATEMENT.search(source))
 
 
@@ -65,7 +70,7 @@ class Reader:
         if cell["cell_type"] != "code":
             return PublicCell(self.read_markdown(visible_source, is_solution=has_solution_tag(cell)))
         if "TESTS" in self.blocks or (self.is_old_format and OLD_TEST.match(source)):
-            return self.read_test(visible_source, cell.get("outputs", []))
+            return self.read_test(visible_source, cell)
         with_gaps = self.make_gaps(visible_source)
         is_gap = with_gaps != visible_source or "SOLUTION" in self.blocks
         return PublicCell(visible_source if self.solutions else with_gaps, "gap" if is_gap else None, visible_source != source)
@@ -95,7 +100,7 @@ class Reader:
         is_solution |= self.is_old_format and bool(OLD_TEXT_SOLUTION.search(source))
         if is_solution and not self.solutions:
             return TEXT_STUB
-        first_text, *rest = FENCED_BOUNDARY.split(OLD_CONFIG.sub("", source))
+        first_text, *rest = BOUNDARY_IN_TEXT.split(OLD_CONFIG.sub("", source))
         texts = [self.public_text(first_text)]
         for boundary, text in zip(rest[::2], rest[1::2], strict=True):
             self.cross_boundary(boundary)
@@ -111,11 +116,14 @@ class Reader:
         self.has_prompt = True
         return stub
 
-    def read_test(self, source: str, outputs: list[Any]) -> PublicCell:
+    def read_test(self, source: str, cell: Any) -> PublicCell:
         if HIDDEN_TEST.match(source) or HIDDEN_OPTION.search(source):
             return PublicCell("")
         code = replace_regions(source, "TEST CONFIG").strip()
-        return PublicCell(with_assertions(code, outputs) if self.language == "python" else code, "test", has_secret_output=True)
+        if self.language == "python":
+            code = with_assertions(code, cell.get("outputs", []))
+        can_judge = "assert" in code or cell.get("execution_count")  # the expected output is unknown until the cell has run
+        return PublicCell(code, "test" if can_judge else None, has_secret_output=True)
 
     def make_gaps(self, source: str) -> str:
         stub = "# YOUR CODE HERE" if self.language == "r" else "..."
@@ -142,6 +150,8 @@ def with_assertions(code: str, outputs: list[Any]) -> str:
         statements = ast.parse(code).body
     except SyntaxError:  # it has magics, which otter refuses
         return code
+    if len(statements) == 1 and isinstance(statements[0], ast.FunctionDef) and "assert" in code:
+        return f"{code}\n{call_of(statements[0])}"
     if not statements or not (results or printed_text):
         return code
     lines = [ast.unparse(statement) for statement in statements]
@@ -155,6 +165,12 @@ def with_assertions(code: str, outputs: list[Any]) -> str:
             f"assert _printed.getvalue() == {printed_text!r}",
         ]
     return "\n".join(lines)
+
+
+def call_of(test: ast.FunctionDef) -> str:
+    """Return the call that otter makes of a test function: each parameter gets the variable of its name, and `env` gets all."""
+    arguments = ["globals()" if parameter.arg == "env" else parameter.arg for parameter in test.args.args]
+    return f"{test.name}({', '.join(arguments)})"
 
 
 def assertion(expression: str, expected_repr: str) -> str:

@@ -15,16 +15,17 @@ import nbformat
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import modified, replace
-from bookstitch.notebooks.assignments import is_assignment, public_version
+from bookstitch.notebooks.assignments import fault_in_marks, is_assignment, note_delimiters, public_version
 from bookstitch.notebooks.discovery import Demo, empty_notebook, is_notebook, read_notebook
 from bookstitch.notebooks.runner import Result, prepared, with_outputs
 
-SIGNS_OF_MARKS = re.compile(rb"nbgrader|solution|hidden|mark scheme", re.IGNORECASE)
+SIGNS_OF_MARKS = re.compile(rb"""(BEGIN|END) (SOLUTION|HIDDEN TEST|MARK SCHEME|TESTS)|# ?SOLUTION|nbgrader["']?\s*[:=]""")
+SCRIPT_LANGUAGES = {".py": "python", ".r": "r", ".jl": "julia", ".m": "matlab", ".java": "java", ".c": "c", ".cpp": "c++"}
 
 
 def edition(settings: Settings, demo: Demo) -> str:
     """Return which of `options.ASSIGNMENTS` applies to a notebook."""
-    return demo.assignments or settings.assignments
+    return demo.assignments or settings.assignments or "student"
 
 
 def public_notebook(settings: Settings, result: Result, *, dry: bool = False) -> Any:
@@ -41,27 +42,78 @@ def for_readers(settings: Settings, demo: Demo, notebook: Any) -> Any:
 
 def has_secrets(settings: Settings, demo: Demo) -> bool:
     """Whether a notebook's own file has text that readers must not see."""
-    public_cells = for_readers(settings, demo, demo.content)["cells"]
-    return [cell["source"] for cell in public_cells] != [cell["source"] for cell in demo.content["cells"]]
+    public = for_readers(settings, demo, demo.content)
+    if edition(settings, demo) == "solutions":
+        return lines_without_marks(public) != lines_without_marks(demo.content)
+    return [cell["source"] for cell in public["cells"]] != [cell["source"] for cell in demo.content["cells"]]
+
+
+def lines_without_marks(notebook: Any) -> list[str]:
+    lines = (line for cell in notebook["cells"] for line in cell["source"].splitlines())
+    return [line for line in lines if not re.search("(BEGIN|END) SOLUTION", line)]
+
+
+def outcome(settings: Settings, demo: Demo) -> str:
+    """Return what a teacher must be told about an assignment in the site, or an empty string if the teacher has chosen it."""
+    fault = demo.defect or fault_in_marks(demo.content)
+    if fault and settings.guards_solutions:
+        return f"{fault}; readers get an empty file"
+    if fault:
+        return f"{fault}; a solution there is published, until you correct that or set bookstitch_assignments"
+    if demo.assignments or settings.assignments or not has_secrets(settings, demo):
+        return ""
+    return 'solutions, hidden tests and the outputs after them are left out; set bookstitch_assignments to "student" or "solutions"'
+
+
+def read_assignment(settings: Settings, path: Path) -> Demo | None:
+    """Return any file of the author's as a notebook, if it has marks. One that cannot be read is empty, and has a `defect`."""
+    if path.is_relative_to(settings.cache) or not modified(path):
+        return None
+    name = settings.name(path)
+    try:
+        if is_notebook(path):
+            demo = read_notebook(settings, path, name)
+        elif is_script(path) and settings.guards_solutions:
+            demo = Demo(name, path, script_as_notebook(path))
+        else:
+            return None
+    except ValueError as error:
+        has_marks = SIGNS_OF_MARKS.search(path.read_bytes())
+        return Demo(name, path, empty_notebook(), defect=str(error)) if has_marks else None
+    return demo if is_assignment(demo.content) else None
+
+
+def is_script(path: Path) -> bool:
+    return path.suffix.lower() in SCRIPT_LANGUAGES and path.is_file()
+
+
+def script_as_notebook(path: Path) -> dict[str, Any]:
+    """Return a module, or a notebook's export, as one cell. Raises `ValueError`."""
+    cell = {"cell_type": "code", "metadata": {}, "source": path.read_text("utf8")}
+    notebook = {"cells": [cell], "metadata": {"language_info": {"name": SCRIPT_LANGUAGES[path.suffix.lower()]}}}
+    note_delimiters(notebook, path)
+    if fault_in_marks(notebook):
+        raise ValueError(fault_in_marks(notebook).removeprefix("cell 1: "))
+    return notebook
 
 
 def public_file(settings: Settings, path: Path) -> Path:
     """Return the file to publish for any file of the author's: itself, or the public version of an assignment, in the cache."""
-    if path.is_relative_to(settings.cache) or not modified(path) or not is_notebook(path):
-        return path
-    name = settings.name(path)
-    try:
-        demo = read_notebook(settings, path, name)
-    except ValueError:
-        if not SIGNS_OF_MARKS.search(path.read_bytes()):
-            return path
-        content = empty_notebook()  # nobody can tell where its secrets end
+    demo = read_assignment(settings, path)
+    return public_copy(settings, demo) if demo else path
+
+
+def public_copy(settings: Settings, demo: Demo) -> Path:
+    """Return the file to publish for what `read_assignment` gave."""
+    if demo.defect and not settings.guards_solutions:
+        return demo.path
+    content = for_readers(settings, demo, demo.content)
+    if demo.path.suffix == ".ipynb" or (is_notebook(demo.path) and not demo.defect):
+        text = file_text(content, demo.path.suffix)
     else:
-        if not is_assignment(demo.content):
-            return path
-        content = for_readers(settings, demo, demo.content)
-    copy = settings.cache / "public" / digest(name) / path.name
-    write_if_changed(copy, file_text(content, path.suffix))
+        text = "".join(cell["source"] for cell in content["cells"])
+    copy = settings.cache / "public" / digest(demo.key) / demo.path.name
+    write_if_changed(copy, text)
     return copy
 
 

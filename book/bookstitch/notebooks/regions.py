@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import re
 import textwrap
+from collections.abc import Mapping
 from typing import Any, Literal, NamedTuple
+
+Delimiters = Mapping[str, list[str]]
+"""A course's own spellings of marks, by the usual ones."""
 
 
 class PublicCell(NamedTuple):
@@ -13,6 +17,7 @@ class PublicCell(NamedTuple):
     source: str  # empty if the whole cell is secret
     role: Literal["gap", "test"] | None = None
     has_secret_output: bool = False  # code was removed that stays secret even when solutions are shown
+    fault: str = ""  # why the cell's marks could not be applied
 
 
 def source_of(cell: Any) -> str:
@@ -20,12 +25,15 @@ def source_of(cell: Any) -> str:
     return "".join(cell["source"])
 
 
-def has_mark(line: str, mark: str) -> bool:
-    """Whether a line has the mark in capitals, or is a comment with nothing but the mark."""
-    return mark in line or (line.lstrip().startswith("#") and line.strip("# \t\r").upper().split() == mark.split())
+def has_mark(line: str, mark: str, delimiters: Delimiters) -> bool:
+    """Whether a line has the mark in capitals or in the course's spelling, or is a comment with nothing but the mark."""
+    spellings = filter(None, [mark, *delimiters.get(mark, ())])
+    if any(spelling in line for spelling in spellings):
+        return True
+    return line.lstrip().startswith("#") and line.strip("# \t\r").upper().split() == mark.split()
 
 
-def replace_regions(source: str, name: str, stub: str | None = "") -> str:
+def replace_regions(source: str, name: str, stub: str | None = "", delimiters: Delimiters | None = None) -> str:
     """Put ``stub`` in the place of each region from `BEGIN name` to `END name`. With None, remove only the lines of the marks.
 
     Raises `ValueError` if the marks are not in pairs.
@@ -33,13 +41,13 @@ def replace_regions(source: str, name: str, stub: str | None = "") -> str:
     lines = []
     is_inside = False
     for line in source.split("\n"):
-        if has_mark(line, f"BEGIN {name}"):
+        if has_mark(line, f"BEGIN {name}", delimiters or {}):
             if is_inside:
                 raise ValueError(f"BEGIN {name} comes twice without END {name}")
             is_inside = True
             if stub and "NO PROMPT" not in line:
                 lines.append(textwrap.indent(stub, indentation(line)))
-        elif has_mark(line, f"END {name}"):
+        elif has_mark(line, f"END {name}", delimiters or {}):
             if not is_inside:
                 raise ValueError(f"END {name} has no BEGIN {name} before it")
             is_inside = False

@@ -25,7 +25,7 @@ from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import modified, replace
-from bookstitch.notebooks import failures, inputs, kernel
+from bookstitch.notebooks import failures, inputs, kernel, nbgrader_marks
 from bookstitch.notebooks.discovery import Demo, is_output, joined
 from bookstitch.notebooks.leaks import notebook_leaks
 
@@ -106,10 +106,12 @@ def prepared(settings: Settings, demo: Demo) -> Any:
 def allow_errors(demo: Demo, notebook: Any) -> None:
     """Tag the cells whose exceptions do not end the run."""
     intended_errors = demo.intended_errors()
+    follows_stub = False  # a sheet that nbgrader has released fails until a student fills it in
     for number, cell in enumerate(notebook.cells, 1):
+        follows_stub |= nbgrader_marks.is_stub(cell)
         if cell.cell_type != "code" or "raises-exception" in cell.metadata.tags:
             continue
-        if demo.allows_errors:
+        if demo.allows_errors or follows_stub:
             cell.metadata.tags.append("raises-exception")
         elif number in intended_errors:
             cell.metadata.tags.append("raises-exception")

@@ -6,6 +6,8 @@ change or add to. A preview makes neither JupyterLite nor the PDF, which would d
 
 from __future__ import annotations
 
+import json
+import shutil
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -14,7 +16,11 @@ from sphinx.application import Sphinx
 from sphinx.util.display import progress_message
 from sphinx.util.typing import ExtensionMetadata
 
+from bookstitch.caching import store
+from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
+from bookstitch.files import replace
+from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.problems import BookError
 from bookstitch.publishing import jupyterlite, pdf
 from bookstitch.publishing.contents import contents
@@ -45,15 +51,18 @@ def finish(app: Sphinx) -> None:
     """Add the remaining files to the site, once its pages are written. Raises `BookError`."""
     build, site = build_of(app.env), Path(app.outdir)
     (site / ".nojekyll").touch()  # without it, GitHub Pages omits each folder whose name begins with an underscore
+    settings = build.settings
+    extras = [jupyterlite.FOLDER] if "jupyterlite" in settings.launch else []
+    extras += [settings.pdf] if settings.pdf else []
+    remove_outdated_extras(app, [] if app.tags.has(PREVIEW) else extras)
     if app.tags.has(PREVIEW):
         return
-    settings = build.settings
     if "jupyterlite" in settings.launch:
         with progress_message("building JupyterLite"):
             notebooks = {each.demo.ipynb_name: jupyterlite.for_the_browser(settings, each) for each in build.results.values()}
             app.emit(EVENT, notebooks)
-            data_files = {path for each in build.results.values() for path in jupyterlite.data_of_chapter(settings, each)}
-            jupyterlite.build(settings, notebooks, site, data_files)
+            data = jupyterlite.data_files(settings, build.results.values(), build.answer_files)
+            jupyterlite.build(settings, notebooks, site, data)
     if settings.pdf:
         if app.builder.name != "html":
             raise BookError([f"bookstitch_pdf: needs the builder html, not {app.builder.name}"])
@@ -61,6 +70,26 @@ def finish(app: Sphinx) -> None:
             title = app.config.html_title if "html_title" in build.written else app.config.project
             cover = pdf.Cover(title or app.config.project, settings.subtitle, app.config.author)
             (site / settings.pdf).write_bytes(pdf.printed(site, cover, contents(app.env)))
+
+
+def remove_outdated_extras(app: Sphinx, new_names: list[str]) -> None:
+    """Delete an earlier JupyterLite or PDF if the assignments have changed since, because it may have solutions.
+
+    ``new_names`` are those that this build is about to make.
+    """
+    build = build_of(app.env)
+    site = Path(app.outdir)
+    stamps = [result.stamp for result in build.results.values() if is_assignment(result.demo.content)]
+    version = digest(build.settings.assignments, stamps)
+    record = Path(app.doctreedir, f"bookstitch-extras-{site.name}.json")
+    versions = store.read(record)
+    for name in [name for name in versions if versions[name] != version]:
+        del versions[name]
+        if name == jupyterlite.FOLDER:
+            shutil.rmtree(site / name, ignore_errors=True)
+        else:
+            (site / name).unlink(missing_ok=True)
+    replace(record, json.dumps(versions | dict.fromkeys(new_names, version)))
 
 
 def setup(app: Sphinx) -> ExtensionMetadata:

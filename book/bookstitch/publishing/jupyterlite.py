@@ -15,7 +15,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -31,10 +31,12 @@ from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.notebooks.discovery import is_numbered_notebook
 from bookstitch.notebooks.public import for_readers, public_file, public_notebook
 from bookstitch.notebooks.runner import Result
+from bookstitch.notebooks.solution_files import given_data
 from bookstitch.problems import BookError
 from bookstitch.publishing.notebook_links import needs_processes
 from bookstitch.stitching.outputs import WIDGET_VIEW
 
+FOLDER = "lite"
 BUILD_TIMEOUT_S = 600
 KERNEL = {"name": "python", "display_name": "Python (Pyodide)", "language": "python"}
 CANNOT_RUN = "This notebook needs real processes, and a browser has none."
@@ -64,25 +66,31 @@ def data_of_chapter(settings: Settings, result: Result) -> list[Path]:
     cells = for_readers(settings, demo, demo.content)["cells"]
     paths = named_files.in_code(demo.path.parent, (cell["source"] for cell in cells if cell["cell_type"] == "code"))
     paths += named_files.in_prose(demo.path.parent, (cell["source"] for cell in cells if cell["cell_type"] == "markdown"))
+    paths += given_data(demo)
     if not demo.saved and not is_assignment(demo.content):  # a hidden test may have read the expected answers
         paths += [settings.root / name for name in store.read(result.path)["inputs"]]
     return named_files.publishable(settings.root, filter(Path.is_file, paths))
 
 
-def build(settings: Settings, notebooks: dict[str, Any], site: Path, data_files: Iterable[Path] = ()) -> None:
-    """Write `lite/` into the site, with these notebooks by their file names, and with their neighbours. Raises `BookError`."""
-    target = site / "lite"
+def data_files(settings: Settings, results: Iterable[Result], answer_files: Collection[Path]) -> dict[Path, Path]:
+    """Return the files that lie beside the notebooks in JupyterLite, by their paths there."""
+    paths = {path.relative_to(settings.root): path for result in results for path in data_of_chapter(settings, result)}
+    for path in files(settings.notebooks):
+        if not (path.name.startswith(".") or is_numbered_notebook(path) or path in settings.pages):
+            paths[path.relative_to(settings.notebooks)] = path
+    return {inner_path: public_file(settings, path) for inner_path, path in paths.items() if path not in answer_files}
+
+
+def build(settings: Settings, notebooks: dict[str, Any], site: Path, data: dict[Path, Path]) -> None:
+    """Write `lite/` into the site, with these notebooks by their file names, and with `data_files`. Raises `BookError`."""
+    target = site / FOLDER
     shutil.rmtree(target, ignore_errors=True)
     with tempfile.TemporaryDirectory() as name:
         work = Path(name)
         (work / "files").mkdir()
-        originals = {path.relative_to(settings.root): path for path in data_files}
-        for path in files(settings.notebooks):
-            if not (path.name.startswith(".") or is_numbered_notebook(path) or path in settings.pages):
-                originals[path.relative_to(settings.notebooks)] = path
-        for inner_path, path in originals.items():
+        for inner_path, path in data.items():
             (work / "files" / inner_path).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(public_file(settings, path), work / "files" / inner_path)
+            shutil.copyfile(path, work / "files" / inner_path)
         for file, notebook in notebooks.items():
             (work / "files" / file).parent.mkdir(parents=True, exist_ok=True)
             notebook["metadata"]["kernelspec"] = KERNEL

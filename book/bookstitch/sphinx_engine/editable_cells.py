@@ -2,61 +2,101 @@
 
 The page keeps the code and the output of the build, and gains the program that `static/live/editable.js` sends to Python.
 On request, the gaps and visible tests of an assignment are editable too. The build tries those with the teacher's solutions.
+If a cell fails its trial and the book falls back, its page shows a plain cell.
 """
 
 from __future__ import annotations
 
 import copy
 import json
+from collections.abc import Iterable
+from functools import cached_property
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from docutils import nodes
+from sphinx.application import Sphinx
 
-from bookstitch.browser import editable
+from bookstitch.browser import editable, trial
 from bookstitch.caching.fingerprints import digest
 from bookstitch.markup import tag
-from bookstitch.notebooks.assignments import is_assignment, is_gap, is_visible_test, public_version
+from bookstitch.notebooks.assignments import from_first_gap, is_assignment, is_gap, is_visible_test, public_version
 from bookstitch.notebooks.discovery import Demo
-from bookstitch.notebooks.public import edition, has_secrets
+from bookstitch.notebooks.public import edition
 from bookstitch.notebooks.runner import NUMBER, Result, cell_name, with_outputs
+from bookstitch.notebooks.solution_files import given_data
 from bookstitch.problems import BookError
-from bookstitch.stitching.build_state import build_of, page_of
+from bookstitch.stitching.build_state import Program, build_of, page_of
 from bookstitch.stitching.cell_selection import EDITABLE
 from bookstitch.stitching.outputs import has_tag
+
+CLASS = "bookstitch-editable"
+WHERE = "bookstitch_where"  # an attribute of an editable cell's box: its `Program.where`
+NOT_EDITABLE = "Some cells from here on cannot run in a browser. To work on them, download the notebook."
 
 
 def mark(env: Any, made: nodes.Element, result: Result, notebook: Any, cells: list[Any]) -> None:
     """Mark the editable cells of a rendered notebook or excerpt. ``cells`` are those of the whole notebook. Raises `BookError`."""
     build = build_of(env)
-    demo = result.demo
     problems = []
     boxes = [box for box in made.findall(nodes.container) if "cell_metadata" in box and shows_code(box)]
     box_by_number = {box["cell_metadata"].get(NUMBER): box for box in boxes}
     is_python = notebook.metadata.language_info["name"] == "python"
-    has_exercises = is_python and notebook.cells == cells and edition(build.settings, demo) == "exercises"
-    solved_cells = cells
-    if is_assignment(demo.content) and not build.dry:
-        solved_cells = public_version(with_outputs(build.settings, result), solutions=True).cells
-    lacks_solutions = has_exercises and any(map(is_gap, cells)) and not has_secrets(build.settings, demo)
-    can_pass_trial = not (result.failure or lacks_solutions)
+    has_exercises = is_python and notebook.cells == cells and edition(build.settings, result.demo) == "exercises"
+    programs = Programs(env, result, cells)
     for cell in notebook.cells:
         box = box_by_number.get(cell.metadata.get(NUMBER))
-        is_exercise = has_exercises and box is not None and (is_gap(cell) or is_visible_test(cell))
+        is_exercise = has_exercises and box is not None and is_task(cell)
         if not is_exercise and not has_tag(cell, EDITABLE):
             continue
-        where = f"{build.settings.name(demo.path)}: {cell_name(cell)}"
+        where = f"{build.settings.name(result.demo.path)}: {cell_name(cell)}"
         if cell.cell_type != "code" or not is_python:
             problems.append(f"{where}: only a cell of Python code can be editable")
         elif box is None:
             problems.append(f"{where}: is editable, but its code is removed from the page")
         elif not build.dry:
-            box["classes"].append("bookstitch-editable")
-            box += program(env, demo, where, forgive_gaps(up_to(cell, cells)))
-            if can_pass_trial:
-                page_of(env).programs.append(editable.program(build.settings, demo, where, up_to(cell, solved_cells)))
+            readers_program, trial_program = programs.of(cell, where, is_exercise=is_exercise)
+            box["classes"].append(CLASS)
+            box[WHERE] = where
+            box += hidden_program(env, result.demo, readers_program, is_test=is_visible_test(cell))
+            if not result.failure:  # the page and the build already say that the notebook cannot run
+                page_of(env).programs.append(trial_program)
     if problems:
         raise BookError(problems)
+
+
+def is_task(cell: Any) -> bool:
+    return (is_gap(cell) or is_visible_test(cell)) and not has_tag(cell, "skip-execution", "skip-in-browser")
+
+
+class Programs:
+    """Makes the programs for the editable cells of one notebook. ``cells`` are those of its public version."""
+
+    def __init__(self, env: Any, result: Result, cells: list[Any]) -> None:
+        self.build = build_of(env)
+        self.result = result
+        self.cells = cells
+
+    @cached_property
+    def solved_cells(self) -> list[Any]:
+        if not is_assignment(self.result.demo.content):
+            return self.cells
+        return list(public_version(with_outputs(self.build.settings, self.result), solutions=True).cells)
+
+    @cached_property
+    def given_data(self) -> set[Path]:
+        return given_data(self.result.demo)
+
+    def of(self, cell: Any, where: str, *, is_exercise: bool) -> tuple[Program, Program]:
+        """Return the reader's program, and the one with the teacher's solutions that the build tries."""
+        settings = self.build.settings
+        readers = editable.program(settings, self.result.demo, where, forgive_gaps(up_to(cell, self.cells)))
+        teachers = editable.program(settings, self.result.demo, where, up_to(cell, self.solved_cells))
+        public_files = {*readers.files, *self.given_data.intersection(teachers.files)} - self.build.answer_files
+        if is_exercise:  # a reader must be able to solve it with the files of the page
+            teachers = editable.with_files(settings, teachers, public_files)
+        return editable.with_files(settings, readers, public_files), teachers
 
 
 def shows_code(box: nodes.Element) -> bool:
@@ -71,27 +111,62 @@ def up_to(last: Any, cells: list[Any]) -> list[Any]:
 
 def forgive_gaps(cells: list[Any]) -> list[Any]:
     """Let the earlier cells fail from the first gap on, so that a reader can solve the tasks in any order."""
-    first_gap = next((index for index, cell in enumerate(cells) if is_gap(cell)), len(cells))
+    first_gap = len(cells) - len(from_first_gap(cells))
     cells = cells[:first_gap] + copy.deepcopy(cells[first_gap:])
     for cell in cells[first_gap:-1]:
         cell.metadata.tags.append("raises-exception")
     return cells
 
 
-def program(env: Any, demo: Demo, where: str, cells: list[Any]) -> nodes.Node:
+def hidden_program(env: Any, demo: Demo, program: Program, *, is_test: bool) -> nodes.Node:
     """Return a hidden element with what a cell needs, and note that on the page."""
     settings = build_of(env).settings
     page = page_of(env)
-    wanted = editable.program(settings, demo, where, cells)
     notebook_name = f"chapter-{digest(demo.key)[:8]}" if demo.is_chapter else f"demo-{demo.number}"
-    name = f"{notebook_name}-cell-{wanted.cells[-1]['number']}-edit" + "-again" * page.editable_cells.count(where)
-    page.editable_cells.append(where)
+    name = f"{notebook_name}-cell-{program.cells[-1]['number']}-edit" + "-again" * page.editable_cells.count(program.where)
+    page.editable_cells.append(program.where)
     address = None
-    if archive := editable.archive(settings, wanted):
-        for path in (archive, *wanted.files):
+    if archive := editable.archive(settings, program):
+        for path in (archive, *program.files):
             env.note_dependency(str(path))
         address = f"bookstitch-file:{quote(str(env.dlfiles.add_file(env.docname, settings.name(archive))))}"  # see `links`
-    data = {"data_name": name, "data_cells": json.dumps(wanted.cells), "data_files": address}
-    if is_visible_test(cells[-1]):
+    data = {"data_name": name, "data_cells": json.dumps(program.cells), "data_files": address}
+    if is_test:
         data["data_test"] = ""
     return nodes.raw("", tag("span", class_="editable-program", hidden="", **data), format="html")
+
+
+def note_failures(env: Any, verdicts: Iterable[trial.Verdict]) -> list[str]:
+    """Note on each page which of its cells have failed their trial, and return the pages for which that has changed."""
+    failures = {verdict.program.digest: verdict.failure for verdict in verdicts if verdict.program and verdict.failure}
+    changed_pages = []
+    for name, page in env.bookstitch.items():
+        failed_trials = {program.where: failures[program.digest] for program in page.programs if program.digest in failures}
+        if failed_trials != page.failed_trials:
+            page.failed_trials = failed_trials
+            changed_pages.append(name)
+    return changed_pages
+
+
+def on_resolved(app: Sphinx, doctree: nodes.document, docname: str) -> None:
+    """Make the cells that have failed their trial plain again, and put a note before the first."""
+    page = app.env.bookstitch.get(docname)  # type: ignore[attr-defined]
+    if not (page and page.failed_trials):
+        return
+    boxes = [box for box in doctree.findall(nodes.container) if box.get(WHERE) in page.failed_trials]
+    for box in boxes:
+        box["classes"].remove(CLASS)
+    for box in boxes[:1]:
+        note = nodes.note("", nodes.paragraph("", NOT_EDITABLE), classes=["bookstitch-not-run"])
+        box.parent.insert(box.parent.index(box), note)
+
+
+def table_of_failures(env: Any) -> str:
+    """Return the table of the cells that have failed their trial, or an empty string."""
+    failed_trials = [
+        (program, page.failed_trials[program.where])
+        for _, page in sorted(env.bookstitch.items())
+        for program in page.programs
+        if program.where in page.failed_trials
+    ]
+    return trial.table(failed_trials) if failed_trials else ""

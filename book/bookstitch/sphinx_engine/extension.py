@@ -47,7 +47,7 @@ from bookstitch.directives.live import on_page as on_live_page
 from bookstitch.directives.quiz import CollectKeys, Quiz
 from bookstitch.directives.terminal import Terminal
 from bookstitch.files import PAGE_SUFFIXES, files
-from bookstitch.notebooks import failures
+from bookstitch.notebooks import failures, solution_files
 from bookstitch.notebooks.scheduler import execute, results, with_fallback
 from bookstitch.problems import BookError, BuildStopped
 from bookstitch.publishing import extension as publishing
@@ -55,6 +55,7 @@ from bookstitch.publishing import notebook_links
 from bookstitch.sphinx_engine import (
     anchors,
     chapters,
+    editable_cells,
     headings,
     incremental,
     links,
@@ -68,7 +69,7 @@ from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
 from bookstitch.sphinx_engine.page_parser import PageParser
 from bookstitch.sphinx_engine.report import Report, name_cells_in_warnings
 from bookstitch.sphinx_engine.stitch import StitchDemos
-from bookstitch.stitching.build_state import BUILDS, DRY, Build, Program, Work, book_problems, build_of, page_of
+from bookstitch.stitching.build_state import BUILDS, DRY, Build, Work, book_problems, build_of, page_of
 
 log = logging.getLogger(__name__)
 STYLE = Path(__file__).parents[1] / "static" / "bookstitch.css"
@@ -108,6 +109,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("builder-inited", on_builder)
     app.connect("env-get-outdated", on_outdated)
     app.connect("env-before-read-docs", on_reading)
+    app.connect("source-read", public_copies.on_source, priority=100)  # before other extensions add to the text
     app.connect("doctree-read", on_read)
     app.connect("doctree-read", public_copies.on_read, priority=400)
     app.connect("env-purge-doc", on_purge)
@@ -116,6 +118,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("doctree-resolved", speedups.remember_stems)
     app.connect("doctree-resolved", links.on_resolved)
     app.connect("doctree-resolved", headings.on_resolved)
+    app.connect("doctree-resolved", editable_cells.on_resolved)
     app.connect("html-page-context", links.on_page)
     app.connect("html-page-context", on_page)
     app.connect("html-page-context", on_live_page)
@@ -127,7 +130,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.setup_extension(publishing.__name__)
     app.connect("build-finished", on_written, priority=950)  # after all style sheets are in place
     app.connect("build-finished", on_finished, priority=990)
-    return {"version": "1", "env_version": 11, "parallel_read_safe": True, "parallel_write_safe": True}
+    return {"version": "1", "env_version": 12, "parallel_read_safe": True, "parallel_write_safe": True}
 
 
 @stopping()
@@ -188,6 +191,7 @@ def on_builder(app: Sphinx) -> None:
             packing = beside.submit(pack_for_the_browser, app, build) if build.settings.live else None
             seconds = execute(build.settings, build.results.values(), forget_others=True)
         build.results = {key: with_fallback(build.settings, result) for key, result in build.results.items()}
+        build.answer_files = solution_files.answer_files(build.settings, build.results.values())
         log.info("bookstitch: %d of %d notebooks executed", len(seconds), len(build.results))
         report.work += [Work("notebook", build.settings.name(each.demo.path), seconds.get(n)) for n, each in build.results.items()]
         report.work += [packing.result()] if packing else []
@@ -202,17 +206,19 @@ def pack_for_the_browser(app: Sphinx, build: Build) -> Work:
     return Work("browser-bundle", "_static/live", None if ready in before else time.monotonic() - began)
 
 
-def try_editable_cells(app: Sphinx, build: Build, programs: list[Program]) -> set[str]:
-    """Run the cells as a browser will, and return the names of all trials' results. Only reading finds such cells."""
-    has_editable_cells = any(page.editable_cells for page in app.env.bookstitch.values())  # type: ignore[attr-defined]
-    if has_editable_cells and not build.bundle:
+def try_editable_cells(app: Any, build: Build) -> dict[Path, trial.Verdict]:
+    """Run the cells as a browser will. Only reading finds such cells."""
+    pages = [page for _, page in sorted(app.env.bookstitch.items())]
+    if any(page.editable_cells for page in pages) and not build.bundle:
         log.info("bookstitch: compiling for the browser")
         REPORTS[app].work.append(pack_for_the_browser(app, build))
+    programs = [program for page in pages for program in page.programs]
     began = time.monotonic()
-    are_new = trial.try_all(build.settings, build.bundle, programs) if build.bundle else {}
+    verdicts = trial.try_all(build.settings, build.bundle, programs) if build.bundle else {}
     if programs:
-        REPORTS[app].work.append(Work(trial.KIND, "editable cells", time.monotonic() - began if any(are_new.values()) else None))
-    return {path.name for path in are_new}
+        has_run = any(verdict.is_new for verdict in verdicts.values())
+        REPORTS[app].work.append(Work(trial.KIND, "editable cells", time.monotonic() - began if has_run else None))
+    return verdicts
 
 
 def on_outdated(app: Sphinx, env: Any, *_: object) -> list[str]:
@@ -277,19 +283,20 @@ def on_updated(app: Sphinx, env: Any) -> list[str]:
         raise BookError(problems)
     if build.dry:
         return []
-    trials = try_editable_cells(app, build, [each for _, page in sorted(env.bookstitch.items()) for each in page.programs])
-    store.prune(build.settings, trials | {name for page in env.bookstitch.values() for name in page.results}, of_notebooks=False)
-    incremental.remove_leftovers(app, build.site_files)
-    public_copies.remove_earlier_downloads(app)
+    verdicts = try_editable_cells(app, build)
+    results_in_use = {path.name for path in verdicts} | {name for page in env.bookstitch.values() for name in page.results}
+    store.prune(build.settings, results_in_use, of_notebooks=False)
+    incremental.remove_leftovers(app, build.site_files or public_copies.earlier_copies(app))
     REPORTS[app].begin("writing the pages")
     copy_assets(app)
-    return incremental.rewritten(app, env)
+    return [*incremental.rewritten(app, env), *editable_cells.note_failures(env, verdicts.values())]
 
 
 @stopping()
 def on_written(app: Sphinx, exception: Exception | None) -> None:
     if exception is None and app.builder.name in links.SITE_BUILDERS:
         publishing.finish(app)
+        public_copies.finish(app)
 
 
 def on_finished(app: Sphinx, exception: Exception | None) -> None:
@@ -300,11 +307,12 @@ def on_finished(app: Sphinx, exception: Exception | None) -> None:
 
 
 def list_failures(app: Sphinx) -> None:
-    """End the build with the notebooks that could not run. The table is a warning, so that -W fails."""
+    """End the build with the notebooks that could not run, here or in a browser. The table is a warning, so that -W fails."""
     build = build_of(app.env)
     causes = {build.settings.name(result.demo.path): result.failure for result in build.results.values() if result.failure}
-    if causes:
-        log.warning("%s", failures.table(causes))
+    tables = [failures.table(causes) if causes else "", editable_cells.table_of_failures(app.env)]
+    if any(tables):
+        log.warning("%s", "\n".join(filter(None, tables)))
 
 
 def copy_assets(app: Sphinx) -> None:

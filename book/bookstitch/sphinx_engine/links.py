@@ -26,9 +26,9 @@ from sphinx.util.nodes import make_refnode
 
 from bookstitch.files import modified
 from bookstitch.notebooks.discovery import Demo, joined
-from bookstitch.notebooks.public import public_file
 from bookstitch.notebooks.runner import cell_name
 from bookstitch.sphinx_engine.anchors import find, first_page_in, slug
+from bookstitch.sphinx_engine.public_copies import download_for
 from bookstitch.stitching.build_state import build_of
 from bookstitch.stitching.cell_selection import BadRequest
 from bookstitch.stitching.raw_html import NOT_RELATIVE, readdressed
@@ -149,7 +149,7 @@ class Links:
             return f"bookstitch-page:{quote(self.env.path2doc(str(path)))}"
         if modified(path) and path.is_file():
             self.env.note_dependency(str(path))
-            public_name = self.build.settings.name(public_file(self.build.settings, path))
+            public_name = self.build.settings.name(download_for(self.env, path))
             copy = quote(str(self.env.dlfiles.add_file(self.env.docname, public_name)))
             return f"bookstitch-demo:{self.demos[path]}/{copy}" if path in self.demos else f"bookstitch-file:{copy}"
         for docname in (inner.removesuffix(".html"), docname_join(self.env.docname, name.removesuffix(".html"))):

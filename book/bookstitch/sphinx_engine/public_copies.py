@@ -1,9 +1,12 @@
-"""Makes Sphinx copy the public version of an assignment where it would copy the teacher's file: to `_downloads` and `_sources`."""
+"""Gives Sphinx the public version of an assignment where it would take the teacher's file, and tells the author so.
+
+That covers `_downloads`, `_sources`, the folders that a book copies whole, and the pages that are left to MyST-NB.
+"""
 
 from __future__ import annotations
 
-import hashlib
 import shutil
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,35 +15,60 @@ from sphinx import addnodes
 from sphinx.application import Sphinx
 from sphinx.util import logging
 
-from bookstitch.notebooks.assignments import is_assignment
-from bookstitch.notebooks.public import public_file
-from bookstitch.stitching.build_state import build_of
+from bookstitch.files import files
+from bookstitch.notebooks import public
+from bookstitch.notebooks.assignments import from_first_gap, is_assignment
+from bookstitch.stitching.build_state import build_of, page_of
 
 log = logging.getLogger(__name__)
+FOLDERS_OF_COPIES = ("_downloads", "_images", "_sources")
+
+
+def on_source(app: Sphinx, docname: str, source: list[str]) -> None:
+    """Replace the text of an assignment that is a page, but not a chapter. MyST-NB runs it up to its first gap."""
+    build = build_of(app.env)
+    path = Path(app.env.doc2path(docname))
+    demo = None if build.settings.name(path) in build.results else public.read_assignment(build.settings, path)
+    if demo is None:
+        return
+    page = page_of(app.env)
+    page.assignments[str(demo.key)] = public.outcome(build.settings, demo)
+    if demo.defect and build.settings.guards_solutions:
+        page.problems.append(f"{demo.key}: {demo.defect}")
+    if public.has_secrets(build.settings, demo):
+        notebook = public.for_readers(build.settings, demo, demo.content)
+        if public.edition(build.settings, demo) != "solutions":
+            for cell in from_first_gap(notebook["cells"]):
+                cell["metadata"]["tags"] = [*cell["metadata"].get("tags", ()), "skip-execution"]
+        source[0] = public.file_text(notebook, path.suffix)
 
 
 def on_read(app: Sphinx, doctree: nodes.document) -> None:
     """Redirect a page's downloads, before Sphinx collects them."""
-    env = app.env
-    settings = build_of(env).settings
     for link in doctree.findall(addnodes.download_reference):
-        path = Path(env.relfn2path(link["reftarget"], env.docname)[1])
-        copy = public_file(settings, path)
+        path = Path(app.env.relfn2path(link["reftarget"], app.env.docname)[1])
+        copy = download_for(app.env, path)
         if copy != path:
-            env.note_dependency(str(path))
-            link["reftarget"] = "/" + settings.name(copy)
-    page = Path(env.doc2path(env.docname))
-    if not settings.chapters and public_file(settings, page) != page:
-        log.info("bookstitch: %s is published with any solutions in it; bookstitch_chapters takes them out", settings.name(page))
+            link["reftarget"] = "/" + build_of(app.env).settings.name(copy)
+
+
+def download_for(env: Any, path: Path) -> Path:
+    """Return the file that readers get for a link on the page that is being read."""
+    settings = build_of(env).settings
+    demo = public.read_assignment(settings, path)
+    if demo is None:
+        return path
+    env.note_dependency(str(path))
+    page_of(env).assignments[str(demo.key)] = public.outcome(settings, demo)
+    return public.public_copy(settings, demo)
 
 
 def on_page(app: Any, name: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
     """Write the copy of a page's source, so that the teacher's file is not in the site even for a moment."""
-    settings = build_of(app.env).settings
-    if not (settings.chapters and context.get("sourcename") and app.builder.copysource):
+    if not (context.get("sourcename") and app.builder.copysource):
         return
     path = Path(app.env.doc2path(name))
-    copy = public_file(settings, path)
+    copy = public.public_file(build_of(app.env).settings, path)
     if copy != path:
         target = Path(app.outdir, "_sources", context["sourcename"])
         target.parent.mkdir(parents=True, exist_ok=True)
@@ -48,12 +76,13 @@ def on_page(app: Any, name: str, _template: str, context: dict[str, Any], _doctr
         context["sourcename"] = ""  # Sphinx then copies nothing
 
 
-def remove_earlier_downloads(app: Sphinx) -> None:
-    """Delete a teacher's file that was published before it had marks. A fresh environment does not know of that copy."""
-    build = build_of(app.env)
-    for demo in (result.demo for result in build.results.values() if is_assignment(result.demo.content)):
-        folder = hashlib.md5(build.settings.name(demo.path).encode(), usedforsecurity=False).hexdigest()  # as Sphinx names it
-        Path(app.outdir, "_downloads", folder, demo.path.name).unlink(missing_ok=True)
+def earlier_copies(app: Any) -> set[Path]:
+    """Return the downloads and pictures in a site with assignments. A fresh environment does not know which show solutions."""
+    has_assignments = any(page.assignments for page in app.env.bookstitch.values())
+    has_assignments |= any(is_assignment(result.demo.content) for result in build_of(app.env).results.values())
+    if not has_assignments or app.builder.name not in ("html", "dirhtml"):
+        return set()
+    return {path for name in FOLDERS_OF_COPIES for path in files(Path(app.outdir, name))}
 
 
 def forget_removed_words(app: Any) -> list[Any]:
@@ -63,3 +92,40 @@ def forget_removed_words(app: Any) -> list[Any]:
         for word in [word for word, pages in pages_by_word.items() if not pages]:
             del pages_by_word[word]
     return []  # the event asks for further pages
+
+
+def finish(app: Any) -> None:
+    """Replace the assignments that Sphinx has copied with their folders, and say what the site has of all assignments."""
+    build = build_of(app.env)
+    settings = build.settings
+    demos = [result.demo for result in build.results.values() if is_assignment(result.demo.content)]
+    for path, target in copied_notebooks(app):
+        demo = public.read_assignment(settings, path)
+        if demo and target.exists():
+            target.write_bytes(public.public_copy(settings, demo).read_bytes())
+            demos.append(demo)
+    outcomes = {name: outcome for page in app.env.bookstitch.values() for name, outcome in page.assignments.items()}
+    outcomes |= {settings.name(demo.path): public.outcome(settings, demo) for demo in demos}
+    for outcome in filter(None, dict.fromkeys(outcomes.values())):
+        names = sorted(name for name in outcomes if outcomes[name] == outcome)
+        log.info("bookstitch: %s: %s", ", ".join(names), outcome)
+    for folder in private_folders(app) if outcomes else ():
+        if folder.is_relative_to(app.outdir):
+            log.info("bookstitch: %s is inside the site, and has solutions; do not publish that folder", settings.name(folder))
+
+
+def copied_notebooks(app: Sphinx) -> Iterator[tuple[Path, Path]]:
+    """Yield each notebook in `html_static_path` and `html_extra_path`, with its place in the site."""
+    for entries, folder in ((app.config.html_static_path, "_static"), (app.config.html_extra_path, "")):
+        for place in (Path(app.confdir, entry) for entry in entries):
+            if place.is_file():
+                yield place, Path(app.outdir, folder, place.name)
+            for path in place.rglob("*.ipynb"):
+                yield path, Path(app.outdir, folder, path.relative_to(place))
+
+
+def private_folders(app: Any) -> Iterator[Path]:
+    """Yield the folders in which a build keeps the teacher's code. `sphinx-build . _build` puts both into the site."""
+    yield build_of(app.env).settings.cache
+    if any(page.programs for page in app.env.bookstitch.values()):
+        yield Path(app.doctreedir)

@@ -57,6 +57,7 @@ class Build:
     contents: dict[Watched, dict[str, str]] = field(default_factory=dict)  # the fingerprints of each place's files, taken once
     site_files: set[Path] = field(default_factory=set)  # the files that the pages of the last build put into the site
     reading_order: list[str] = field(default_factory=list)  # the names of the pages, if the book has `bookstitch_chapters`
+    answer_files: set[Path] = field(default_factory=set)  # the files that solutions write, which stay out of the site
 
     @cached_property
     def numbers(self) -> dict[Path, int]:
@@ -78,6 +79,8 @@ class Page:
     exercises: list[str] = field(default_factory=list)  # names of exercises
     programs: list[Program] = field(default_factory=list)  # what the `trial` runs for the editable cells
     editable_cells: list[str] = field(default_factory=list)  # the notebook and the cell of each
+    failed_trials: dict[str, dict[str, Any]] = field(default_factory=dict)  # the `trial.Failure` of those that stay plain cells
+    assignments: dict[str, str] = field(default_factory=dict)  # the `public.outcome` of each marked file that it is or links to
     plays: list[tuple[str, str]] = field(default_factory=list)  # file:line, and the live figure that a link there plays
     watched: dict[Watched, str] = field(default_factory=dict)  # a hash of each place's files, from when the page was read
     results: dict[str, int] = field(default_factory=dict)  # the file of each directive's result, and its modification time

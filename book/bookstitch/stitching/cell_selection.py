@@ -11,8 +11,10 @@ from pathlib import Path
 from typing import Any
 
 from markdown_it.token import Token
+from nbformat.v4 import new_output
 
 from bookstitch.config.settings import Settings
+from bookstitch.notebooks.assignments import WITHHELD
 from bookstitch.notebooks.cell_options import OPTIONS as CELL_OPTIONS
 from bookstitch.notebooks.discovery import SIGNS, Key, number_of, unknown_demo
 from bookstitch.notebooks.leaks import notebook_leaks
@@ -101,6 +103,9 @@ def cut(cells: list[Any], options: Mapping[str, Any], *, executed: bool) -> Any:
     cell.metadata["mystnb"].pop("figure", None)  # its name would be defined twice
     cell.metadata.pop(CELL_OPTIONS, None)
     if cell.cell_type != "code" or show == "code" or not executed:
+        return cell
+    if cell.metadata.get(WITHHELD):
+        cell.outputs = [new_output("stream", text="This output is left out, since it could give an answer away.")]
         return cell
     cell.outputs = in_order(cell)
     if any(mime.startswith("image/") for output in cell.outputs for mime in output.get("data", ())):
