@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -10,7 +11,8 @@ from pathlib import Path
 import pytest
 from bookmaker import code, markdown, printed, ran
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks import named_files, originals
+from bookstitch.notebooks import failures, named_files, originals
+from bookstitch.notebooks.discovery import Demo
 from coursemaker import Course, error
 
 pytestmark = pytest.mark.slow
@@ -29,13 +31,51 @@ def test_chapters_see_files_in_the_order_of_the_table_of_contents(course: Course
     course.chapter("z/make", code("%%writefile ../notes.txt\nfresh"))
     course.chapter("m/read", code("print(open('../notes.txt').read())"))
     course.chapter("a/tidy", code("import os\nos.remove('../notes.txt')"))
-    assert "notes.txt changed while the notebooks ran" in course.build("-W").text
+    assert "put back your files" in course.build("-W").text
     assert course.outputs("m/read") == ["fresh"]
+    assert (course.root / "notes.txt").read_text() == "by hand"
     assert course.build().executed == 0
     course.chapter("m/read", code("print(open('../notes.txt').read().upper())"))
+    assert course.command("execute", "m/read.ipynb").status == 0
     course.build()
     assert course.outputs("m/read") == ["FRESH"]
-    assert [path.read_text() for path in (course.root / originals.FOLDER).rglob("*.txt")] == ["by hand"]
+    course.chapter("z/make", code("pass"))
+    course.build()
+    assert course.outputs("m/read") == ["BY HAND"]
+    assert (course.root / "notes.txt").read_text() == "by hand"
+
+
+def test_only_the_changes_of_chapters_are_undone(course: Course) -> None:
+    names = ["traced.txt", "shell.txt", "data/deleted.csv", "helper.py"]
+    for name in names:
+        course.write(name, "by hand")
+    settings = Settings(course.root, course.root / "_build", course.root)
+    settings.cache.mkdir()
+    source = "import helper\n!python helper.py > shell.txt\n!rm -r data"
+    chapter = Demo("a.ipynb", course.root / "a.ipynb", {"cells": [code(source)]})
+    guard = originals.Originals(settings)
+    shutil.rmtree(course.root / "data")
+    for name in ("traced.txt", "shell.txt", "helper.py"):  # the author saves the last one
+        course.write(name, "changed")
+        os.utime(course.root / name, (1, 1))
+    guard.blame(chapter, [course.root / "traced.txt"])
+    guard.restore()
+    assert [(course.root / name).read_text() for name in names] == ["by hand", "by hand", "by hand", "changed"]
+    assert (settings.cache / originals.DISPLACED / "shell.txt").read_text() == "changed"
+    assert (course.root / originals.FOLDER / "1/helper.py").read_text() == "by hand"
+
+
+def test_no_chapter_waits_for_an_answer(course: Course) -> None:
+    course.configure(on_error="saved")
+    course.toc("*")
+    course.chapter("asks", code("try:\n    input()\nexcept Exception:\n    print('Not a number')"))
+    course.chapter("loops", code("while True:\n    pass"))
+    course.chapter("shell", code("import sys\n!{sys.executable} -c \"import os; print(os.name == 'nt' or os.read(0, 1) == b'')\""))
+    course.chapter("widgets", code("from ipywidgets import interact"), *[code("interact(lambda x: x, x=1);")] * 40)
+    table = course.build().text.partition("2 notebook(s) could not run")[2]
+    assert "cell 1: asks for input" in table
+    assert "cell 1: has a loop that never ends" in table
+    assert course.outputs("shell") == ["True"]
 
 
 def test_reader_runs_again_after_a_write_that_the_code_does_not_show(course: Course) -> None:
@@ -88,6 +128,12 @@ def test_notebooks_that_cannot_run_show_saved_outputs_and_are_listed(course: Cou
     assert "4 notebook(s) could not run" in strict_build.text
 
 
+def test_notebooks_that_lack_one_package_share_a_row() -> None:
+    cause = "ModuleNotFoundError: No module named 'gone'"
+    lines = failures.table({"a.ipynb": f"cell 1: {cause}", "b.ipynb": f"cell 2: {cause}"}).splitlines()
+    assert [line.split()[0] for line in lines[1:]] == ["a.ipynb", "b.ipynb", "cause", "remedy"]
+
+
 @pytest.mark.parametrize(
     ("on_error", "source", "message"),
     [("stop", "1 / 0", "ZeroDivisionError"), ("saved", "print(object())", "output shows")],
@@ -110,14 +156,14 @@ import os, pathlib, signal
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks import originals
 root = pathlib.Path.cwd()
-with originals.keeping(Settings(root, root / "_build", root)):
-    (root / "data.csv").write_text("")
-    os.kill(os.getpid(), signal.SIGKILL)
+originals.Originals(Settings(root, root / "_build", root))
+(root / "data.csv").write_text("")
+os.kill(os.getpid(), signal.SIGKILL)
 """
     (course.root / "_build").mkdir()
     subprocess.run([sys.executable, "-c", program], cwd=course.root, check=False)
-    with originals.keeping(Settings(course.root, course.root / "_build", course.root)):
-        assert (course.root / originals.FOLDER / "1/data.csv").read_text() == "by hand"
+    originals.Originals(Settings(course.root, course.root / "_build", course.root))
+    assert (course.root / originals.FOLDER / "1/data.csv").read_text() == "by hand"
 
 
 def test_named_files_are_those_in_strings_commands_and_imports(course: Course) -> None:

@@ -4,8 +4,8 @@
 `scheduler` runs the stale notebooks side by side, `runner` runs one of them in a `kernel` (which `kernel_launcher` starts), and
 `leaks` checks what it printed.
 
-For chapters, `named_files` finds their data, `ordering` keeps their writes in the book's order, and `originals` keeps what they
-overwrite. `failures` remembers why a notebook could not run.
+For chapters, `named_files` finds their data, `ordering` keeps their writes in the book's order, and `originals` puts back what
+they overwrite. `endless` finds the cells that must not run, and `failures` remembers why a notebook could not run.
 
 `public` hands a notebook to the site, after `assignments` has removed the `regions` that `nbgrader_marks` and `otter_marks` find.
 """

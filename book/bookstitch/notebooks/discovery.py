@@ -228,6 +228,8 @@ def from_old_format(text: str) -> Any:
 def load(path: Path, *, upgrade: bool = False) -> dict[str, Any]:
     """Return a version 4 notebook as plain data, with each source as one string. Raises `ValueError` for anything else."""
     text = path.read_text("utf-8-sig")
+    if path.suffix == ".ipynb" and re.search(r"^(<{7}|>{7}) ", text, re.MULTILINE):
+        raise ValueError("it has a merge conflict")
     content = json.loads(text) if path.suffix == ".ipynb" else from_text(text, path.suffix)
     if upgrade and isinstance(content, dict) and content.get("nbformat") in (2, 3):
         content = from_old_format(text)

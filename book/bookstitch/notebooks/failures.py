@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import textwrap
+from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -20,19 +21,23 @@ from bookstitch.notebooks.discovery import Demo
 
 CAUSE_CHARS_MAX = 200
 CELL_FILE = re.compile(r"(?<=\()\d+\.py, ")  # IPython's name for a cell, in a SyntaxError
+CELL_OF_IMPORT = re.compile(r"^cell \d+: (?=ModuleNotFoundError)")  # without it, the notebooks that lack one package share a row
 KEEP = "list the notebook in bookstitch_saved"
 REMEDIES = {  # by a pattern of the cause; the first match counts
     r"^not a notebook|^metadata:": "repair the file, or take it out of the table of contents",
+    r"No module named '?google(\.colab)?'": f"if the cell is for Colab, tag it skip-execution, or {KEEP}",
+    r"'(widget|ipympl)' is not a recognised": "install ipympl",
     r"No module named '?([\w.]+)": r"install the package that provides \1",
-    r"StdinNotImplementedError": f"nobody can answer input() in a build: tag the cell skip-execution, or {KEEP}",
+    r"StdinNotImplementedError|asks for input": f"nobody can answer input() in a build: tag the cell skip-execution, or {KEEP}",
     r"Missing parentheses in call|name '(raw_input|xrange|unicode)'": f"convert the code from Python 2, or {KEEP}",
     r"kernel.* installed": f"install the kernel, or {KEEP}",
     r"interrupted by hand": f"tag the cell skip-execution, or clear its output, or {KEEP}",
+    r"loop that never ends": f"tag the cell skip-execution, or {KEEP}",
     r"bookstitch_timeout": f"raise bookstitch_timeout, or {KEEP}",
     r"URLError|HTTPError|Connect\w*Error|gaierror": f"run `bookstitch execute` when the server answers, or {KEEP}",
     r"FileNotFoundError": "add the file, or put the notebook that writes it earlier in the table of contents",
     r"ImportError|AttributeError: module": "update the code, or install the version of the package that it was written for",
-    r"BEGIN|END": "correct the marks of the assignment",
+    r"\b(BEGIN|END)\b": "correct the marks of the assignment",
     r"the kernel": f"run `bookstitch execute` to try again, or {KEEP}",
 }
 
@@ -74,8 +79,11 @@ def remedy(cause: str) -> str:
 def table(causes: Mapping[str, str]) -> str:
     """Return the table that ends a build. ``causes`` are by the notebook's name."""
     lines = [f"{len(causes)} notebook(s) could not run, and show their saved outputs:"]
+    names_by_cause = defaultdict(list)
     for name, cause in causes.items():
-        lines.append(f"  {name}")
+        names_by_cause[CELL_OF_IMPORT.sub("", cause)].append(name)
+    for cause, names in names_by_cause.items():
+        lines += [f"  {name}" for name in names]
         lines.append(f"      cause   {textwrap.shorten(CELL_FILE.sub('', cause), CAUSE_CHARS_MAX)}")
         lines.append(f"      remedy  {remedy(cause)}")
     return "\n".join(re.sub(r"[\x00-\x1f\x7f-\x9f]", "?", line) for line in lines)

@@ -75,13 +75,13 @@ def discounting_writes(settings: Settings) -> Iterator[None]:
         replace(record_of_writes(settings), json.dumps(changed, sort_keys=True) + "\n")
 
 
-def observed(settings: Settings, demo: Demo, log: Path) -> dict[Path, str]:
-    """Return the inputs of a notebook that has just run, from the log of its `file_tracer` if it had one."""
+def observed(settings: Settings, demo: Demo, log: Path) -> tuple[dict[Path, str], set[Path]]:
+    """Return the inputs of a notebook that has just run, and the files that it wrote, from the log of its `file_tracer`."""
     found, written = store.traced(settings, log)
     found.pop(demo.path.parent.resolve(), None)
     for path in named_by_chapter(demo, written) if demo.is_chapter else named(settings, demo, written):
         found.setdefault(path, fingerprint(settings, path))
-    return store.beyond(settings, found, sources(settings))
+    return store.beyond(settings, found, sources(settings)), written
 
 
 def named_by_chapter(demo: Demo, written: set[Path]) -> list[Path]:

@@ -16,8 +16,12 @@ import sys
 from pathlib import Path
 from typing import Any, ClassVar
 
+import zmq
+from jupyter_client.asynchronous.client import AsyncKernelClient
+from jupyter_client.channels import AsyncZMQSocketChannel
 from jupyter_client.kernelspec import KernelSpec, KernelSpecManager
 from jupyter_client.manager import AsyncKernelManager
+from traitlets import Type
 
 from bookstitch.caching import file_tracer
 from bookstitch.config.settings import Settings, pythonpath
@@ -57,9 +61,25 @@ def choose(demo: Demo) -> dict[str, Any] | None:
     raise LookupError(f"{needs} installed; install one, or save an .ipynb with outputs and list it in bookstitch_saved")
 
 
+class ShellChannel(AsyncZMQSocketChannel):
+    """A channel that does not miss the reply to a cell, when it sends a widget's state at the same moment.
+
+    ZeroMQ signals an arrival only once, and a send can swallow that signal. The build would then wait until its timeout.
+    """
+
+    def send(self, msg: dict[str, Any]) -> None:
+        super().send(msg)
+        self.socket.get(zmq.EVENTS)  # wakes whoever waits for a message that has arrived
+
+
+class BookClient(AsyncKernelClient):
+    shell_channel_class = Type(ShellChannel)  # type: ignore[assignment]
+
+
 class BookKernel(AsyncKernelManager):
     """A kernel manager that starts the kernel it is given, and leaves no process behind."""
 
+    client_factory = Type(BookClient)  # type: ignore[assignment]
     chosen: ClassVar[dict[str, Any] | None]
     environment: ClassVar[dict[str, str]]
     console: ClassVar[Path]  # receives the kernel's output outside cells
@@ -94,13 +114,15 @@ class BookKernel(AsyncKernelManager):
             self.running.discard(self.group)
 
 
-def manager(settings: Settings, chosen: dict[str, Any] | None, work: Path) -> type[BookKernel]:
-    """Return the manager's class for one run (papermill makes the instance). It writes `console` and `trace` in ``work``."""
+def manager(settings: Settings, chosen: dict[str, Any] | None, work: Path, *, ends_at_input: bool = False) -> type[BookKernel]:
+    """Return the manager's class for one run (papermill makes the instance). It writes its logs and signs in ``work``."""
     environment = {
         "IPYTHONDIR": str(work / "ipython"),
         file_tracer.VARIABLE: str(work / "trace"),
         **pythonpath(settings.python_path),
     }
+    if ends_at_input:
+        environment[kernel_launcher.QUESTION_SIGN] = str(work / "asked")
     return type("Kernel", (BookKernel,), {"chosen": chosen, "environment": environment, "console": work / "console"})
 
 

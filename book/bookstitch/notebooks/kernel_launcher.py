@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Any
 
 FOR_EDITORS = ("debugpy", "jedi")  # the debugger and the completer, which a kernel does without if it cannot import them
+QUESTION_SIGN = "BOOKSTITCH_QUESTION_SIGN"  # the variable that names the file which `end_at_first_question` makes
+POSIX_SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
 
 
 def import_kernel() -> None:
@@ -28,10 +30,29 @@ def import_kernel() -> None:
     gc.enable()
 
 
+def close_input_of_commands() -> None:
+    """Give a `!command` an empty input. Otherwise `!unzip` would ask whether to replace a file, and wait for ever."""
+    shell: Any = importlib.import_module("ipykernel.zmqshell")
+    system = shell.system
+    if os.name == "posix" and Path(os.environ.get("SHELL", "sh")).name in POSIX_SHELLS:
+        shell.system = lambda command: system(f"exec </dev/null; {command}")
+
+
+def end_at_first_question(kernel: Any, sign: Path) -> None:
+    """Let `input` end the kernel. A cell that caught its exception would show a wrong result, or ask again for ever."""
+
+    def end(*_arguments: object, **_options: object) -> None:
+        sign.touch()
+        os._exit(1)
+
+    kernel.raw_input = kernel.getpass = end
+
+
 def main() -> None:
     if not sys.flags.safe_path:
         del sys.path[0]  # this folder, whose modules would hide the author's
     import_kernel()
+    close_input_of_commands()
     from ipykernel.kernelapp import IPKernelApp
 
     app: Any = IPKernelApp.instance()
@@ -40,6 +61,8 @@ def main() -> None:
     except Exception:  # for example, a port is taken
         traceback.print_exc()
         os._exit(1)  # an ordinary exit can hang on the sockets that are open already
+    if QUESTION_SIGN in os.environ:
+        end_at_first_question(app.kernel, Path(os.environ.pop(QUESTION_SIGN)))
     tracer = runpy.run_path(str(Path(__file__).parents[1] / "caching" / "file_tracer.py"))
     tracer["watch"](os.environ.pop(tracer["VARIABLE"]))
     app.start()

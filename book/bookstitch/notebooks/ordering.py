@@ -2,24 +2,29 @@
 
 A chapter whose code looks as if it writes files runs after all earlier chapters and before all later ones. If that guess misses a
 write, the reader's `inputs` show it afterwards, and the `scheduler` runs the reader again.
+
+The author's own files are put back after every build (`originals`). So a chapter that changes one runs again before its readers do.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Collection, Container, Iterator
 from itertools import groupby
 from pathlib import Path
+from typing import Any
 
 from bookstitch.caching import store
 from bookstitch.caching.fingerprints import fingerprint
 from bookstitch.config.settings import Settings
 from bookstitch.files import replace
-from bookstitch.notebooks import named_files
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks import failures, named_files
+from bookstitch.notebooks.discovery import Demo, Key
 from bookstitch.notebooks.runner import Result
 
+OVERWRITES = "overwrites"  # in a chapter's record: the names of the author's files that it changes
 WRITES = re.compile(
     r"""
       ^[ \t]*(!|%%(writefile|file|bash|sh|script)|%(run|store|mkdir|rm|cp|mv)\b)
@@ -58,14 +63,63 @@ def suppliers(cause: str, earlier_chapters: list[Result]) -> list[Result]:
     return [result for result in earlier_chapters if any(map(result.demo.mentions, stems)) and may_write(result.demo)]
 
 
-def accept_later_writes(settings: Settings, result: Result, later_writers: list[Demo]) -> None:
-    """Keep a result current although later chapters have just changed or deleted its files."""
-    content = store.read(result.path)
-    marks = content.get("inputs", {})
-    changed_names = [name for name, mark in marks.items() if not store.holds(settings, name, mark)]
-    explained_names = [name for name in changed_names if any(demo.mentions(Path(name).name) for demo in later_writers)]
-    for name in explained_names:
-        prefix = store.OPTIONAL if marks[name].startswith(store.OPTIONAL) else ""
-        marks[name] = prefix + fingerprint(settings, settings.root / name)
-    if explained_names:
-        replace(result.path, json.dumps(content, indent=1) + "\n")
+def record_of(settings: Settings, result: Result) -> Path:
+    """Return the file that tells of a chapter's last run: its result, or else its failure."""
+    return result.path if result.path.exists() else failures.location(settings, result.demo, result.path)
+
+
+def note_overwrites(settings: Settings, result: Result, names: list[str]) -> None:
+    """Note which of the author's files a chapter has changed. Those are put back, so later chapters depend on its running."""
+    record = record_of(settings, result)
+    if names and record.exists():
+        rewrite(record, store.read(record) | {OVERWRITES: names})
+
+
+def overwritten_by(settings: Settings, result: Result) -> set[str]:
+    return set(store.read(record_of(settings, result)).get(OVERWRITES, ()))
+
+
+def named_by(settings: Settings, result: Result) -> set[str]:
+    paths = named_files.in_code(result.demo.path.parent, (cell["source"] for cell in result.demo.code))
+    return set(map(settings.name, paths))
+
+
+def overwriters(settings: Settings, readers: list[Result], earlier_chapters: list[Result]) -> list[Result]:
+    """Return the earlier chapters that have to run first, because they change files of the author's that the readers name."""
+    needed_names = {name for reader in readers for name in named_by(settings, reader)}
+    chapters: list[Result] = []
+    for result in reversed(earlier_chapters if needed_names else []):
+        if needed_names & overwritten_by(settings, result):
+            chapters.insert(0, result)
+            needed_names |= named_by(settings, result)
+    return chapters
+
+
+def settle(settings: Settings, chapters: list[Result], ran: Container[Key], restored_names: Collection[str]) -> None:
+    """Keep the chapters' records current, although later chapters have changed their files, or originals have been put back.
+
+    A chapter that used another's version of a restored file depends on that other notebook from now on.
+    """
+    writers = [(position, each.demo) for position, each in enumerate(chapters) if each.demo.key in ran and may_write(each.demo)]
+    if not writers and not restored_names:
+        return
+    overwriters_by_name: dict[str, list[Path]] = defaultdict(list)  # among the chapters so far
+    for position, result in enumerate(chapters):
+        record = record_of(settings, result)
+        content = store.read(record)
+        marks = content.get("inputs", {})
+        new_marks = {}
+        later_writers = [demo for writer_position, demo in writers if writer_position > position]
+        for name in (name for name, mark in marks.items() if not store.holds(settings, name, mark)):
+            if name in restored_names or any(demo.mentions(Path(name).name) for demo in later_writers):
+                prefix = store.OPTIONAL if marks[name].startswith(store.OPTIONAL) else ""
+                new_marks[name] = prefix + fingerprint(settings, settings.root / name)
+                new_marks |= {settings.name(path): fingerprint(settings, path) for path in overwriters_by_name[name]}
+        if new_marks:
+            rewrite(record, content | {"inputs": marks | new_marks})
+        for name in content.get(OVERWRITES, ()):
+            overwriters_by_name[name].append(result.demo.path)
+
+
+def rewrite(record: Path, content: dict[str, Any]) -> None:
+    replace(record, json.dumps(content, indent=1) + "\n")

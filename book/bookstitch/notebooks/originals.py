@@ -1,8 +1,10 @@
-"""Keeps the author's version of each file that a chapter overwrites or deletes.
+"""Gives the author back each file that a chapter overwrites or deletes.
 
 A chapter runs in its own folder, as in Jupyter, and a `%%writefile` or `!rm` there may hit a file that exists nowhere else. So the
-book's files are copied into the cache before a run, and the copies of those that changed move to `FOLDER` afterwards. Nothing is
-put back, because later chapters expect the new content, and because the author may have made the change.
+book's files are copied into the cache before the chapters run, and put back after the last one.
+
+The author may save a file at the same time. So a file is put back only if a chapter is known to have changed it, and the version
+that it displaces goes to `DISPLACED`. Any other changed file stays as it is, and its copy moves to `FOLDER`.
 """
 
 from __future__ import annotations
@@ -10,37 +12,115 @@ from __future__ import annotations
 import contextlib
 import filecmp
 import json
+import re
 import shutil
 import sys
-from collections.abc import Iterator
+from collections.abc import Collection
 from itertools import count
 from pathlib import Path
 
 from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
-from bookstitch.files import files, modified, replace
+from bookstitch.files import PAGE_SUFFIXES, files, modified, replace
+from bookstitch.notebooks import ordering
+from bookstitch.notebooks.discovery import Demo
 
 FOLDER = ".bookstitch-originals"  # not in `_build`, which authors delete freely
+DISPLACED = "written"  # a folder in the cache
 FILE_BYTES_MAX = 100_000_000
+# The text that names what a shell, a C library or another language writes. The `file_tracer` sees only what Python writes.
+TARGET = re.compile(
+    r"""
+      (?:>|\ -[oO]\ |\btee\ )\ *(?:"[^"\n]+"|\S+)
+    | \b(?:rm|mv|cp|sed\ -i|os\.remove|os\.rename|os\.replace|shutil\.move)\b.*
+    | (?:save|write|export|download|\.to_)[\w.]*\(.*
+    | \(.*,\ *["'][wa]b?["']
+    """,
+    re.VERBOSE,
+)
 
 
-@contextlib.contextmanager
-def keeping(settings: Settings) -> Iterator[None]:
-    """Keep the original of each file that changes within the block, unless it was made within such a block."""
-    rescue(settings)  # after a build that was killed
-    products_file = settings.cache / "products.json"
-    products = store.read(products_file)
-    authors_files = {name: time for name, time in modification_times(settings).items() if products.get(name) != time}
-    for name in authors_files:
-        refresh_copy(settings.root / name, copy_of(settings, name))
-    replace(settings.cache / "at-risk.json", json.dumps(authors_files))
-    try:
-        yield
-    finally:
-        rescue(settings)
-        products = {name: time for name, time in modification_times(settings).items() if authors_files.get(name) != time}
-        replace(products_file, json.dumps(products))
+class Originals:
+    """The author's files as they are when this object is made. Files that earlier runs created are not among them."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.list_file = settings.cache / "at-risk.json"
+        self.products_file = settings.cache / "products.json"
+        self.changed_by_chapters: set[str] = set()
+        self.keep_changed(store.read(self.list_file))  # after a build that was killed
+        products = store.read(self.products_file)
+        self.times = {name: time for name, time in modification_times(settings).items() if products.get(name) != time}
+        for name in self.times:
+            refresh_copy(settings.root / name, self.copy_of(name))
+        replace(self.list_file, json.dumps(self.times))
+
+    def copy_of(self, name: str) -> Path:
+        return self.settings.cache / "copies" / digest(name)
+
+    def blame(self, chapter: Demo, traced_writes: Collection[Path]) -> list[str]:
+        """Note which files a chapter has just written or deleted, and return those that now differ from their originals."""
+        names = {self.settings.name(path) for path in traced_writes}.intersection(self.times)
+        if ordering.may_write(chapter):
+            targets = "\n".join(target for cell in chapter.code for target in TARGET.findall(cell["source"]))
+            for name, time in self.times.items():
+                path = self.settings.root / name
+                if modified(path) == time:
+                    continue
+                is_named = re.search(rf"(?<![\w.-]){re.escape(path.name)}(?![\w.])", targets)
+                is_newly_deleted = not path.exists() and name not in self.changed_by_chapters
+                if is_named or (is_newly_deleted and path.suffix not in PAGE_SUFFIXES):  # authors rename pages at any time
+                    names.add(name)
+        self.changed_by_chapters |= names
+        return sorted(name for name in names if self.differs(name))
+
+    def differs(self, name: str) -> bool:
+        """Whether a file has an original, and no longer has its content."""
+        copy = self.copy_of(name)
+        return copy.exists() and not has_same_content(self.settings.root / name, copy)
+
+    def restore(self) -> list[str]:
+        """Put back what the chapters have changed, and return the names of the files whose content that changes."""
+        restored_names = []
+        for name in sorted(self.changed_by_chapters):
+            with contextlib.suppress(OSError):  # for example, a folder has taken its name; `keep_changed` then says so
+                was_different = self.differs(name)
+                self.put_back(name)
+                if was_different:
+                    restored_names.append(name)
+        if restored_names:
+            where = self.settings.name(self.settings.cache / DISPLACED)
+            sys.stderr.write(f"bookstitch: put back your files that notebooks changed (their versions are in {where}):\n")
+            sys.stderr.writelines(f"  {name}\n" for name in restored_names)
+        self.keep_changed(self.times)
+        products = {name: time for name, time in modification_times(self.settings).items() if self.times.get(name) != time}
+        replace(self.products_file, json.dumps(products))
+        return restored_names
+
+    def put_back(self, name: str) -> None:
+        path = self.settings.root / name
+        if path.exists() and self.differs(name):
+            displaced = self.settings.cache / DISPLACED / name
+            displaced.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(path, displaced)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(self.copy_of(name), path)  # with its time, so that neither Sphinx nor the preview sees a change
+
+    def keep_changed(self, times: dict[str, int]) -> None:
+        """Move the copies of the files that have changed since these times out of the cache, and say so."""
+        root = self.settings.root
+        for name, time in times.items():
+            if modified(root / name) == time or not self.differs(name):
+                continue
+            copy = self.copy_of(name)
+            candidates = (root / FOLDER / str(version) / name for version in count(1))
+            target = next(each for each in candidates if not each.exists() or has_same_content(each, copy))
+            target.parent.mkdir(parents=True, exist_ok=True)
+            (root / FOLDER / ".gitignore").write_text("*\n")
+            shutil.move(copy, target)
+            sys.stderr.write(f"bookstitch: {name} changed while the notebooks ran; its original is {self.settings.name(target)}\n")
+        self.list_file.unlink(missing_ok=True)
 
 
 def modification_times(settings: Settings) -> dict[str, int]:
@@ -49,31 +129,12 @@ def modification_times(settings: Settings) -> dict[str, int]:
 
 def refresh_copy(path: Path, copy: Path) -> None:
     with contextlib.suppress(FileNotFoundError, PermissionError):  # such a file is out of a notebook's reach too
-        if modified(path) != modified(copy) and path.stat().st_size <= FILE_BYTES_MAX:
+        if modified(path) == modified(copy):
+            return
+        copy.unlink(missing_ok=True)  # it may be read-only, and it must not outlive a file that has grown too large
+        if path.stat().st_size <= FILE_BYTES_MAX:
             copy.parent.mkdir(exist_ok=True)
-            copy.unlink(missing_ok=True)  # it may be read-only
             shutil.copy2(path, copy)
-
-
-def copy_of(settings: Settings, name: str) -> Path:
-    return settings.cache / "copies" / digest(name)
-
-
-def rescue(settings: Settings) -> None:
-    """Move the copies of the files that have changed out of the cache, and say so."""
-    list_file = settings.cache / "at-risk.json"
-    for name, time in store.read(list_file).items():
-        path = settings.root / name
-        copy = copy_of(settings, name)
-        if modified(path) == time or not copy.exists() or has_same_content(path, copy):
-            continue
-        candidates = (settings.root / FOLDER / str(version) / name for version in count(1))
-        target = next(each for each in candidates if not each.exists() or has_same_content(each, copy))
-        target.parent.mkdir(parents=True, exist_ok=True)
-        (settings.root / FOLDER / ".gitignore").write_text("*\n")
-        shutil.move(copy, target)
-        sys.stderr.write(f"bookstitch: {name} changed while the notebooks ran; its original is {settings.name(target)}\n")
-    list_file.unlink(missing_ok=True)
 
 
 def has_same_content(path: Path, copy: Path) -> bool:

@@ -17,7 +17,7 @@ import threading
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import nbformat
 
@@ -54,6 +54,13 @@ class Result:
         """A string that changes whenever a page that shows this result must be read again."""
         cells = [{**cell, "id": None} for cell in self.demo.content["cells"]]  # Jupytext draws ids at random
         return digest(self.demo.path.name, cells, self.demo.content["metadata"], self.path.name, modified(self.path), self.failure)
+
+
+class Outcome(NamedTuple):
+    """What one run of a notebook did."""
+
+    problems: list[str]  # what is wrong with it, and where
+    written_files: set[Path]  # as far as the `file_tracer` saw
 
 
 class TimeIsUp(Exception):
@@ -138,11 +145,11 @@ def essence(notebook: Any) -> dict[str, Any]:
     }
 
 
-def run(settings: Settings, result: Result) -> list[str]:
-    """Execute one notebook, and keep its result if it is good. Otherwise return what is wrong with it, and where."""
+def run(settings: Settings, result: Result) -> Outcome:
+    """Execute one notebook, and keep its result if it is good."""
     demo = result.demo
     if result.lacks:
-        return [f"{settings.name(demo.path)}: {result.lacks}"]
+        return Outcome([f"{settings.name(demo.path)}: {result.lacks}"], set())
     failed = settings.cache / "failed" / demo.ipynb_name
     failures.location(settings, demo, result.path).unlink(missing_ok=True)
     failed.unlink(missing_ok=True)
@@ -153,7 +160,7 @@ def run(settings: Settings, result: Result) -> list[str]:
         kept = f" (partial run saved in {settings.name(failed)})"
         problems = [problem + kept for problem in run_cells(settings, result, notebook, Path(folder))]
         problems = problems or exceptions(notebook, kept) or damage(notebook.cells, "correct what the cell displays")
-        used_files = inputs.observed(settings, demo, Path(folder) / "trace")
+        used_files, written_files = inputs.observed(settings, demo, Path(folder) / "trace")
         if problems and not CANCELLED.is_set():
             failures.record(settings, demo, result.path, problems[0].partition(kept)[0], used_files)
         problems = problems or leaks(settings, notebook, kept)
@@ -162,7 +169,7 @@ def run(settings: Settings, result: Result) -> list[str]:
             replace(failed, json.dumps(notebook, indent=1, default=str))
         else:
             store.save(settings, result.path, essence(notebook), used_files)
-    return [f"{settings.name(demo.path)}: {problem}" for problem in problems]
+    return Outcome([f"{settings.name(demo.path)}: {problem}" for problem in problems], written_files)
 
 
 def run_cells(settings: Settings, result: Result, notebook: Any, work: Path) -> list[str]:
@@ -170,13 +177,14 @@ def run_cells(settings: Settings, result: Result, notebook: Any, work: Path) -> 
     from papermill.engines import NBClientEngine
 
     timeout_s = result.demo.timeout or settings.timeout_s
+    ends_at_input = settings.falls_back and result.demo.is_chapter and not result.demo.allows_errors
     begun: list[Any] = []
     for _ in range(STARTS_MAX):
         try:
             NBClientEngine.execute_notebook(
                 notebook,
                 "python3",  # the manager ignores the name
-                kernel_manager_class=kernel.manager(settings, result.kernel, work),
+                kernel_manager_class=kernel.manager(settings, result.kernel, work, ends_at_input=ends_at_input),
                 progress_bar=False,
                 start_timeout=START_TIMEOUT_S,
                 resources={"metadata": {"path": str(result.demo.path.parent)}},
@@ -188,7 +196,7 @@ def run_cells(settings: Settings, result: Result, notebook: Any, work: Path) -> 
             )
             return []
         except Exception as error:
-            why = reason(error, timeout_s)
+            why = "asks for input" if (work / "asked").exists() else reason(error, timeout_s)
         if begun:
             return [f"{cell_name(begun[-1])}: {why}"]
         if CANCELLED.is_set():

@@ -21,7 +21,7 @@ import shutil
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import replace
 from typing import Any
@@ -31,9 +31,11 @@ from filelock import FileLock, Timeout
 from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks import failures, inputs, kernel, ordering, originals
+from bookstitch.notebooks import failures, inputs, kernel, ordering
 from bookstitch.notebooks.cache_keys import chapter_digest, common_digest, demo_digest
 from bookstitch.notebooks.discovery import Demo, Key, select, unknown_demo
+from bookstitch.notebooks.endless import endless_cell
+from bookstitch.notebooks.originals import Originals
 from bookstitch.notebooks.runner import CANCELLED, Result, leaks, prepared, problems_of_saved, run, secrets_in_file
 from bookstitch.problems import BookError
 
@@ -64,12 +66,14 @@ def results(settings: Settings, demos: Mapping[Key, Demo]) -> dict[Key, Result]:
 
 def result_of(settings: Settings, demo: Demo, common: str) -> Result:
     """Return the location of one result. Raises `LookupError` if the notebook's kernel is needed and not installed."""
+    chosen = None
+    lacks = ""
     try:
-        chosen, lacks = kernel.choose(demo), ""
+        chosen = kernel.choose(demo)
     except LookupError as error:
         if not (settings.committed or settings.falls_back):
             raise
-        chosen, lacks = None, str(error)
+        lacks = str(error)
     if chosen:
         prepared(settings, demo)  # papermill cannot write parameters in every language
     name, language = kernel.asked_for(demo)
@@ -79,21 +83,17 @@ def result_of(settings: Settings, demo: Demo, common: str) -> Result:
     return Result(demo, store.locate(settings, kind, key), chosen, demo.defect or lacks or endless_cell(demo))
 
 
-def endless_cell(demo: Demo) -> str:
-    """Name a cell that its author had to interrupt, or return an empty string. Nobody would interrupt it in a build."""
-    for number, kind in demo.intended_errors().items():
-        tags = demo.content["cells"][number - 1].get("metadata", {}).get("tags", ())
-        if kind == "KeyboardInterrupt" and "skip-execution" not in tags:
-            return f"cell {number}: was interrupted by hand, and may never end; tag it skip-execution, or clear its output"
-    return ""
+def execute(
+    settings: Settings, wanted: Iterable[Result], *, forget_others: bool = False, force: bool = False, only: Collection[Key] = ()
+) -> dict[Key, float]:
+    """Execute the notebooks that are out of date, and return the seconds of each by its key. Raises `BookError`.
 
-
-def execute(settings: Settings, wanted: Iterable[Result], *, forget_others: bool = False, force: bool = False) -> dict[Key, float]:
-    """Execute the notebooks that are out of date, and return the seconds of each by its key. Raises `BookError`."""
+    With ``only``, the other notebooks run only if those need the files that they write.
+    """
     results = [result for result in wanted if not result.demo.saved]
     with lock(settings):
         shutil.rmtree(settings.cache / "running", ignore_errors=True)  # left by a killed build; no other build is running
-        execution = Execution(settings, force=force)
+        execution = Execution(settings, force=force, only=only)
         execution.run_demos([result for result in results if not result.demo.is_chapter])
         execution.run_chapters([result for result in results if result.demo.is_chapter])
         if execution.problems:
@@ -121,11 +121,10 @@ def execute_some(settings: Settings, found: Mapping[Key, Result], numbers: Seque
             problems.append(unknown_demo(settings, name, found))
     if problems:
         raise BookError(problems)
-    wanted = [result for key, result in found.items() if key in keys or not numbers]
     if force and not numbers:
         store.prune(settings, (), of_notebooks=False)
-    seconds = execute(replace(settings, falls_back=False), wanted, forget_others=not numbers, force=force)
-    return len(seconds), len(wanted)
+    seconds = execute(replace(settings, falls_back=False), found.values(), forget_others=not numbers, force=force, only=keys)
+    return len(seconds), len(keys.union(seconds) if keys else found)
 
 
 def with_fallback(settings: Settings, result: Result) -> Result:
@@ -162,17 +161,22 @@ def lock(settings: Settings) -> Iterator[None]:
 class Execution:
     """One pass over the notebooks of a book."""
 
-    def __init__(self, settings: Settings, *, force: bool) -> None:
+    def __init__(self, settings: Settings, *, force: bool, only: Collection[Key]) -> None:
         self.settings = settings
         self.force = force
+        self.only = only
+        self.originals: Originals | None = None  # while chapters run
         self.runs: Counter[Key] = Counter()
         self.seconds: dict[Key, float] = {}  # of each notebook's last run
         self.problems: dict[Key, list[str]] = {}  # of the notebooks that stop the build
 
+    def is_wanted(self, result: Result) -> bool:
+        return not self.only or result.demo.key in self.only
+
     def is_due(self, result: Result) -> bool:
         """Whether a notebook has to run, or to run again because another has rewritten what it reads."""
         runs = self.runs[result.demo.key]
-        if runs >= RUNS_MAX or (result.lacks and self.settings.falls_back):
+        if not self.is_wanted(result) or runs >= RUNS_MAX or (result.lacks and self.settings.falls_back):
             return False
         if self.force and not runs:
             return True
@@ -196,33 +200,44 @@ class Execution:
         stale_count = sum(map(self.is_due, chapters))
         if not stale_count:
             return
-        skipped_chapters: list[Result] = []
-        with originals.keeping(self.settings), progress(stale_count, "chapters") as done:
-            for batch in ordering.batches(chapters):
-                run_group(self.run_one, list(filter(self.is_due, batch)), self.settings.workers, done)
-                for result in batch:
-                    run_group(self.run_one, self.second_attempt(result, skipped_chapters), 1, done)
-                skipped_chapters += [result for result in batch if not self.runs[result.demo.key] and not result.lacks]
-        later_writers: list[Demo] = []
-        for result in reversed(chapters):
-            if later_writers:
-                ordering.accept_later_writes(self.settings, result, later_writers)
-            if self.runs[result.demo.key] and ordering.may_write(result.demo):
-                later_writers.append(result.demo)
+        self.originals = Originals(self.settings)
+        try:
+            with progress(stale_count, "chapters") as done:
+                self.run_in_order(chapters, done)
+        finally:
+            restored_names = self.originals.restore()
+        current_chapters = [result for result in chapters if self.is_wanted(result) or self.runs[result.demo.key]]
+        ordering.settle(self.settings, current_chapters, self.seconds, restored_names)
 
-    def second_attempt(self, result: Result, skipped_chapters: list[Result]) -> list[Result]:
+    def run_in_order(self, chapters: list[Result], done: Callable[[str], None]) -> None:
+        earlier_chapters: list[Result] = []
+        for batch in ordering.batches(chapters):
+            due_chapters = list(filter(self.is_due, batch))
+            run_group(self.run_one, ordering.overwriters(self.settings, due_chapters, self.not_run(earlier_chapters)), 1, done)
+            run_group(self.run_one, due_chapters, self.settings.workers, done)
+            for result in batch:
+                run_group(self.run_one, self.second_attempt(result, earlier_chapters), 1, done)
+            earlier_chapters += batch
+
+    def not_run(self, chapters: list[Result]) -> list[Result]:
+        """Return the chapters that could have run in this pass, and have not."""
+        return [result for result in chapters if not self.runs[result.demo.key] and not result.lacks]
+
+    def second_attempt(self, result: Result, earlier_chapters: list[Result]) -> list[Result]:
         """Return what has to run, in order, because a chapter did not find the files that earlier chapters write."""
         cause = self.cause(result) if self.runs[result.demo.key] else ""
-        suppliers = [each for each in ordering.suppliers(cause, skipped_chapters) if not self.runs[each.demo.key]]
+        suppliers = ordering.suppliers(cause, self.not_run(earlier_chapters))
         return [*suppliers, result] if suppliers or self.is_due(result) else []
 
     def run_one(self, result: Result) -> None:
         key = result.demo.key
         self.mention_missing_kernel(result)
         start_time = time.monotonic()
-        problems = run(self.settings, result)
+        problems, written_files = run(self.settings, result)
         self.seconds[key] = time.monotonic() - start_time
         self.runs[key] += 1
+        if self.originals:
+            ordering.note_overwrites(self.settings, result, self.originals.blame(result.demo, written_files))
         self.problems.pop(key, None)
         if problems and not (self.settings.falls_back and self.cause(result)):  # a forbidden output has no cause, and always stops
             self.problems[key] = problems

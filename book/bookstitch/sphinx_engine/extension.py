@@ -189,7 +189,9 @@ def on_builder(app: Sphinx) -> None:
             seconds = execute(build.settings, build.results.values(), forget_others=True)
         build.results = {key: with_fallback(build.settings, result) for key, result in build.results.items()}
         log.info("bookstitch: %d of %d notebooks executed", len(seconds), len(build.results))
-        report.work += [Work("notebook", build.settings.name(each.demo.path), seconds.get(n)) for n, each in build.results.items()]
+        for key, result in build.results.items():
+            if key in seconds or not result.failure:  # a notebook that cannot run has nothing to keep
+                report.work.append(Work("notebook", build.settings.name(result.demo.path), seconds.get(key)))
         report.work += [packing.result()] if packing else []
 
 
