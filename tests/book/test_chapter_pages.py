@@ -29,6 +29,7 @@ OUTLINES = {  # the cells of prose, and the headings of the page's sections
     "tables": (["# 2.1 Rows", "# 2.2 Columns"], ["h1 Tables", "h2 2.1 Rows", "h2 2.2 Columns"]),
     "04": (["By the teacher.", "## Text", "## Sets"], ["h1 Text", "h2 Sets"]),
     "logo": (['<img src="a dot.svg">\n# Optics'], ["h1 Optics"]),
+    "footnotes": (["# Bayes\nSo.[^1]\n\n[^1]: Or not.", "## Notes"], ["h1 Bayes", "h2 Notes"]),
     "blank": ([], ["h1 Blank"]),
 }
 LINKS = {  # as written in week1, and where each leads in the site
@@ -57,6 +58,7 @@ def course(tmp_path_factory: pytest.TempPathFactory) -> Course:
     course.page("week1/page", prose)
     course.write("week1/tool.py", "")
     course.write("a dot.svg", PICTURE)
+    course.write("week1/dot.svg", PICTURE)
     course.chapter("draft")
     glue = displayed({"application/papermill.record/text/plain": "1729"})
     glue["metadata"] = {"scrapbook": {"name": "taxi", "mime_prefix": "application/papermill.record/"}}
@@ -71,6 +73,7 @@ def course(tmp_path_factory: pytest.TempPathFactory) -> Course:
         markdown("# Habits\n</div></div>\n\n<div class='alert'>Mind $a<b$"),
         markdown("So \\begin{cases}a_1\\\\b_1\\end{cases} and $$\\begin{align}x\\\\y\\end{align}$$"),
         markdown("```{quiz}\nIs it so?\n- [x] Yes\n- [ ] No\n\n  It is.\n```"),
+        markdown("Event | Odds\n-|-\n$P(A|B)$ | half\n$5 | $6\n\n```{r}\nmean(x)\n```\n\n![](week1\\\\dot.svg)"),
         ran("style()", displayed({"text/html": "<style>h1 {color: red}</style>"})),
     )
     old_cells = [{"cell_type": "heading", "level": 1, "source": ["Ancient"], "metadata": {}}]
@@ -104,6 +107,14 @@ def test_html_and_styles_stay_within_their_cells(course: Course) -> None:
     assert course.texts("habits", ".alert .math")[0] == r"\(a<b\)"
     assert course.body("habits").select(".alert .cell") == []
     assert "@scope (.cell_output) {h1 {color: red}}" in course.html("habits")
+
+
+def test_bar_in_a_formula_does_not_end_a_cell_of_a_table(course: Course) -> None:
+    assert course.texts("habits", "td") == [r"\(P(A|B)\)", "half", "$5", "$6"]
+
+
+def test_block_of_r_markdown_is_shown_as_code(course: Course) -> None:
+    assert course.texts("habits", ".highlight-r") == ["mean(x)"]
 
 
 def test_latex_environments_are_formulas(course: Course) -> None:

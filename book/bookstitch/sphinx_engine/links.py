@@ -62,7 +62,8 @@ class Links:
             path = self.build.settings.root / name.lstrip("/")
             return self.locate(name[1:]) if name.startswith("/files/") and not modified(path) else path
         own, page = self.demo.path.parent, Path(self.env.doc2path(self.env.docname)).parent
-        paths = [Path(os.path.normpath(own / spelling)) for spelling in (unquote(name), name)]
+        spellings = (unquote(name), name, unquote(name).replace("\\", "/"))  # a browser takes `img\a.png` for `img/a.png`
+        paths = [Path(os.path.normpath(own / spelling)) for spelling in spellings]
         from_page = Path(os.path.normpath(page / unquote(name)))
         if self.is_page(from_page) or (from_page.is_relative_to(own) and not page.is_relative_to(own)):
             paths.append(from_page)
@@ -124,9 +125,8 @@ class Links:
     def adopt_paths(self, box: nodes.Element) -> None:
         for node in list(box.findall(nodes.Element)):
             if isinstance(node, nodes.image):
-                node["uri"] = (
-                    node["uri"] if is_final(node["uri"]) else self.rooted(node["uri"].partition("?")[0])
-                )  # as in `?raw=true`
+                if not is_final(node["uri"]):
+                    node["uri"] = self.rooted(node["uri"].partition("?")[0])  # as in `?raw=true`
             elif isinstance(node, addnodes.download_reference):
                 node["reftarget"] = self.rooted(node["reftarget"])
                 if node.get("reftype") == "myst":  # a plain link, as opposed to the role `download`

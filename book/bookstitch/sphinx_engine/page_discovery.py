@@ -17,7 +17,8 @@ from sphinx.util.matching import patfilter, patmatch
 from bookstitch.config.settings import Settings
 from bookstitch.files import files
 from bookstitch.notebooks import originals
-from bookstitch.notebooks.discovery import is_numbered_notebook
+from bookstitch.notebooks.discovery import is_numbered_notebook, load
+from bookstitch.stitching import nbsphinx_cells
 
 TOCTREE = re.compile(r"\{toctree\}.*\n((?:(?! *(?:```|:::)).*\n)*)|\.\. toctree::.*((?:\n(?:[ \t].*)?)*)")
 LEFT_BY_BUILDS = ["_build", "jupyter_execute", "**/jupyter_execute", "**.jupyter_cache", "**.bookstitch", originals.FOLDER]
@@ -48,11 +49,25 @@ def toctree_entries(settings: Settings) -> Iterator[str]:
 
 
 def entries_of(settings: Settings, page: Path) -> Iterator[str]:
-    for blocks in TOCTREE.findall(page.read_text("utf8", "replace")):
+    for blocks in TOCTREE.findall(text_of(page)):
         for line in "".join(blocks).splitlines():
             entry = re.sub(r".*<(.*)>", r"\1", line.strip())
             if entry and not entry.startswith(":"):
                 yield docname_join(settings.name(page), entry)
+
+
+def text_of(page: Path) -> str:
+    """Return the text of a page in which its toctrees are."""
+    text = page.read_text("utf8", "replace")
+    if page.suffix != ".ipynb" or not re.search("toctree|nbsphinx-gallery", text):
+        return text
+    try:
+        cells = load(page, upgrade=True)["cells"]
+    except ValueError:  # `discover` reports it
+        return ""
+    for cell in cells:
+        nbsphinx_cells.translate(cell)
+    return "\n".join(cell["source"] for cell in cells)
 
 
 def reading_order(settings: Settings, env: Any) -> list[str]:

@@ -28,7 +28,7 @@ from bookstitch.sphinx_engine import editable_cells, mime_types
 from bookstitch.sphinx_engine.links import Links
 from bookstitch.sphinx_engine.page_renderer import PageRenderer
 from bookstitch.sphinx_engine.render import Logger, configurations, prepare_cells, saved_note, ways_out
-from bookstitch.stitching import jupyter_markdown
+from bookstitch.stitching import jupyter_markdown, nbsphinx_cells
 from bookstitch.stitching.build_state import build_of, page_of
 from bookstitch.stitching.cell_selection import BadRequest
 
@@ -89,8 +89,11 @@ def parse_chapter(document: nodes.document, result: Result) -> None:
     write_for_page(document, ".ipynb", file_text(notebook, ".ipynb"))  # the book theme offers it for download
     with NotebookClientBase(notebook, demo.path, config, logger) as client:  # takes the glue, before hidden outputs are dropped
         parser.options["nb_client"] = client
+        if not hasattr(env.config, "external_site_map"):  # nbsphinx knows no `_toc.yml`
+            for cell in notebook.cells:
+                nbsphinx_cells.translate(cell)
         prepare_cells(links, notebook, config)
-        adapt_old_habits(demo, notebook)
+        adapt_jupyter_habits(demo, notebook)
         tokens = notebook_to_tokens(notebook, parser, definitions, logger)
         parser.renderer.render_page(links, tokens, definitions, notebook.metadata)
     if client.glue_data:
@@ -121,12 +124,13 @@ def write_for_page(document: nodes.document, suffix: str, text: str) -> None:
     document["nb_renderer"].write_file(name.split("/"), text.encode(), overwrite=True)
 
 
-def adapt_old_habits(demo: Demo, notebook: Any) -> None:
+def adapt_jupyter_habits(demo: Demo, notebook: Any) -> None:
     for cell in notebook.cells:
         if cell.cell_type == "markdown":
             cell.source = jupyter_markdown.separate_pictures(cell.source)
-        if cell.cell_type == "markdown" and demo.content.get("nbformat_minor") == 0:
-            cell.source = jupyter_markdown.space_headings(cell.source)
+            cell.source = jupyter_markdown.escape_bars(cell.source)
+            if demo.content.get("nbformat_minor") == 0:
+                cell.source = jupyter_markdown.space_headings(cell.source)
         for output in cell.get("outputs", ()):
             if mime_types.HTML in output.get("data", ()):
                 output.data[mime_types.HTML] = jupyter_markdown.confine_theme(output.data[mime_types.HTML])

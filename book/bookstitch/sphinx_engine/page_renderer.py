@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from docutils import nodes
+from docutils.parsers.rst import directives
 from markdown_it.token import Token
 from markdown_it.tree import SyntaxTreeNode
 from pygments.lexers import find_lexer_class_by_name  # type: ignore[import-untyped]
@@ -39,6 +40,11 @@ class PageRenderer(Renderer):
         for formula in self.document.findall(nodes.math_block):
             if OUTER_ENVIRONMENT.fullmatch(formula.astext()) and not formula.get("label"):  # MathJax refuses it inside another
                 formula["nowrap"] = formula["no-wrap"] = True
+        for rule in list(self.document.findall(nodes.transition)):
+            if isinstance(
+                rule.parent[rule.parent.index(rule) - 1], nodes.title
+            ):  # MyST 3 puts the footnotes' rule there, and docutils refuses it
+                rule.replace_self(nodes.raw("", '<hr class="footnotes docutils">', format="html"))
         anchors.link_within_page(self.document)
         links.adopt_paths(self.document)
 
@@ -77,6 +83,13 @@ class PageRenderer(Renderer):
             first_text.parent.remove(first_text)
             quotation.replace_self(getattr(nodes, match[1].lower())("", *quotation.children))
 
+    def render_fence(self, token: SyntaxTreeNode) -> None:
+        """Jupyter shows the code in R Markdown's ```{python}. MyST would drop it as an unknown directive."""
+        match = re.fullmatch(r"\{(\w+)\}", token.info.strip())
+        if match and has_lexer(match[1]) and not directives.directive(match[1], self.language_module_rst, self.document)[0]:
+            token.to_tokens()[0].info = match[1]
+        super().render_fence(token)
+
     def create_highlighted_code_block(self, text: str, lexer_name: str | None, *arguments: Any, **options: Any) -> Any:
         """Code in an unknown language, or with a mistake in it, is no reason for a warning."""
         is_known = not lexer_name or lexer_name in {"default", *lexers, *lexer_classes} or has_lexer(lexer_name)
@@ -86,18 +99,20 @@ class PageRenderer(Renderer):
 
     def render_link_unknown(self, token: SyntaxTreeNode) -> None:
         """Note where a link to a folder would lead. Its name may be a label as well, which only the whole book can tell."""
-        name, separator, fragment = str(token.attrs["href"]).partition("#")
-        path = self.links.locate(name)
+        name, _, fragment = str(token.attrs["href"]).partition("#")
+        path = self.links.locate(name.partition("?")[0])
         env = self.links.env
         inner_name = self.links.build.settings.name(path)
         docname = inner_name.removesuffix(".html")
         if path.suffix == ".html" and docname in env.found_docs:  # a link for the course's earlier site
             path = Path(env.doc2path(docname))
-        if self.links.is_page(path):  # MyST would not undo every escape, such as the `%26` of an ampersand
-            token.attrs["href"] = f"/{self.links.build.settings.name(path)}{separator}{fragment}"
         super().render_link_unknown(token)
-        if modified(path) and path.is_dir() and docname not in env.found_docs:
-            self.current_node[-1][anchors.FOLDER] = inner_name
+        link = self.current_node[-1]
+        if self.links.is_page(path):  # MyST does not undo every escape, such as the `%26` of an ampersand or the `%23` of `C#`
+            anchor = self.md.normalizeLinkText(fragment) or None
+            link.attributes.update(refdomain="doc", reftarget=env.path2doc(str(path)), reftargetid=anchor)
+        elif modified(path) and path.is_dir() and docname not in env.found_docs:
+            link[anchors.FOLDER] = inner_name
 
 
 @cache

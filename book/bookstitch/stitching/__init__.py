@@ -3,5 +3,5 @@
 `markers` parses the comments that ask for a notebook, and `cell_selection` finds the cell that a `demo` directive asks for.
 `outputs` chooses what JupyterLab would show, with `ansi` for terminal codes and `raw_html` for HTML. `build_state` holds the
 notes about each page. For a notebook that is a page itself, `outline` chooses the title, and `jupyter_markdown` forgives what
-Jupyter forgives.
+Jupyter forgives. `nbsphinx_cells` reads nbsphinx's marks.
 """

@@ -22,6 +22,8 @@ FORMULA_IN_HTML = re.compile(
     r"|\$\$(?P<display>(?:(?!</)[^$])+)\$\$|\$(?P<inline>(?:(?!</|<\w[^<>$]*>)[^$\n])+)\$(?!\d)",
     re.DOTALL | re.IGNORECASE,
 )
+TABLE = re.compile(r"^(```|~~~)(?s:.*?)^\1|^.+\n(?P<rule>(?=.*\|)(?=.*-)[ :|-]+)$(?:\n.+)*", re.MULTILINE)
+BAR = re.compile(r"(?<!\\)\|")
 STYLE = re.compile(r"(<style\b[^>]*>)(.*?)(</style>|\Z)", re.DOTALL | re.IGNORECASE)
 INVISIBLE = re.compile(r"<script\b.*?</script>|<(link|meta)\b[^>]*>|<!--.*?-->", re.DOTALL | re.IGNORECASE)
 
@@ -34,6 +36,23 @@ def space_headings(source: str) -> str:
 def separate_pictures(source: str) -> str:
     """Put a blank line after a line that is only an `<img>`. The classic Notebook read the next line as Markdown, not as HTML."""
     return LONE_PICTURE.sub(lambda match: match[0] + "\n" if match[2] else match[0], source)
+
+
+def escape_bars(source: str) -> str:
+    """Keep the bar of `$P(A|B)$` from ending a cell of a table. Jupyter takes out formulas before it looks for tables."""
+
+    def columns(row: str) -> int:
+        return len(BAR.split(row.strip().strip("|")))
+
+    def escape_row(row: str, rule: str) -> str:
+        if columns(row) <= columns(rule):  # its dollars may be prices
+            return row
+        return re.sub(r"\$\$?[^$]+\$", lambda formula: BAR.sub(r"\\|", formula[0]), row)
+
+    def escape_table(match: re.Match[str]) -> str:
+        return "\n".join(escape_row(row, match["rule"]) for row in match[0].split("\n")) if match["rule"] else match[0]
+
+    return TABLE.sub(escape_table, source)
 
 
 def environments_plugin(parser: MarkdownIt) -> None:
