@@ -2,27 +2,37 @@
 
 sphinx-external-toc reads the file. Its own option to leave out the other files takes their names for patterns, and so would publish
 `exam [draft].ipynb`.
+
+The site needs some names for itself: `index.html` leads to the first page, and `search.html` searches. A lesson with such a name
+gets another address. Sphinx also misses a file whose accents are separate characters, as macOS saves them.
 """
 
 from __future__ import annotations
 
 import glob
+import html
+import unicodedata
 from pathlib import Path
 from typing import Any
 
 from sphinx.application import Sphinx
+from sphinx.project import Project
 from sphinx.util import logging
+from sphinx_external_toc.api import FileItem
 
-from bookstitch.adoption import pages, toc_file
+from bookstitch.adoption import pages, text_encoding, toc_file
 
 log = logging.getLogger(__name__)
+RESERVED_NAMES = ("index", "search", "genindex")  # in any case, since macOS and Windows take `Index.html` for `index.html`
 
 
 def setup(app: Sphinx) -> dict[str, Any]:
     app.setup_extension("sphinx_external_toc")
     app.connect("config-inited", accept_text_notebooks, priority=890)  # before the file is read
     app.connect("config-inited", include_listed_pages, priority=910)  # after that, and before bookstitch looks for pages
-    app.connect("env-updated", protect_pages)
+    app.connect("config-inited", accept_other_encodings, priority=910)
+    app.connect("builder-inited", name_pages, priority=100)
+    app.connect("build-finished", lead_to_first_page, priority=100)
     app.connect("build-finished", mention_unlisted_notebooks)
     return {"parallel_read_safe": True, "parallel_write_safe": True}
 
@@ -30,9 +40,14 @@ def setup(app: Sphinx) -> dict[str, Any]:
 def accept_text_notebooks(app: Sphinx, config: Any) -> None:
     toc = Path(app.srcdir, config.external_toc_path)
     lines = toc.read_text("utf8", "replace").splitlines() if toc.is_file() else []
-    suffixes = {Path(toc_file.named_in(line)).suffix for line in lines if not line.lstrip().startswith("#")}
+    suffixes = {Path(name).suffix for name in toc_file.listed_names(lines)}
     for suffix in sorted(suffixes.intersection(pages.TEXT_NOTEBOOK_SUFFIXES)):
         config.source_suffix[suffix] = "myst-nb"
+
+
+def accept_other_encodings(_app: Sphinx, config: Any) -> None:
+    if config.source_encoding == "utf-8-sig":  # the default
+        config.source_encoding = text_encoding.NAME
 
 
 def include_listed_pages(_app: Sphinx, config: Any) -> None:
@@ -44,16 +59,58 @@ def include_listed_pages(_app: Sphinx, config: Any) -> None:
     config.include_patterns = [pattern.replace("[[]", "?") for pattern in patterns]  # `re` warns of a bracket in brackets
 
 
-def protect_pages(app: Any, env: Any) -> None:
-    """Keep Sphinx from writing its own `search.html` over a lesson on searching."""
-    if "search" in env.found_docs:
-        app.builder.search = False
-        log.info("bookstitch: the site has no search page, because one of the book's pages is called `search`")
+class CourseProject(Project):
+    """Sphinx's map between files and the names of pages. It gives `search.ipynb` the name `search-page`."""
+
+    first_page: str  # it may be called `index`
+    decomposed_files: dict[str, str]  # the listed files whose accents are separate characters, by the names of their pages
+
+    def discover(self, *arguments: Any, **options: Any) -> set[str]:
+        super().discover(*arguments, **options)
+        self.docnames.update(self.decomposed_files)
+        return self.docnames
+
+    def doc2path(self, docname: str, absolute: bool) -> Any:
+        path = super().doc2path(docname, absolute)
+        if docname not in self.decomposed_files:
+            return path
+        return type(path)(Path(self.srcdir if absolute else "", self.decomposed_files[docname]))
+
+    def path2doc(self, filename: Any) -> str | None:
+        name = super().path2doc(filename)
+        is_reserved = name and name.lower() in RESERVED_NAMES and name != self.first_page
+        return f"{name}-page" if is_reserved else name
+
+
+def name_pages(app: Any) -> None:
+    """Let `CourseProject` name the pages, and put those names into the table of contents that sphinx-external-toc has read."""
+    project = app.project
+    project.__class__ = CourseProject  # Sphinx has no hook for the names of pages
+    project.first_page = app.config.root_doc
+    project.decomposed_files = {}
+    site_map = app.config.external_site_map
+    for tree in [tree for document in site_map.values() for tree in document.subtrees]:
+        for entry in tree.files():
+            name = project.path2doc(entry) or project.path2doc(f"{entry}.md")  # an entry may have no suffix
+            if not unicodedata.is_normalized("NFC", entry) and Path(app.srcdir, entry).is_file():
+                project.decomposed_files[name] = str(entry)
+            if not entry.startswith(name):
+                document = site_map.pop(entry)
+                document.docname = name
+                site_map[name] = document
+                tree.items[tree.items.index(entry)] = FileItem(name)
+
+
+def lead_to_first_page(app: Sphinx, exception: Exception | None) -> None:
+    """sphinx-external-toc writes this file only once, and does not escape the address."""
+    if exception is None and app.builder.name == "html" and app.config.root_doc.lower() != "index":
+        address = html.escape(app.builder.get_target_uri(app.config.root_doc))
+        Path(app.outdir, "index.html").write_text(f'<!doctype html>\n<meta http-equiv="Refresh" content="0; url={address}">\n')
 
 
 def mention_unlisted_notebooks(app: Sphinx, exception: Exception | None) -> None:
     if exception is None:
         root = Path(app.srcdir)
         notebooks = [path for path in pages.candidates(root) if pages.is_notebook(root / path)]
-        for path in toc_file.unlisted((root / app.config.external_toc_path).read_text("utf8"), notebooks):
+        for path in toc_file.new_among(root, (root / app.config.external_toc_path).read_text("utf8"), notebooks):
             log.info("bookstitch: %s is not in %s; `bookstitch new .` adds it", path.as_posix(), toc_file.NAME)

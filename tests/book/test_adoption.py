@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import random
+import re
 import runpy
 import subprocess
+import sys
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -61,6 +63,7 @@ def course(tmp_path: Path) -> Course:
         ["day_one", "day_two", "day_three"],
         ["Álgebra", "bucles", "Cadenas"],
         ["Overview", "setup", "day1"],
+        ["Ch2-01-numbers", "Ch2-02-lists", "Ch2-exercises"],
     ],
 )
 def test_names_are_in_the_order_that_a_person_expects(names: list[str]) -> None:
@@ -76,6 +79,35 @@ def test_readme_comes_first_and_folders_are_parts(course: Course) -> None:
     assert course.pages() == pages
     captions = [part.get("caption") for part in yaml.safe_load(course.read("_toc.yml"))["parts"]]
     assert captions == [None, "0 Start", "Week 2", "Week 2 / Labs", "Week 10", "Docs"]
+
+
+def test_captions_leave_out_dots_and_folders_called_notebooks(course: Course) -> None:
+    course.add("01.Basics/Notebooks/a.ipynb", "02_01_Heat/a.ipynb")
+    course.adopt()
+    assert [part["caption"] for part in yaml.safe_load(course.read("_toc.yml"))["parts"]] == ["1 Basics", "2.1 Heat"]
+
+
+def test_link_to_the_next_page_does_not_decide_the_order(course: Course) -> None:
+    course.add("hello.ipynb", "editor.ipynb")
+    course.write("README.md", "[Next: Hello](hello.ipynb)\n\n[Editor](editor.ipynb)\n\n[Hello](hello.ipynb)")
+    course.adopt()
+    assert course.pages() == ["README.md", "editor.ipynb", "hello.ipynb"]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="symbolic links need a privilege")
+def test_linked_page_is_listed_once_under_its_real_name(course: Course) -> None:
+    course.add("README.md", "week7/a.ipynb")
+    (course.root / "current").symlink_to("week7")
+    (course.root / "today.ipynb").symlink_to("week7/a.ipynb")
+    course.adopt()
+    assert course.pages() == ["README.md", "week7/a.ipynb"]
+
+
+def test_book_is_made_although_the_files_for_github_cannot_be_written(course: Course, capsys: pytest.CaptureFixture[str]) -> None:
+    course.add("a.ipynb", "vendor")
+    course.adopt()
+    assert "Could not write" in capsys.readouterr().out
+    assert configuration_file(course.root) == "conf.py"
 
 
 def test_numbered_files_and_folders_share_one_order(course: Course) -> None:
@@ -99,6 +131,9 @@ def test_links_of_the_readme_order_names_without_numbers(course: Course) -> None
         ('# *Física* & "más" \\ $x [![badge](b.svg)](c)', 'Física & "más" \\ $x'),
         ("Waves\n---", "Waves"),
         ("#Waves", "Waves"),
+        ("# Notes on waves.", "Notes on waves"),
+        ("# Intro-to-Julia", "Intro to Julia"),
+        ("# Navier-Stokes", "Navier-Stokes"),
         ('<h1 align="center">Waves</h1>', "Waves"),
         ("###### Licence\n```\n# comment\n```\n# Waves", "Waves"),
         ("Welcome.\n\n## Installing", "My course"),
@@ -123,6 +158,12 @@ def test_lessons_with_one_heading_differ_in_the_menu(course: Course) -> None:
     assert titles == [None, "Waves: Sound", "Waves: Light", None, "Lab 1", "Lab 2"]
 
 
+def test_titles_from_file_names_leave_out_what_all_share(course: Course) -> None:
+    course.add("Uni-Ch2-01-Lists.ipynb", "Uni-Ch2-02-Sets.ipynb", "Uni-Ch2-Exercises.ipynb", text="# University")
+    course.adopt()
+    assert [page.title for page in parse_toc_yaml(course.root / "_toc.yml").values()] == [None, "1 Lists", "2 Sets", "Exercises"]
+
+
 def test_copies_and_the_work_of_students_are_no_pages(course: Course) -> None:
     pages = ["README.md", "hw/hw.ipynb", "source/ps1/a.ipynb"]
     course.add(*pages, "hw/hw.md", "hw/._hw.ipynb", "source/header.ipynb", "LICENSE.md", "data/README.md", "env/pyvenv.cfg")
@@ -142,20 +183,22 @@ def test_copies_and_the_work_of_students_are_no_pages(course: Course) -> None:
 
 
 def test_author_is_told_of_omissions_and_of_unmarked_solutions(course: Course, capsys: pytest.CaptureFixture[str]) -> None:
-    course.add("a_sol.ipynb", "private.ipynb")
+    course.add("a_sol.ipynb", "b Lösung.ipynb", "private.ipynb")
+    course.write("zero.ipynb", "")
     course.add("Untitled.ipynb", text="")
     course.write("merge.ipynb", "<<<<<<< HEAD")
     course.write(".gitignore", "private*")
     course.write("nbgrader_config.py", "c.ClearHiddenTests.begin_test_delimeter = 'SECRET'")
     subprocess.run(["git", "init", "-q"], cwd=course.root, check=True)
     course.adopt()
-    assert course.pages() == ["index.md", "a_sol.ipynb"]
+    assert course.pages() == ["index.md", "a_sol.ipynb", "b Lösung.ipynb"]
     output = capsys.readouterr().out
-    assert "merge.ipynb: it cannot be read" in output
+    assert "merge.ipynb: it cannot be read: it has a merge conflict" in output
+    assert "zero.ipynb: it is empty" in output
     assert "Untitled.ipynb: it is empty" in output
     assert "private.ipynb: git ignores it" in output
     assert "has delimiters of its own" in output
-    assert "a_sol.ipynb will be published whole" in output
+    assert "delete its line in _toc.yml:\n  a_sol.ipynb\n  b Lösung.ipynb\n" in output
 
 
 def test_files_of_the_author_are_only_added_to(course: Course) -> None:
@@ -194,6 +237,17 @@ def test_second_run_adds_only_the_new_pages(course: Course) -> None:
     assert course.pages()[1:] == [f"{name}.ipynb" for name in ("w1/1", "w1/2", "w1/3", "w2/1", "w3/1", "w4/1", "w4/2")]
     assert parse_toc_yaml(course.root / "_toc.yml")["w1/2.ipynb"].title == "Mine"
     assert set(edited_toc.splitlines()) <= set(course.read("_toc.yml").splitlines())
+
+
+def test_deleted_line_stays_deleted_and_a_renamed_file_is_mentioned(course: Course, capsys: pytest.CaptureFixture[str]) -> None:
+    course.add("README.md", "a.ipynb", "exam.ipynb")
+    course.adopt()
+    course.write("_toc.yml", course.read("_toc.yml").replace("      - file: exam.ipynb\n", ""))
+    (course.root / "a.ipynb").rename(course.root / "b.ipynb")
+    course.adopt()
+    course.adopt()
+    assert course.pages() == ["README.md", "a.ipynb", "b.ipynb"]
+    assert "lists a.ipynb, which is gone" in capsys.readouterr().out
 
 
 def test_any_name_survives_the_table_of_contents() -> None:
@@ -268,9 +322,27 @@ def test_sphinx_project_builds_with_its_own_contents(course: Course) -> None:
 
 
 @pytest.mark.slow
+def test_project_keeps_the_contents_and_hidden_cells_of_nbsphinx(course: Course) -> None:
+    course.add("a.ipynb", "z z.ipynb", text="# Lesson")
+    hidden_cell = markdown("# For Jupyter only") | {"metadata": {"nbsphinx": "hidden"}}
+    contents = markdown("## Part\n* [Z](z%20z.ipynb)\n* [A](a.ipynb)") | {"metadata": {"nbsphinx-toctree": {"maxdepth": 1}}}
+    cells = [hidden_cell, markdown("# Mine"), contents]
+    course.write("index.ipynb", json.dumps({"cells": cells, "metadata": {}, "nbformat": 4, "nbformat_minor": 4}))
+    course.write("conf.py", 'extensions = ["nbsphinx"]')
+    course.adopt()
+    built = course.run("bookstitch.__main__", "build", "-W")
+    assert built.status == 0, built.text
+    assert 'rel="next" title="Lesson" href="z%20z.html"' in course.html("index")
+    assert "For Jupyter only" not in course.html("index")
+
+
+@pytest.mark.slow
 def test_site_has_exactly_the_listed_pages_whatever_their_names(course: Course) -> None:
-    names = ["search", "Week [1]/2D.Laplace & más (a, b)", "demos/plain"]
-    course.add("README.md", *(f"{name}.ipynb" for name in names), text="# Lesson\n\nIts words.")
+    names = ["C#", "Week [1]/2D.Laplace & más (a, b)", "demos/plain"]
+    renamed_pages = {"search": "search-page", "index": "index-page", "cafe\u0301": "caf\u00e9"}
+    course.add(*(f"{name}.ipynb" for name in (*names, *renamed_pages)), text="# Lesson\n\n%timeit Its words.")
+    (course.root / "README.md").write_text("# Año\n\n[it](C%23.ipynb) [it](index.ipynb#Lesson)", "utf-16")
+    (course.root / "notes.md").write_text("# Año\n\nIts words.", "cp1252")
     course.write("script.py", "# %% [markdown]\n# # Script\n#\n# Its words.\n")
     course.write("example.py", "# %%\nx = 1\n")
     old_cells = [{"cell_type": "heading", "level": 1, "source": "Old", "metadata": {}}, markdown("Its words.")]
@@ -281,8 +353,11 @@ def test_site_has_exactly_the_listed_pages_whatever_their_names(course: Course) 
     course.add("exam [draft].ipynb", "demos/01-later.ipynb")
     built = course.run("bookstitch.__main__", "build", "-W")
     assert built.status == 0, built.text
-    for name in (*names, "script", "old"):
+    for name in (*names, *renamed_pages.values(), "script", "old", "notes"):
         assert "Its words." in course.html(name)
-    assert "README.html" in course.html("index")
+    assert "url=README.html" in course.html("index")
+    assert "searchtools.js" in course.html("search")
+    assert "<h1>Año" in course.html("notes")
+    assert re.findall(r'href="([^"]*)"><span[^>]*>it<', course.html("README")) == ["C%23.html", "index-page.html#lesson"]
     assert not list(course.root.glob("_build/html/**/exam*"))
     assert "exam [draft].ipynb is not in _toc.yml" in built.text

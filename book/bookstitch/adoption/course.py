@@ -8,6 +8,7 @@ from pathlib import Path
 from string import Template
 
 from bookstitch.adoption import pages, projects, toc_file
+from bookstitch.adoption.names import tokens
 from bookstitch.adoption.outline import Outline, first_page
 from bookstitch.adoption.titles import course_title, menu_titles
 from bookstitch.config.config_files import TEMPLATE, loads_bookstitch
@@ -18,7 +19,9 @@ from bookstitch.problems import BookError
 from bookstitch.publishing import github_pages
 
 OWN_DELIMITERS = re.compile(rb"^[^#\n]*begin_(test|mark_scheme)_delimeter", re.MULTILINE)  # as nbgrader spells it
-SOLUTIONS_NAME = re.compile(r"(?<![a-z])(sol|soln|solutions?|solved|answers?|exams?)(?![a-z])", re.IGNORECASE)
+SOLUTIONS_NAME = re.compile(
+    r"sols?|soln|solu[tcz][ia]\w*|solved|answers?|exams?|examen|resuelt[oa]s?|corriges?|(muster)?loe?sung(en)?"
+)
 
 
 def adopt(root: Path) -> list[str]:
@@ -46,13 +49,17 @@ def start(root: Path) -> list[str]:
     notes = [f"Kept your {toc_file.NAME}."] if (root / toc_file.NAME).exists() else write_contents(root, survey)
     template = Template((TEMPLATE / "adopted" / "conf.txt").read_text("utf8"))
     title = json.dumps(course_title(root, survey.pages), ensure_ascii=False)
-    github_pages.set_up(root, is_strict=False)
+    try:
+        github_pages.set_up(root, is_strict=False)
+        notes.append("Wrote the files that publish the book on GitHub.")
+    except OSError as error:  # the book builds without them
+        notes.append(f"Could not write {error.filename} ({error.strerror}). Run `bookstitch workflow` before you publish.")
     configuration = template.substitute(title=title) + projects.option_lines(root)
     replace(root / "conf.py", configuration)  # last, since it marks the work as done
     for path in files(root):
         if path.name == "nbgrader_config.py" and OWN_DELIMITERS.search(path.read_bytes()):
             notes.append(f"{path} has delimiters of its own. Hidden tests and mark schemes between those will be published.")
-    return [*notes, "Wrote conf.py, with the title and the options, and the files that publish the book on GitHub."]
+    return [*notes, "Wrote conf.py, with the title and the options."]
 
 
 def write_contents(root: Path, survey: pages.Survey) -> list[str]:
@@ -63,7 +70,7 @@ def write_contents(root: Path, survey: pages.Survey) -> list[str]:
     if not survey.pages:
         raise BookError([f"{root}: none of its files can be a page", *omissions])
     parts = list(Outline(root, survey.pages).parts())
-    new_pages = toc_file.unlisted(old_text, survey.pages)
+    new_pages = toc_file.new_among(root, old_text, survey.pages)
     if not old_text:
         front_page = first_page(survey.pages) or write_front_page(root, course_title(root, survey.pages))
         titles = menu_titles(root, [page for page in survey.pages if page != front_page])
@@ -74,11 +81,20 @@ def write_contents(root: Path, survey: pages.Survey) -> list[str]:
         notes = [f"Added {page.as_posix()} to {toc.name}." for page in new_pages]
     else:
         notes = [f"There are no new pages for {toc.name}."]
-    revealing_pages = [page.as_posix() for page in new_pages if may_reveal_solutions(root, page)]
-    cautions = [
-        f"{name} will be published whole. If it is secret, put # before its line in {toc.name}." for name in revealing_pages
-    ]
-    return [*omissions, *notes, *cautions]
+    toc_file.remember(root, survey.pages)
+    gone_names = [name for name in toc_file.listed_names(old_text.splitlines()) if is_gone(root, name)]
+    notes += [f"{toc.name} lists {name}, which is gone. Delete its line." for name in gone_names]
+    revealing_pages = [page for page in new_pages if may_reveal_solutions(root, page)]
+    if revealing_pages:
+        notes.append(f"These pages will be published whole. If one is secret, delete its line in {toc.name}:")
+        notes += [f"  {page.as_posix()}" for page in revealing_pages]
+    return [*omissions, *notes]
+
+
+def is_gone(root: Path, name: str) -> bool:
+    """Whether a line of the table of contents names a file that does not exist. The line may have a pattern, or no suffix."""
+    is_pattern = "*" in name or "?" in name
+    return not is_pattern and not any((root / f"{name}{suffix}").is_file() for suffix in ("", *pages.SUFFIXES))
 
 
 def write_front_page(root: Path, title: str) -> Path:
@@ -92,6 +108,6 @@ def write_front_page(root: Path, title: str) -> Path:
 
 def may_reveal_solutions(root: Path, page: Path) -> bool:
     """Whether a page's name suggests solutions, and it has no marks that would keep them out of the site."""
-    if not SOLUTIONS_NAME.search(page.as_posix()):
+    if not any(SOLUTIONS_NAME.fullmatch(token.letters) for token in tokens(page.as_posix())):
         return False
     return not (pages.is_notebook(root / page) and is_assignment(load(root / page, upgrade=True)))

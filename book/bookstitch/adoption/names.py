@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from typing import NamedTuple
 
 INDEXES = ("readme", "index", "contents", "toc", "syllabus")
 OPENINGS = (*INDEXES, "welcome", "preface", "foreword", "overview", "intro", "introduction", "installation", "setup", "getting")
@@ -25,10 +26,14 @@ SPELLINGS = (
     "i ii iii iv v vi vii viii ix x xi xii xiii xiv xv xvi xvii xviii xix xx",
 )
 SPELLED_NUMBERS = {word: number for spelling in SPELLINGS for number, word in enumerate(spelling.split(), 1)}
-TOKEN = re.compile(r"(\d+)([a-z](?![a-z]))?|([^\W\d_]+)")  # a number, with the letter of `6b`, or a word
-NO_NUMBER = -1
+TOKEN = re.compile(r"((?<=\d)\.)?(\d+)([a-z](?![a-z]))?|([^\W\d_]+)")  # a number, as in `6`, `6b` or `1.6`, or else a word
+NUMBER, WORD, SUBSECTION = range(3)  # so `1_2_lists` comes before `1_exercises`, and `1_lists` before `1.2_slices`
 
-Token = tuple[int, str]
+
+class Token(NamedTuple):
+    kind: int
+    number: int = 0
+    letters: str = ""
 
 
 def tokens(name: str) -> list[Token]:
@@ -36,34 +41,35 @@ def tokens(name: str) -> list[Token]:
     plain_name = "".join(letter for letter in unicodedata.normalize("NFKD", name) if not unicodedata.combining(letter))
     result = []
     previous_word = ""
-    for digits, letter, word in TOKEN.findall(plain_name.casefold()):
+    for dot, digits, letter, word in TOKEN.findall(plain_name.casefold()):
         if digits:
-            result.append((int(digits), letter))
+            result.append(Token(SUBSECTION if dot else NUMBER, int(digits), letter))
         elif previous_word in UNITS and word in SPELLED_NUMBERS:
-            result.append((SPELLED_NUMBERS[word], ""))
+            result.append(Token(NUMBER, SPELLED_NUMBERS[word]))
         else:
-            result.append((NO_NUMBER, word))
+            result.append(Token(WORD, letters=word))
         previous_word = word
     return result
 
 
 def is_numbered(name: str) -> bool:
-    return any(number != NO_NUMBER for number, _ in tokens(name))
+    return any(token.kind != WORD for token in tokens(name))
 
 
 def sort_key(name: str) -> tuple[int, list[Token], str]:
     """An introduction comes first, then the names that begin with a number, then the others, and an appendix last."""
     name_tokens = tokens(name)
-    number, word = name_tokens[0] if name_tokens else (NO_NUMBER, "")
-    ranks = [*OPENINGS, "a number", "a word", *ENDINGS]
-    if word not in ranks:
-        word = "a word" if number == NO_NUMBER else "a number"
-    return ranks.index(word), name_tokens, name
+    first_token = name_tokens[0] if name_tokens else Token(WORD)
+    ranks = [*OPENINGS, "any other", *ENDINGS]
+    rank = ranks.index(first_token.letters if first_token.letters in ranks else "any other")
+    return rank, name_tokens, name
 
 
 def readable_name(name: str) -> str:
-    """Return a heading for a folder, or for a file's stem: `week01_basics` gives "Week 1 basics"."""
-    text = re.sub(r"_+" if " " in name else r"[_-]+", " ", name)
+    """Return a heading for a folder, or for a file's stem: `week01_basics` gives "Week 1 basics", and `04_01_heat` "4.1 Heat"."""
+    text = re.sub(r"^(\d{1,2})[_-]0?(\d{1,2})(?=[_ -])", r"\1.\2", name)
+    text = re.sub(r"^([\d.]*\d)[.-](?=[^\W\d])", r"\1_", text)
+    text = re.sub(r"_+" if " " in name else r"[_-]+", " ", text)
     text = re.sub(r"^([^\W\d]{3,})(?=\d)", r"\1 ", text)
     text = " ".join(re.sub(r"(?<!\S)0+(?=\d)", "", text).split())
     return re.sub(r"[^\W\d]{2,}", lambda word: word[0].capitalize() if word[0].islower() else word[0], text, count=1) or name

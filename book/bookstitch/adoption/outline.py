@@ -19,6 +19,8 @@ from bookstitch.adoption.pages import is_notebook, prose_of
 
 TOP = Path()
 LIST_LINE = re.compile(r"^[ \t]*(?:[-*+] |\d+[.)] |[|#]|<li|<td).*|^.+(?=\n(?:---|===))", re.MULTILINE)
+NAVIGATION_LINK = re.compile(r"\[\W*(?:next|previous|prev|back)\b[^\]]*\]\([^)]*\)", re.IGNORECASE)
+PLAIN_FOLDERS = ("source", "notebooks")  # names that add nothing to a caption
 
 
 class Part(NamedTuple):
@@ -60,8 +62,9 @@ class Outline:
                 yield Part(self.caption(folder), list(paths))
 
     def caption(self, folder: Path) -> str:
-        outer_folders = [each for each in reversed(folder.parents) if each not in self.wrappers and each.name != "source"]
-        return " / ".join(readable_name(each.name) for each in (*outer_folders, folder))
+        folders = [*(each for each in reversed(folder.parents) if each not in self.wrappers), folder]
+        names = [each.name for each in folders if each.name.lower() not in PLAIN_FOLDERS] or [folder.name]
+        return " / ".join(map(readable_name, names))
 
     def name(self, path: Path) -> str:
         return path.name if path in self.children else path.stem
@@ -88,6 +91,7 @@ class Outline:
 
     def linked_from(self, text: str, paths: list[Path]) -> list[Path]:
         """Return the paths that a text links to, in its order. A link counts even if it leads to a copy on Colab or nbviewer."""
+        text = NAVIGATION_LINK.sub("", text)
         text = "\n".join([*LIST_LINE.findall(text), text])  # a list outranks a link in the introduction
         positions = {}
         for path in paths:

@@ -9,6 +9,7 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from bookstitch.adoption import text_encoding
 from bookstitch.adoption.names import is_numbered
 from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks.discovery import SIGNS, load
@@ -18,7 +19,8 @@ SUFFIXES = (".ipynb", *TEXT_NOTEBOOK_SUFFIXES, ".md", ".rst")  # of two files wi
 FOREIGN_FOLDERS = {"submitted", "autograded", "submissions", "__MACOSX", "_site", "site-packages"}
 NBGRADER_COPIES = {"release", "feedback", "solution", "source_with_tests", "exchange"}  # these lie beside `source`
 HOUSEKEEPING = re.compile(
-    r"licen[cs]e([-_.].*)?|copying|contributing|code.of.conduct|changelog|(issue|pull_request)_template", re.I
+    r"(?i:licen[cs]e([-_.].*)?|copying|contributing|code.of.conduct|changelog|(issue|pull_request)_template)"
+    r"|SECURITY|AGENTS|CLAUDE"  # in lower case, these may be lessons
 )
 
 
@@ -33,7 +35,7 @@ class Survey:
 def is_notebook(path: Path) -> bool:
     if path.name.startswith(".") or not path.is_file():
         return False
-    if path.suffix not in SIGNS:
+    if path.suffix not in SIGNS or not os.access(path, os.R_OK):
         return path.suffix == ".ipynb"
     text = path.read_text("utf-8-sig", "replace")
     sign = SIGNS[path.suffix].search(text)
@@ -45,10 +47,20 @@ def is_notebook(path: Path) -> bool:
 def candidates(root: Path) -> list[Path]:
     """Return the author's own notebooks and texts."""
     visible_files = (path for path in files(root) if not path.name.startswith("."))
-    paths = [path.relative_to(root) for path in visible_files if path.suffix in PAGE_SUFFIXES or is_notebook(path)]
+    page_files = [path for path in visible_files if path.suffix in PAGE_SUFFIXES or is_notebook(path)]
+    paths = list(dict.fromkeys(real_name(root, path) for path in page_files))
     folders = {folder for path in paths for folder in path.parents[:-1]}
     foreign_folders = {folder for folder in folders if is_foreign(root / folder)}
     return [path for path in paths if foreign_folders.isdisjoint(path.parents)]
+
+
+def real_name(root: Path, path: Path) -> Path:
+    """Return a page's path from the course's folder. A link such as `current`, to `week7`, gives the page no second name."""
+    name = path.relative_to(root)
+    target = Path(os.path.relpath(os.path.realpath(path), root.resolve()))
+    is_visible = not any(part.startswith(".") for part in target.parts)
+    is_first_page = name.parent == Path() and is_readme(name)
+    return target if is_visible and path.is_file() and target.suffix == name.suffix and not is_first_page else name
 
 
 def is_foreign(folder: Path) -> bool:
@@ -94,18 +106,20 @@ def is_readme(path: Path) -> bool:
 def fault_of(path: Path) -> str | None:
     """Return why a file cannot be a page, if there is a reason."""
     try:
-        texts = (
-            [cell["source"] for cell in load(path, upgrade=True)["cells"]] if is_notebook(path) else [path.read_text("utf-8-sig")]
-        )
-    except (OSError, ValueError) as error:
+        text = path.read_text(text_encoding.NAME)
+        if text.strip() and is_notebook(path):
+            text = "".join(cell["source"] for cell in load(path, upgrade=True)["cells"])
+    except OSError as error:
+        return f"it cannot be read: {error.strerror}"
+    except ValueError as error:
         return f"it cannot be read: {' '.join(str(error).split())}"
-    return None if any(text.strip() for text in texts) else "it is empty"
+    return None if text.strip() else "it is empty"
 
 
 def prose_of(path: Path) -> str:
     """Return the text of a page, without a notebook's code."""
     if not is_notebook(path):
-        return path.read_text("utf-8-sig")
+        return path.read_text(text_encoding.NAME)
     return "\n\n".join(cell["source"] for cell in load(path, upgrade=True)["cells"] if cell["cell_type"] == "markdown")
 
 

@@ -23,6 +23,7 @@ extensions = [*(name for name in globals().get("extensions", ()) if name not in 
 TRANSLATIONS = {  # if `conf.py` matches the pattern, it needs the line to go on working as it did
     r"^source_suffix *= *\{": 'source_suffix = {**source_suffix, ".md": "myst-nb", ".ipynb": "myst-nb"}',
     r"^[^#\n]*\bnbsphinx\b": 'myst_enable_extensions = [*globals().get("myst_enable_extensions", ()), "amsmath", "dollarmath"]',
+    r"^nbsphinx_allow_errors *= *True": "nb_execution_allow_errors = True",
     r"^nbsphinx_execute *= *.never": 'nb_execution_mode = "off"',
 }
 

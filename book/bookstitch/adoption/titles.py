@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import html
+import os
 import re
 from collections import defaultdict
 from pathlib import Path
 
 from markdown_it import MarkdownIt
 
-from bookstitch.adoption.names import OPENINGS, readable_name
+from bookstitch.adoption.names import INDEXES, OPENINGS, readable_name
 from bookstitch.adoption.outline import first_page
 from bookstitch.adoption.pages import prose_of
 
@@ -20,9 +21,11 @@ def course_title(root: Path, pages: list[Path]) -> str:
     """Return the title of the first page, or the folder's name if that title says nothing, as "Introduction" does."""
     page = first_page(pages)
     headings = headings_of(root / page) if page else []
-    if headings and headings[0].lower() not in ("about", *OPENINGS):
-        return headings[0]
-    return readable_name(root.resolve().name)
+    if not headings or headings[0].lower() in ("about", *OPENINGS):
+        return readable_name(root.resolve().name)
+    if " " not in headings[0] and re.search(r"\w_\w|-\w+-", headings[0]):  # GitHub writes the repository's name there
+        return readable_name(headings[0])
+    return headings[0].removesuffix(".")
 
 
 def menu_titles(root: Path, pages: list[Path]) -> dict[Path, str]:
@@ -35,9 +38,16 @@ def menu_titles(root: Path, pages: list[Path]) -> dict[Path, str]:
     for (_, title), subtitles in namesakes.items():
         if len(subtitles) > 1:
             are_distinct = len(set(subtitles.values()) - {""}) == len(subtitles)
-            for page, subtitle in subtitles.items():
-                titles[page] = f"{title}: {subtitle}" if are_distinct else readable_name(page.stem)
+            titles |= {page: f"{title}: {subtitles[page]}" for page in subtitles} if are_distinct else file_titles(list(subtitles))
     return titles
+
+
+def file_titles(pages: list[Path]) -> dict[Path, str]:
+    """Return titles from the pages' names, without a long beginning that they share, as in `Uni-Python-Week02-Lists`."""
+    shared_start = os.path.commonprefix([page.stem for page in pages])  # noqa: RUF071 (these are texts)
+    shared_words = re.match(r"(?:[^\W\d_][^\W_]*[ _-]+){2,}", shared_start)
+    prefix = shared_words[0] if shared_words and len(pages) > 2 else ""
+    return {page: readable_name(page.stem.removeprefix(prefix)) for page in pages if page.stem.lower() not in INDEXES}
 
 
 def headings_of(page: Path) -> list[str]:

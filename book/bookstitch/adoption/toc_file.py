@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterable
 from pathlib import Path
@@ -10,13 +11,16 @@ import yaml
 from sphinx_external_toc.parsing import MalformedError, parse_toc_data
 
 from bookstitch.adoption.outline import Part
+from bookstitch.caching import store
+from bookstitch.files import replace
 from bookstitch.notebooks.regions import indentation
 from bookstitch.problems import BookError
 
 NAME = "_toc.yml"
+KNOWN_PAGES = ".bookstitch-pages.json"  # the pages that `new` has seen, so that a deleted line does not come back
 HEADER = """\
 # The table of contents. Move lines, change captions, or add `title: Another title` below a file.
-# To leave a page out, put # before its lines. `bookstitch new .` adds the pages that this file does not name.
+# To leave a page out, delete its lines or put # before them. `bookstitch new .` adds your new files.
 """
 ENTRY = re.compile(r"[\s#]*(?:- +)?(?P<key>file|root|glob) *:(?P<value>.*)")
 
@@ -60,6 +64,23 @@ def named_in(line: str) -> str:
         return str(yaml.load(match["value"], yaml.BaseLoader) or "") if match else ""
     except yaml.YAMLError:
         return ""
+
+
+def listed_names(lines: Iterable[str]) -> list[str]:
+    """Return the files and patterns of the lines that are not commented out."""
+    names = [named_in(line) for line in lines if not line.lstrip().startswith("#")]
+    return [name for name in names if name]
+
+
+def remember(root: Path, pages: Iterable[Path]) -> None:
+    names = sorted(page.as_posix() for page in pages)
+    replace(root / KNOWN_PAGES, json.dumps({"pages": names}, indent=1) + "\n")
+
+
+def new_among(root: Path, text: str, pages: Iterable[Path]) -> list[Path]:
+    """Return the pages that the table of contents does not name, unless the author has deleted their lines."""
+    known_names = store.read(root / KNOWN_PAGES).get("pages", ()) if text else ()
+    return [page for page in unlisted(text, pages) if page.as_posix() not in known_names]
 
 
 def unlisted(text: str, pages: Iterable[Path]) -> list[Path]:
