@@ -34,7 +34,7 @@ def menu_titles(root: Path, pages: list[Path]) -> dict[Path, str]:
     for page in pages:
         if headings := headings_of(root / page):
             namesakes[page.parent, headings[0]][page] = headings[1] if len(headings) > 1 else ""
-    titles = {}
+    titles: dict[Path, str] = {}
     for (_, title), subtitles in namesakes.items():
         if len(subtitles) > 1:
             are_distinct = len(set(subtitles.values()) - {""}) == len(subtitles)

@@ -73,13 +73,13 @@ class ShellChannel(AsyncZMQSocketChannel):
 
 
 class BookClient(AsyncKernelClient):
-    shell_channel_class = Type(ShellChannel)  # type: ignore[assignment]
+    shell_channel_class = Type(ShellChannel)
 
 
 class BookKernel(AsyncKernelManager):
     """A kernel manager that starts the kernel it is given, and leaves no process behind."""
 
-    client_factory = Type(BookClient)  # type: ignore[assignment]
+    client_factory = Type(BookClient)
     chosen: ClassVar[dict[str, Any] | None]
     environment: ClassVar[dict[str, str]]
     console: ClassVar[Path]  # receives the kernel's output outside cells
