@@ -188,7 +188,6 @@ def test_author_is_told_of_omissions_and_of_unmarked_solutions(course: Course, c
     course.add("Untitled.ipynb", text="")
     course.write("merge.ipynb", "<<<<<<< HEAD")
     course.write(".gitignore", "private*")
-    course.write("nbgrader_config.py", "c.ClearHiddenTests.begin_test_delimeter = 'SECRET'")
     subprocess.run(["git", "init", "-q"], cwd=course.root, check=True)
     course.adopt()
     assert course.pages() == ["index.md", "a_sol.ipynb", "b Lösung.ipynb"]
@@ -197,7 +196,6 @@ def test_author_is_told_of_omissions_and_of_unmarked_solutions(course: Course, c
     assert "zero.ipynb: it is empty" in output
     assert "Untitled.ipynb: it is empty" in output
     assert "private.ipynb: git ignores it" in output
-    assert "has delimiters of its own" in output
     assert "delete its line in _toc.yml:\n  a_sol.ipynb\n  b Lösung.ipynb\n" in output
 
 

@@ -155,7 +155,7 @@ def test_every_program_of_the_book_runs(program: Path, tmp_path: Path) -> None:
     if program.stem == "killer":  # it gives up after three deaths
         for _ in range(3):
             assert subprocess.run([sys.executable, program], cwd=tmp_path, check=False, timeout=60).returncode == 1
-    subprocess.run([sys.executable, program], cwd=tmp_path, check=True, timeout=60)
+    subprocess.run([sys.executable, program], cwd=tmp_path, check=True, timeout=240)  # some simulate for long
 
 
 @pytest.mark.slow

@@ -18,7 +18,6 @@ from bookstitch.notebooks.discovery import load
 from bookstitch.problems import BookError
 from bookstitch.publishing import github_pages
 
-OWN_DELIMITERS = re.compile(rb"^[^#\n]*begin_(test|mark_scheme)_delimeter", re.MULTILINE)  # as nbgrader spells it
 SOLUTIONS_NAME = re.compile(
     r"sols?|soln|solu[tcz][ia]\w*|solved|answers?|exams?|examen|resuelt[oa]s?|corriges?|(muster)?loe?sung(en)?"
 )
@@ -56,9 +55,6 @@ def start(root: Path) -> list[str]:
         notes.append(f"Could not write {error.filename} ({error.strerror}). Run `bookstitch workflow` before you publish.")
     configuration = template.substitute(title=title) + projects.option_lines(root)
     replace(root / "conf.py", configuration)  # last, since it marks the work as done
-    for path in files(root):
-        if path.name == "nbgrader_config.py" and OWN_DELIMITERS.search(path.read_bytes()):
-            notes.append(f"{path} has delimiters of its own. Hidden tests and mark schemes between those will be published.")
     return [*notes, "Wrote conf.py, with the title and the options."]
 
 

@@ -41,9 +41,8 @@ class PageRenderer(Renderer):
             if OUTER_ENVIRONMENT.fullmatch(formula.astext()) and not formula.get("label"):  # MathJax refuses it inside another
                 formula["nowrap"] = formula["no-wrap"] = True
         for rule in list(self.document.findall(nodes.transition)):
-            if isinstance(
-                rule.parent[rule.parent.index(rule) - 1], nodes.title
-            ):  # MyST 3 puts the footnotes' rule there, and docutils refuses it
+            previous_node = rule.parent[rule.parent.index(rule) - 1]
+            if isinstance(previous_node, nodes.title):  # MyST 3 puts the footnotes' rule there, and docutils refuses it
                 rule.replace_self(nodes.raw("", '<hr class="footnotes docutils">', format="html"))
         anchors.link_within_page(self.document)
         links.adopt_paths(self.document)
