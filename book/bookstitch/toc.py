@@ -15,12 +15,14 @@ import unicodedata
 from pathlib import Path
 from typing import Any
 
+import yaml
 from sphinx.application import Sphinx
 from sphinx.project import Project
 from sphinx.util import logging
 from sphinx_external_toc.api import FileItem
 
 from bookstitch.adoption import pages, text_encoding, toc_file
+from bookstitch.files import replace
 
 log = logging.getLogger(__name__)
 RESERVED_NAMES = ("index", "search", "genindex")  # in any case, since macOS and Windows take `Index.html` for `index.html`
@@ -29,6 +31,7 @@ RESERVED_NAMES = ("index", "search", "genindex")  # in any case, since macOS and
 def setup(app: Sphinx) -> dict[str, Any]:
     app.setup_extension("sphinx_external_toc")
     app.connect("config-inited", accept_text_notebooks, priority=890)  # before the file is read
+    app.connect("config-inited", drop_empty_parts, priority=895)
     app.connect("config-inited", include_listed_pages, priority=910)  # after that, and before bookstitch looks for pages
     app.connect("config-inited", accept_other_encodings, priority=910)
     app.connect("builder-inited", name_pages, priority=100)
@@ -43,6 +46,20 @@ def accept_text_notebooks(app: Sphinx, config: Any) -> None:
     suffixes = {Path(name).suffix for name in toc_file.listed_names(lines)}
     for suffix in sorted(suffixes.intersection(pages.TEXT_NOTEBOOK_SUFFIXES)):
         config.source_suffix[suffix] = "myst-nb"
+
+
+def drop_empty_parts(app: Sphinx, config: Any) -> None:
+    """Let sphinx-external-toc read a copy of the file, if the author has left out all pages of a part."""
+    try:
+        contents = yaml.safe_load(Path(app.srcdir, config.external_toc_path).read_bytes())
+    except (OSError, yaml.YAMLError):  # sphinx-external-toc reports it
+        return
+    remaining_contents = toc_file.without_empty_lists(contents)
+    if remaining_contents != contents:
+        copy = Path(app.doctreedir, toc_file.NAME)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        replace(copy, yaml.safe_dump(remaining_contents))
+        config.external_toc_path = copy.as_posix()
 
 
 def accept_other_encodings(_app: Sphinx, config: Any) -> None:
@@ -109,8 +126,8 @@ def lead_to_first_page(app: Sphinx, exception: Exception | None) -> None:
 
 
 def mention_unlisted_notebooks(app: Sphinx, exception: Exception | None) -> None:
-    if exception is None:
-        root = Path(app.srcdir)
+    root = Path(app.srcdir)
+    if exception is None and (root / toc_file.NAME).is_file():
         notebooks = [path for path in pages.candidates(root) if pages.is_notebook(root / path)]
-        for path in toc_file.new_among(root, (root / app.config.external_toc_path).read_text("utf8"), notebooks):
+        for path in toc_file.new_among(root, (root / toc_file.NAME).read_text("utf8"), notebooks):
             log.info("bookstitch: %s is not in %s; `bookstitch new .` adds it", path.as_posix(), toc_file.NAME)

@@ -248,6 +248,15 @@ def test_deleted_line_stays_deleted_and_a_renamed_file_is_mentioned(course: Cour
     assert "lists a.ipynb, which is gone" in capsys.readouterr().out
 
 
+def test_new_page_is_added_beside_a_part_without_pages(course: Course) -> None:
+    course.add("README.md", "exams/final.ipynb", "week1/a.ipynb")
+    course.adopt()
+    course.write("_toc.yml", course.read("_toc.yml").replace("- file: exams/", "# - file: exams/"))
+    course.add("week1/b.ipynb")
+    course.adopt()
+    assert toc_file.listed_names(course.read("_toc.yml").splitlines()) == ["README.md", "week1/a.ipynb", "week1/b.ipynb"]
+
+
 def test_any_name_survives_the_table_of_contents() -> None:
     chance = random.Random(1)
     for _ in range(500):
@@ -347,7 +356,9 @@ def test_site_has_exactly_the_listed_pages_whatever_their_names(course: Course) 
     course.write(
         "old.ipynb", json.dumps({"worksheets": [{"cells": old_cells}], "metadata": {}, "nbformat": 3, "nbformat_minor": 0})
     )
+    course.add("exams/final.ipynb")
     course.adopt()
+    course.write("_toc.yml", course.read("_toc.yml").replace("- file: exams/", "# - file: exams/"))
     course.add("exam [draft].ipynb", "demos/01-later.ipynb")
     built = course.run("bookstitch.__main__", "build", "-W")
     assert built.status == 0, built.text

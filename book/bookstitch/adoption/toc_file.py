@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 
 import yaml
 from sphinx_external_toc.parsing import MalformedError, parse_toc_data
@@ -72,6 +73,21 @@ def listed_names(lines: Iterable[str]) -> list[str]:
     return [name for name in names if name]
 
 
+def without_empty_lists(contents: Any) -> Any:
+    """Drop the parts and sections whose pages the author has all left out. sphinx-external-toc would refuse them."""
+    if not isinstance(contents, dict):
+        return contents
+    result = dict(contents)
+    for key in ("parts", "chapters", "sections"):
+        items = result.pop(key, None) or []
+        if isinstance(items, list):
+            items = [item for item in map(without_empty_lists, items) if item is not None]
+        if items:
+            result[key] = items
+    is_empty_part = result.keys() <= {"caption", "numbered", "maxdepth"}
+    return None if is_empty_part else result
+
+
 def remember(root: Path, pages: Iterable[Path]) -> None:
     names = sorted(page.as_posix() for page in pages)
     replace(root / KNOWN_PAGES, json.dumps({"pages": names}, indent=1) + "\n")
@@ -101,7 +117,7 @@ def with_pages(text: str, parts: list[Part], new_pages: list[Path]) -> str:
     newline = "\r\n" if "\r\n" in text else "\n"
     extended_text = newline.join([*lines, ""])
     try:
-        parse_toc_data(yaml.safe_load(extended_text))
+        parse_toc_data(without_empty_lists(yaml.safe_load(extended_text)))
     except (yaml.YAMLError, MalformedError):
         raise BookError(
             f"{NAME}: cannot be extended as it is laid out; add `{entry(page)}` yourself" for page in new_pages
