@@ -57,6 +57,7 @@ def run(module: str, arguments: Sequence[str], folder: Path) -> tuple[int, str]:
 
 def serve() -> list[Any]:
     """Answer each request with the status of a child. Only the children return, each with its request."""
+    importlib.import_module("bookstitch.__main__").skip_iri_grammar()
     for name in (*PRELOADED.split(), *importlib.import_module("sphinx.application").builtin_extensions):
         with contextlib.suppress(ImportError):  # not every environment has Jupyter Book 1
             importlib.import_module(name)

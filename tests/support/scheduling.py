@@ -117,7 +117,8 @@ def read_seconds(root: Path) -> dict[str, dict[str, float]]:
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     is_xdist_worker = hasattr(config, "workerinput")
-    if is_xdist_worker or not os.environ.get("DURABLE_WRITE_SECONDS"):
+    is_whole_suite = config.option.markexpr == QUICK or config.option.share
+    if is_xdist_worker or not is_whole_suite or not os.environ.get("DURABLE_WRITE_SECONDS"):
         return
     from filelock import FileLock  # the environments that run only a few tests lack it
 
