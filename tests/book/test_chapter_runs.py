@@ -78,6 +78,29 @@ def test_no_chapter_waits_for_an_answer(course: Course) -> None:
     assert course.outputs("shell") == ["True"]
 
 
+SLOW_LAST_REPLY = """
+import atexit, pathlib, sys, threading, time
+control_thread = get_ipython().kernel.control_thread
+flush = sys.stdout.flush
+def slow_flush():
+    if threading.current_thread() is control_thread:
+        time.sleep(0.2)
+    flush()
+sys.stdout.flush = slow_flush
+join = control_thread.join
+control_thread.join = lambda timeout=None: join()
+atexit.register(lambda: pathlib.Path("alive.txt").write_text(str(control_thread.is_alive())))
+"""
+
+
+def test_kernel_has_sent_its_last_reply_before_it_closes_its_output(course: Course) -> None:
+    course.configure()
+    course.chapter("slow", code(SLOW_LAST_REPLY))
+    course.toc("slow")
+    assert course.command("execute").status == 0
+    assert (course.root / "alive.txt").read_text() == "False"
+
+
 def test_reader_runs_again_after_a_write_that_the_code_does_not_show(course: Course) -> None:
     course.configure()
     course.toc("make", "read")

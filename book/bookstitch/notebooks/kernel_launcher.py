@@ -48,6 +48,12 @@ def end_at_first_question(kernel: Any, sign: Path) -> None:
     kernel.raw_input = kernel.getpass = end
 
 
+def finish_last_reply(control_thread: Any) -> None:
+    """At exit, ipykernel closes its output first. If this thread were still answering the shutdown, it would hang until a kill."""
+    control_thread.stop()
+    control_thread.join(1)
+
+
 def main() -> None:
     if not sys.flags.safe_path:
         del sys.path[0]  # this folder, whose modules would hide the author's
@@ -66,6 +72,7 @@ def main() -> None:
     tracer = runpy.run_path(str(Path(__file__).parents[1] / "caching" / "file_tracer.py"))
     tracer["watch"](os.environ.pop(tracer["VARIABLE"]))
     app.start()
+    finish_last_reply(app.control_thread)
 
 
 if __name__ == "__main__":
