@@ -16,12 +16,12 @@ import sys
 from pathlib import Path
 from typing import Any, ClassVar
 
-import zmq
 from jupyter_client.asynchronous.client import AsyncKernelClient
 from jupyter_client.channels import AsyncZMQSocketChannel
 from jupyter_client.kernelspec import KernelSpec, KernelSpecManager
 from jupyter_client.manager import AsyncKernelManager
 from traitlets import Type
+from zmq.constants import SocketOption
 
 from bookstitch.caching import file_tracer
 from bookstitch.config.settings import Settings, pythonpath
@@ -69,7 +69,7 @@ class ShellChannel(AsyncZMQSocketChannel):
 
     def send(self, msg: dict[str, Any]) -> None:
         super().send(msg)
-        self.socket.get(zmq.EVENTS)  # wakes whoever waits for a message that has arrived
+        self.socket.get(SocketOption.EVENTS)  # wakes whoever waits for a message that has arrived
 
 
 class BookClient(AsyncKernelClient):
