@@ -242,7 +242,7 @@ def _is_importable(module_name: str) -> bool:
         if name not in sys.modules:
             try:
                 return find_spec(name) is not None
-            except (ImportError, ValueError):  # its parent is no package, or the name is malformed
+            except (ImportError, ValueError):  # its parent is not a package, or the name is malformed
                 return False
     return False
 
