@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
-import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from bookstitch import git
 from bookstitch.adoption import text_encoding
 from bookstitch.adoption.names import is_numbered
 from bookstitch.files import PAGE_SUFFIXES, files
@@ -78,12 +77,12 @@ def is_filled_by_students_or_tools(folder: Path) -> bool:
 
 def survey(root: Path) -> Survey:
     paths = candidate_pages(root)
-    ignored_paths = ignored_by_git(root, paths)
+    ignored_paths = git.ignored([root / path for path in paths], root)
     lesson_folders = {folder for path in paths if not is_readme(path) for folder in path.parents}
     result = Survey()
     page_by_stem: dict[Path, Path] = {}
     for path in sorted(paths, key=lambda path: SUFFIXES.index(path.suffix)):
-        if path in ignored_paths:
+        if root / path in ignored_paths:
             result.reason_by_omitted_file[path] = "git ignores it"
         elif path.suffix != ".ipynb" and HOUSEKEEPING.fullmatch(path.stem):
             result.reason_by_omitted_file[path] = "it is about the repository"
@@ -123,12 +122,3 @@ def prose_of(path: Path) -> str:
     if not is_notebook(path):
         return path.read_text(text_encoding.NAME)
     return "\n\n".join(cell["source"] for cell in load(path, upgrade=True)["cells"] if cell["cell_type"] == "markdown")
-
-
-def ignored_by_git(root: Path, paths: list[Path]) -> set[Path]:
-    """Return the paths that the author keeps out of the repository, and so hardly wants in the site."""
-    if not (root / ".git").exists() or not shutil.which("git"):
-        return set()
-    names = b"\0".join(map(os.fsencode, paths))
-    process = subprocess.run(["git", "check-ignore", "-z", "--stdin"], input=names, cwd=root, capture_output=True, check=False)
-    return {Path(os.fsdecode(name)) for name in process.stdout.split(b"\0") if name}

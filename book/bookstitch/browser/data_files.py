@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import os
 import posixpath
-import shutil
-import subprocess
-import tempfile
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
-from bookstitch.caching import fingerprints, store
+from bookstitch import git
+from bookstitch.caching import store
 from bookstitch.config.settings import Settings
 from bookstitch.files import files
 from bookstitch.notebooks import named_files
@@ -57,14 +55,14 @@ def withheld_files(settings: Settings, paths: Collection[Path]) -> dict[Path, st
         if reason := why_location_is_private(path, book_folders) or why_location_is_private(path.resolve(), real_book_folders):
             reason_by_path[path] = reason
     remaining_paths = [path for path in paths if path not in reason_by_path]
-    return reason_by_path | dict.fromkeys(ignored_by_git(remaining_paths, settings.root), IGNORED)
+    return reason_by_path | dict.fromkeys(git.ignored(remaining_paths, settings.root), IGNORED)
 
 
 def library_files(source: Path) -> list[Path]:
     """Return the files of a library without its private data. Git may ignore code that is generated, such as `_version.py`."""
     paths = [path for path in files(source) if not path.name.startswith(".")]
     data_paths = [path for path in paths if path.suffix != ".py" and path.parent.suffix != ".egg-info"]
-    private_data = ignored_by_git(data_paths, source)
+    private_data = git.ignored(data_paths, source)
     return [path for path in paths if path not in private_data]
 
 
@@ -73,48 +71,6 @@ def why_location_is_private(path: Path, book_folders: list[Path]) -> str:
     if folder is None:
         return OUTSIDE
     return HIDDEN if any(part.startswith(".") for part in path.relative_to(folder).parts) else ""
-
-
-def ignored_by_git(paths: Collection[Path], root: Path) -> set[Path]:
-    """Return the files of a book or library that git ignores, and the links to such files.
-
-    If no checkout has ``root``, its own `.gitignore` files still hold: the site may be built before `git init`.
-    """
-    if not paths or not shutil.which("git"):
-        return set()
-    root = root.resolve()
-    real_paths = {path: {path.parent.resolve() / path.name, path.resolve()} for path in paths}
-    candidates = set().union(*real_paths.values())
-    if is_in_checkout(root):
-        ignored_paths = run_git_check_ignore(candidates)
-    else:
-        with tempfile.TemporaryDirectory() as repository:
-            subprocess.run(["git", f"--git-dir={repository}", "init"], capture_output=True, check=True)
-            ignored_paths = run_git_check_ignore(
-                candidates, f"--git-dir={repository}", f"--work-tree={root}", "-c", "core.excludesFile="
-            )
-    return {path for path in paths if real_paths[path] & ignored_paths}
-
-
-def is_in_checkout(folder: Path) -> bool:
-    """A checkout that ignores the whole folder does not count, since it says nothing about single files."""
-    checkout = fingerprints.repository_root(folder)
-    return checkout == folder or (checkout is not None and not run_git_check_ignore([folder]))
-
-
-def run_git_check_ignore(paths: Iterable[Path], *git_options: str) -> set[Path]:
-    """Git is asked in each file's own folder, since it refuses a path that leads into a submodule."""
-    names_by_folder: dict[Path, list[bytes]] = {}
-    for path in paths:
-        names_by_folder.setdefault(path.parent, []).append(b"./" + os.fsencode(path.name))
-    ignored_paths: set[Path] = set()
-    command = ["git", *git_options, "check-ignore", "--stdin", "-z"]
-    for folder, names in names_by_folder.items():
-        if not folder.is_dir():  # that of a broken link's target
-            continue
-        process = subprocess.run(command, cwd=folder, input=b"\0".join(names), capture_output=True, check=False)
-        ignored_paths.update(folder / os.fsdecode(name) for name in process.stdout.split(b"\0") if name)
-    return ignored_paths
 
 
 def describe_withheld(settings: Settings, reason_by_path: dict[Path, str]) -> list[str]:

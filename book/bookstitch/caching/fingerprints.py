@@ -9,15 +9,14 @@ from __future__ import annotations
 import hashlib
 import importlib.metadata
 import json
-import os
 import re
-import subprocess
 import sys
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
+from bookstitch import git
 from bookstitch.caching import file_groups
 from bookstitch.config.settings import Settings
 from bookstitch.files import GENERATED
@@ -88,27 +87,10 @@ def fingerprints(settings: Settings, paths: Iterable[Path]) -> dict[str, str]:
 
 def paths_in_every_checkout(settings: Settings, paths: Collection[Path]) -> list[Path]:
     """Return the paths that every user of the results has. If results are committed, those that git ignores are left out."""
-    checkout = repository_root(settings.root) if settings.committed_folder and paths else None
-    if checkout is None:
+    if not settings.committed_folder or git.checkout_of(settings.root) is None:
         return list(paths)
-    path_by_git_name = {}
-    for path in paths:
-        real_path = path.parent.resolve() / path.name
-        if real_path.is_relative_to(checkout):
-            path_by_git_name[os.fsencode(real_path)] = path
-    command = ["git", "check-ignore", "--stdin", "-z"]
-    process = subprocess.run(command, cwd=checkout, input=b"\0".join(path_by_git_name), capture_output=True, check=False)
-    ignored_paths = {path_by_git_name.get(name) for name in process.stdout.split(b"\0")}
+    ignored_paths = git.ignored(paths, settings.root)
     return [path for path in paths if path not in ignored_paths]
-
-
-def repository_root(book_root: Path) -> Path | None:
-    """Return the top of the git checkout that holds the book, or None if there is no checkout or no git."""
-    try:
-        process = subprocess.run(["git", "rev-parse", "--show-toplevel"], cwd=book_root, capture_output=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
-        return None
-    return Path(os.fsdecode(process.stdout.rstrip(b"\r\n"))).resolve()
 
 
 @cache

@@ -19,8 +19,9 @@ from pathlib import Path
 from time import time_ns
 from typing import Any, NamedTuple
 
+from bookstitch import git
 from bookstitch.caching import file_groups, file_tracer
-from bookstitch.caching.fingerprints import DIGEST_CHARS, digest, environment, fingerprint, paths_in_every_checkout, repository_root
+from bookstitch.caching.fingerprints import DIGEST_CHARS, digest, environment, fingerprint, paths_in_every_checkout
 from bookstitch.config.settings import Settings, pythonpath
 from bookstitch.files import RESULTS_MARK, modified_ns, write_atomically
 
@@ -117,7 +118,7 @@ def prepare(settings: Settings) -> None:
 
 def portable_inputs(settings: Settings, inputs: dict[Path, str]) -> dict[Path, str]:
     """Return the inputs that can be checked in another checkout."""
-    checkout = repository_root(settings.root) or settings.root.resolve().parent
+    checkout = git.checkout_of(settings.root) or settings.root.resolve().parent
     inputs_in_checkout = {
         path: mark for path, mark in inputs.items() if path.resolve().is_relative_to(checkout) and mark != WRITTEN
     }

@@ -16,6 +16,10 @@ from typing import Any
 DEFAULTS: dict[str, Any] = {
     "notebooks": "demos",
     "chapters": False,
+    "run": True,
+    "python": "",
+    "public": [],
+    "private": [],
     "on_error": "stop",
     "assignments": "",
     "timeout": 60.0,
@@ -122,6 +126,10 @@ def list_of(is_valid_item: Callable[[Any], bool]) -> Callable[[Any], bool]:
 VALUE_RULES: dict[str, tuple[str, Callable[[Any], bool]]] = {
     "notebooks": ("the name of a folder", is_text),
     "chapters": ("true or false", lambda value: isinstance(value, bool)),
+    "run": ("true, false or auto", lambda value: isinstance(value, bool) or value == "auto"),
+    "python": ("the path of a Python, or of its environment", lambda value: isinstance(value, str)),
+    "public": ("a list of files, folders and patterns", list_of(is_text)),
+    "private": ("a list of files, folders and patterns", list_of(is_text)),
     "on_error": ("stop or saved", lambda value: value in ("stop", "saved")),
     "assignments": ("student, exercises or solutions", lambda value: value in ("", *ASSIGNMENTS)),
     "timeout": ("a number of seconds above 0", lambda value: is_number(value) and value > 0),

@@ -51,6 +51,10 @@ class Settings:
     chapters: bool = False  # whether bookstitch, and not MyST-NB, runs the notebooks that are pages
     falls_back: bool = False  # whether a notebook that cannot run shows its saved outputs, instead of stopping the build
     assignments: str = ""  # one of `options.ASSIGNMENTS`, or empty if the author has not chosen
+    run: bool | str = True  # whether chapters are executed; "auto" for only those that lack outputs
+    python: str = ""  # the Python of the notebooks, or its environment, as the author wrote it; empty for the one that builds
+    public: tuple[str, ...] = ()  # files, folders and patterns that may be published although a rule of `privacy` holds them back
+    private: tuple[str, ...] = ()  # files, folders and patterns that the author holds back
 
     @classmethod
     def make(cls, root: Path, build_folder: Path, options: Mapping[str, Any], config_name: str = "_config.yml") -> Settings:
@@ -93,6 +97,10 @@ class Settings:
             handouts={name: [parts] if isinstance(parts, str) else list(parts) for name, parts in values["handouts"].items()},
             subtitle=values["subtitle"],
             chapters=values["chapters"],
+            run=values["run"],
+            python=values["python"],
+            public=tuple(values["public"]),
+            private=tuple(values["private"]),
             falls_back=values["on_error"] == "saved",
             assignments=values["assignments"],
             saved=tuple(values["saved"]),

@@ -16,7 +16,6 @@ from __future__ import annotations
 import importlib.metadata
 import os
 import platform
-import subprocess
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from functools import cache
@@ -27,6 +26,7 @@ from docutils import nodes
 from docutils.parsers.rst import directives
 from sphinx.util.docutils import SphinxDirective
 
+from bookstitch import git
 from bookstitch.messages import translate
 from bookstitch.problems import BookError
 from bookstitch.stitching.build_state import page_of
@@ -71,7 +71,7 @@ def describe_commit(root: Path) -> str:
     try:
         commit = git_output(root, "rev-parse", "HEAD")[:12]
         changed_files = git_output(root, "status", "--porcelain", "--untracked-files=no")
-    except (OSError, subprocess.CalledProcessError):
+    except git.GitError:
         return translate("unknown (not built from a git checkout)")
     return translate("{commit} with uncommitted changes", commit=commit) if changed_files else commit
 
@@ -79,8 +79,7 @@ def describe_commit(root: Path) -> str:
 @cache
 def git_output(root: Path, *arguments: str) -> str:
     """The output of a git command in the book's folder."""
-    process = subprocess.run(["git", *arguments], cwd=root, capture_output=True, encoding="utf8", check=True)
-    return process.stdout.strip()
+    return git.run(root, *arguments).decode("utf8", "replace").strip()
 
 
 def build_day() -> str:

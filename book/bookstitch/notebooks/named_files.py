@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
-from bookstitch.files import GENERATED, PAGE_SUFFIXES, files, modified_ns
+from bookstitch.files import GENERATED, PAGE_SUFFIXES, files
 
 STRING = re.compile(r"""(["'])([^"'\n\0]{1,200})\1""")
 COMMAND = re.compile(r"\A%%(?:bash|sh|script)(?s:.*)|^[ \t]*(?:\w+ *= *)?[!%].*", re.MULTILINE)
@@ -69,7 +69,7 @@ def matches(folder: Path, name: str) -> list[Path]:
         for matching_name in matching_names
         if GENERATED.isdisjoint(Path(matching_name).parts)
     ]
-    return list(filter(modified_ns, paths))  # a path that cannot be reached has no time
+    return list(filter(os.path.exists, paths))
 
 
 def module_paths(folder: Path, source: str) -> Iterator[Path]:

@@ -6,6 +6,7 @@ Both go through `assignments.public_version`, so no page, download or copy has a
 from __future__ import annotations
 
 import json
+import os
 import re
 from pathlib import Path
 from typing import Any
@@ -14,7 +15,7 @@ import nbformat
 
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
-from bookstitch.files import modified_ns, write_atomically
+from bookstitch.files import write_atomically
 from bookstitch.notebooks.assignments import fault_in_marks, is_assignment, note_delimiters, public_version
 from bookstitch.notebooks.discovery import Demo, empty_notebook, is_notebook, read_notebook
 from bookstitch.notebooks.runner import Result, prepare_notebook, with_outputs
@@ -67,7 +68,7 @@ def teacher_notice(settings: Settings, demo: Demo) -> str:
 
 def read_assignment(settings: Settings, path: Path) -> Demo | None:
     """Return any file of the author's as a notebook, if it has marks. One that cannot be read is empty, and has a `read_error`."""
-    if path.is_relative_to(settings.cache) or not modified_ns(path):
+    if path.is_relative_to(settings.cache) or not os.path.exists(path):
         return None
     name = settings.name(path)
     try:

@@ -14,12 +14,11 @@ import hashlib
 import json
 import re
 import shlex
-import subprocess
 import sys
 from pathlib import Path
 
-from bookstitch.caching.fingerprints import repository_root
 from bookstitch.files import files, make_zip, write_atomically
+from bookstitch.git import repository_top
 from bookstitch.publishing import versions
 
 PACKAGE = Path(__file__).parents[1]
@@ -53,16 +52,6 @@ def set_up(root: Path, extras: str = "", *, is_strict: bool = True) -> list[str]
         *set_up_workflow(repository / WORKFLOW, book_folder, is_strict=is_strict),
         *set_up_binder(repository, book_folder),
     ]
-
-
-def repository_top(root: Path) -> Path:
-    """Return the top of the repository that has the book, or the book's own folder if there is none yet."""
-    repository = repository_root(root)
-    if repository is None or repository == root or not root.is_relative_to(repository):
-        return root
-    git_check = subprocess.run(["git", "check-ignore", "-q", root], cwd=repository, capture_output=True, check=False)
-    is_ignored = git_check.returncode == 0
-    return root if is_ignored else repository
 
 
 def require_wheel(root: Path, extras: str) -> None:

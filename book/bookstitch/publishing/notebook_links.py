@@ -12,12 +12,12 @@ from urllib.parse import quote, unquote
 
 from bookstitch.config.options import REPOSITORY
 from bookstitch.config.settings import Settings
+from bookstitch.git import repository_top
 from bookstitch.messages import translate
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.public import file_text, for_readers, has_secrets, public_file, write_if_changed
 from bookstitch.problems import BookError
-from bookstitch.publishing.github_pages import repository_top
 
 LITE = "lite/lab/index.html?path="  # from the top of the site; followed by a notebook's name, or by nothing
 

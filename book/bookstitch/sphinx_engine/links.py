@@ -24,7 +24,6 @@ from sphinx.application import Sphinx
 from sphinx.util import docname_join, logging
 from sphinx.util.nodes import make_refnode
 
-from bookstitch.files import modified_ns
 from bookstitch.notebooks.discovery import Demo, join_lines
 from bookstitch.notebooks.runner import cell_name
 from bookstitch.sphinx_engine.anchors import find_anchor, first_page_in, slug
@@ -60,7 +59,7 @@ class Links:
         """
         if name.startswith("/"):
             path = self.build.settings.root / name.lstrip("/")
-            return self.locate(name[1:]) if name.startswith("/files/") and not modified_ns(path) else path
+            return self.locate(name[1:]) if name.startswith("/files/") and not os.path.exists(path) else path
         notebook_folder = self.demo.path.parent
         page_folder = Path(self.env.doc2path(self.env.docname)).parent
         spellings = (unquote(name), name, unquote(name).replace("\\", "/"))  # a browser takes `img\a.png` for `img/a.png`
@@ -71,7 +70,7 @@ class Links:
             candidates.append(path_from_page)
         if name.startswith("files/"):  # the classic Notebook served a notebook's folder under this name
             candidates.append(Path(os.path.normpath(notebook_folder / unquote(name).removeprefix("files/"))))
-        return next(filter(modified_ns, candidates), candidates[0])
+        return next(filter(os.path.exists, candidates), candidates[0])
 
     def name_from_root(self, name: str) -> str:
         """Return a name in the form that Sphinx resolves from the book's folder."""
@@ -154,7 +153,7 @@ class Links:
         name_in_book = self.build.settings.name(path)
         if self.is_page(path):
             return f"bookstitch-page:{quote(self.env.path2doc(str(path)))}"
-        if modified_ns(path) and path.is_file():
+        if os.path.isfile(path):
             self.env.note_dependency(str(path))
             public_name = self.build.settings.name(download_for(self.env, path))
             download_name = quote(str(self.env.dlfiles.add_file(self.env.docname, public_name)))

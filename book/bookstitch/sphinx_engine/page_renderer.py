@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from functools import cache
 from pathlib import Path
@@ -15,7 +16,6 @@ from pygments.lexers import find_lexer_class_by_name  # type: ignore[import-unty
 from sphinx.highlighting import lexer_classes, lexers
 
 from bookstitch.adoption.names import readable_name
-from bookstitch.files import modified_ns
 from bookstitch.sphinx_engine import anchors
 from bookstitch.sphinx_engine.links import Links
 from bookstitch.sphinx_engine.render import Renderer
@@ -114,7 +114,7 @@ class PageRenderer(Renderer):
         if self.links.is_page(path):  # MyST does not undo every escape, such as the `%26` of an ampersand or the `%23` of `C#`
             anchor = self.md.normalizeLinkText(fragment) or None
             link.attributes.update(refdomain="doc", reftarget=env.path2doc(str(path)), reftargetid=anchor)
-        elif modified_ns(path) and path.is_dir() and docname not in env.found_docs:
+        elif os.path.isdir(path) and docname not in env.found_docs:
             link[anchors.FOLDER] = name_in_book
 
 

@@ -7,6 +7,7 @@ and widgets behave as on a page of its own. The notebook's first heading becomes
 
 from __future__ import annotations
 
+import os
 import re
 from pathlib import Path
 from typing import Any
@@ -24,7 +25,6 @@ from myst_parser.parsers.mdit import create_md_parser
 from sphinx import addnodes
 from sphinx.util.logging import getLogger
 
-from bookstitch.files import modified_ns
 from bookstitch.messages import translate
 from bookstitch.notebooks.cell_options import OPTIONS
 from bookstitch.notebooks.discovery import Demo
@@ -281,10 +281,10 @@ class Renderer(SphinxNbRenderer):  # type: ignore[misc]
         """Offer any file that is not a page for download. MyST goes by the suffix, and treats every notebook as a page."""
         address, *_ = re.split("[#?]", str(token.attrs["href"]))
         path = self.links.locate(address)
-        if modified_ns(path) and path.is_file() and not self.links.is_page(path):
+        if os.path.isfile(path) and not self.links.is_page(path):
             token.attrs["href"] = address
             self.render_link_path(token)
         else:
-            if path.suffix and not modified_ns(path):
+            if path.suffix and not os.path.exists(path):
                 self.links.env.note_reread()  # the author may supply the file without touching the notebook
             super().render_link_unknown(token)

@@ -1,0 +1,149 @@
+"""The only module that talks to git.
+
+If git cannot say what it ignores, the answer is never "nothing", which would publish private files. The rules are then read from
+their files. That errs on the safe side: a file that was committed in spite of a rule counts as ignored.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from bookstitch.problems import BookError
+
+# Git sets these for its hooks. They would make it answer for another repository than the folder's own.
+REPOSITORY_VARIABLES = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR")
+
+
+class GitError(BookError):
+    """Git is not installed, or has refused a command."""
+
+
+def run(folder: Path, *arguments: str, stdin: bytes = b"", good_statuses: Collection[int] = (0,)) -> bytes:
+    """Return what a command of git prints in a folder. Raises `GitError`."""
+    variables = {name: value for name, value in os.environ.items() if name not in REPOSITORY_VARIABLES}
+    try:
+        process = subprocess.run(["git", *arguments], cwd=folder, env=variables, input=stdin, capture_output=True, check=False)
+    except OSError as error:
+        raise GitError([f"git cannot be started: {error.strerror}"]) from error
+    if process.returncode not in good_statuses:
+        message = " ".join(process.stderr.decode("utf8", "replace").split())
+        raise GitError([f"git fails in {folder}: {message}"])
+    return process.stdout
+
+
+def checkout_of(folder: Path) -> Path | None:
+    """Return the real path of the innermost checkout that holds a folder, or None. A submodule is a checkout of its own."""
+    real_folder = Path(os.path.realpath(folder))
+    return next((parent for parent in (real_folder, *real_folder.parents) if os.path.lexists(parent / ".git")), None)
+
+
+def repository_top(root: Path) -> Path:
+    """Return the real path of a book's repository, or of the book's own folder if it has none.
+
+    A checkout that ignores the whole book is not its repository. Such a checkout often holds only a home folder's settings.
+    """
+    root = root.resolve()
+    checkout = checkout_of(root)
+    if checkout is None or checkout == root:
+        return root
+    return root if ignored_below(checkout, [root]) else checkout
+
+
+def ignored(paths: Iterable[Path], root: Path) -> set[Path]:
+    """Return the paths that git ignores, for the book or library in ``root``. A symbolic link is judged by its target too."""
+    paths = list(paths)
+    if not paths:
+        return set()
+    top = repository_top(root)
+    real_paths = {path: links_and_target(path, root) for path in paths}
+    questions: dict[Path, set[Path]] = defaultdict(set)  # the paths to ask about, by their work tree
+    for real_path in set().union(*real_paths.values()):
+        for work_tree, entry in entries_in_work_trees(real_path, top):
+            questions[work_tree].add(entry)
+    ignored_entries = {entry for work_tree, entries in questions.items() for entry in ignored_below(work_tree, entries)}
+    return {
+        path
+        for path in paths
+        if any(not ignored_entries.isdisjoint((real_path, *real_path.parents)) for real_path in real_paths[path])
+    }
+
+
+def links_and_target(path: Path, root: Path) -> set[Path]:
+    """Return the real path of a file, and of each symbolic link on the way from ``root`` to it. Git follows no links."""
+    steps = [step for step in (path, *path.parents) if not root.is_relative_to(step)]
+    links = {Path(os.path.realpath(step.parent), step.name) for step in steps if os.path.islink(step)}
+    return {*links, Path(os.path.realpath(path))}
+
+
+def entries_in_work_trees(path: Path, top: Path) -> list[tuple[Path, Path]]:
+    """Return each work tree that may ignore a real path, with the entry there: the path, or the inner checkout that holds it."""
+    if top.is_relative_to(path):
+        return []
+    checkout = checkout_of(path.parent)
+    if checkout is None or top.is_relative_to(checkout):
+        return [(top, path)] if path.is_relative_to(top) else []
+    return [(checkout, path), *entries_in_work_trees(checkout, top)]
+
+
+def ignored_below(work_tree: Path, paths: Collection[Path]) -> set[Path]:
+    """Return the ignored ones among the real paths of one work tree. Its `.gitignore` files hold even before `git init`."""
+    if checkout_of(work_tree) != work_tree:
+        return ignored_by_rules(work_tree, paths, [])
+    # Without `./`, git would take a leading colon for the start of a pattern.
+    path_by_name = {b"./" + os.fsencode(path.relative_to(work_tree).as_posix()): path for path in paths}
+    try:
+        output = run(work_tree, "check-ignore", "--stdin", "-z", stdin=b"\0".join(path_by_name), good_statuses=(0, 1))
+    except GitError as error:
+        say_once(f"bookstitch: every file that matches a rule of .gitignore counts as ignored, because {error}\n")
+        return ignored_by_rules(work_tree, paths, [work_tree / ".git" / "info" / "exclude", users_ignore_file(work_tree)])
+    return {path_by_name[name] for name in output.split(b"\0") if name}
+
+
+@cache
+def say_once(message: str) -> None:
+    sys.stderr.write(message)
+
+
+def users_ignore_file(work_tree: Path) -> Path:
+    """Return the file of the rules for all the user's repositories. Git may name it even if it refuses this repository."""
+    with suppress(GitError):
+        return Path(os.fsdecode(run(work_tree, "config", "--path", "core.excludesFile").strip()))
+    return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config", "git", "ignore")
+
+
+def ignored_by_rules(work_tree: Path, paths: Iterable[Path], outer_rule_files: list[Path]) -> set[Path]:
+    """Return the paths that any of their `.gitignore` files matches, or any of ``outer_rule_files``."""
+    rules_in = cache(read_rules)
+    ignored_paths = set()
+    for path in paths:
+        ending = "/" if os.path.isdir(path) else ""
+        rule_files = [(folder, folder / ".gitignore") for folder in path.parents if folder.is_relative_to(work_tree)]
+        rule_files += [(work_tree, rule_file) for rule_file in outer_rule_files]
+        if any(rules_in(rule_file).match_file(path.relative_to(folder).as_posix() + ending) for folder, rule_file in rule_files):
+            ignored_paths.add(path)
+    return ignored_paths
+
+
+def read_rules(rule_file: Path) -> Any:
+    """Return the rules of a file, which may be missing. Raises `GitError` if it cannot be read."""
+    from pathspec import GitIgnoreSpec  # here, so that a template needs nothing but Python
+
+    try:
+        text = rule_file.read_text("utf-8-sig", "surrogateescape") if os.path.isfile(rule_file) else ""
+    except OSError as error:
+        raise GitError([f"{rule_file}: cannot be read ({error.strerror}), so bookstitch cannot tell what is private"]) from error
+    valid_lines = []
+    for line in text.splitlines():
+        with suppress(ValueError, re.error):  # git skips a malformed line too
+            GitIgnoreSpec.from_lines([line])
+            valid_lines.append(line)
+    return GitIgnoreSpec.from_lines(valid_lines)
