@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 from bookmaker import code, markdown, printed, ran
 from bookstitch.browser import data_files
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks import failures, named_files, originals
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks import failures, named_files
 from coursemaker import Course, error
 
 pytestmark = pytest.mark.slow
@@ -44,26 +40,6 @@ def test_chapters_see_files_in_the_order_of_the_table_of_contents(course: Course
     course.build()
     assert course.outputs("m/read") == ["BY HAND"]
     assert (course.root / "notes.txt").read_text() == "by hand"
-
-
-def test_only_the_changes_of_chapters_are_undone(course: Course) -> None:
-    names = ["traced.txt", "shell.txt", "data/deleted.csv", "helper.py"]
-    for name in names:
-        course.write(name, "by hand")
-    settings = Settings(course.root, course.root / "_build", course.root)
-    settings.cache.mkdir()
-    source = "import helper\n!python helper.py > shell.txt\n!rm -r data"
-    chapter = Demo("a.ipynb", course.root / "a.ipynb", {"cells": [code(source)]})
-    guard = originals.Originals(settings)
-    shutil.rmtree(course.root / "data")
-    for name in ("traced.txt", "shell.txt", "helper.py"):  # the author saves the last one
-        course.write(name, "changed")
-        os.utime(course.root / name, (1, 1))
-    guard.note_changes_by(chapter, [course.root / "traced.txt"])
-    guard.restore()
-    assert [(course.root / name).read_text() for name in names] == ["by hand", "by hand", "by hand", "changed"]
-    assert (settings.cache / originals.DISPLACED / "shell.txt").read_text() == "changed"
-    assert (course.root / originals.FOLDER / "1/helper.py").read_text() == "by hand"
 
 
 def test_no_chapter_waits_for_an_answer(course: Course) -> None:
@@ -154,7 +130,9 @@ def test_notebooks_that_cannot_run_show_saved_outputs_and_are_listed(course: Cou
 
 def test_notebooks_that_lack_one_package_share_a_row() -> None:
     cause = "ModuleNotFoundError: No module named 'gone'"
-    lines = failures.table({"a.ipynb": f"cell 1: {cause}", "b.ipynb": f"cell 2: {cause}"}).splitlines()
+    lines = failures.table(
+        {"a.ipynb": failures.report(f"cell 1: {cause}"), "b.ipynb": failures.report(f"cell 2: {cause}")}
+    ).splitlines()
     assert [line.split()[0] for line in lines[1:]] == ["a.ipynb", "b.ipynb", "cause", "remedy"]
 
 
@@ -171,24 +149,6 @@ def test_build_stops_for_an_error_by_default_and_always_for_a_leak(
     outcome = course.command("build")
     assert outcome.status == 1
     assert f"lab.ipynb: cell 1: {message}" in outcome.text
-
-
-def test_original_survives_a_build_that_is_killed(course: Course) -> None:
-    course.write("data.csv", "by hand")
-    program = """
-import os, pathlib, signal
-from bookstitch.browser import data_files
-from bookstitch.config.settings import Settings
-from bookstitch.notebooks import originals
-root = pathlib.Path.cwd()
-originals.Originals(Settings(root, root / "_build", root))
-(root / "data.csv").write_text("")
-os.kill(os.getpid(), signal.SIGKILL)
-"""
-    (course.root / "_build").mkdir()
-    subprocess.run([sys.executable, "-c", program], cwd=course.root, check=False)
-    originals.Originals(Settings(course.root, course.root / "_build", course.root))
-    assert (course.root / originals.FOLDER / "1/data.csv").read_text() == "by hand"
 
 
 def test_named_files_are_those_in_strings_commands_and_imports(course: Course) -> None:

@@ -25,6 +25,7 @@ from sphinx.util.docutils import SphinxDirective
 
 from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest, fingerprints
+from bookstitch.caching.traces import Trace
 from bookstitch.config.settings import Settings
 from bookstitch.files import files, modified_ns, paths_to_copy
 from bookstitch.stitching.build_state import Build, Page, Watched, Work, build_of, page_of
@@ -78,8 +79,8 @@ def cached(directive: SphinxDirective, kind: str, inputs: object, run: Callable[
             trace_log = Path(work_folder).resolve() / "trace"
             value = json.loads(json.dumps(run(trace_log)))
             watched_files = {name for watched in watched_paths for name in fingerprints_at_first_use(build, watched)}
-            trace = store.read_trace(settings, trace_log)
-            other_inputs = store.without_hashed_inputs(settings, trace.mark_by_input, watched_files)
+            trace = Trace(settings, trace_log)
+            other_inputs = store.without_hashed_inputs(settings, trace.marks(), watched_files)
         # If a file was saved during the run, the value may come from either version of it.
         if all(fingerprints_at_first_use(build, watched) == fingerprints_now(build, watched) for watched in watched_paths):
             store.save(settings, result_path, value, other_inputs)

@@ -14,6 +14,9 @@ from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files
 
 NAMES = (DATA_FILES, PICTURES)
+# A result lists these two below a folder's name. Each stands for the names in that folder, without pages and hidden files.
+LISTING = "(listing)"  # of a chapter's own folder
+PACKAGES = "(packages)"  # of another Python's packages, whose names include their versions
 PICTURE_SUFFIXES = {".png", ".jpg", ".jpeg", ".gif", ".svg", ".webp", ".avif", ".bmp", ".ico", ".pdf", ".mp4", ".webm"}
 SOURCE_SUFFIXES = {*PAGE_SUFFIXES, ".py", ".pyc", ".whl", ".css", ".js", ".mjs", ".bib", ".po", ".mo", ".log", ".lock"}
 NOT_DATA = re.compile(  # the names of editors' leftovers, and of the files that configure a book

@@ -1,27 +1,56 @@
-"""Notes which files a Python process uses.
+"""Notes which files a Python process uses, and copies a file just before the process changes it.
 
-The first read and the first write of a path each add a line to a log: a Python tuple of the path, whether it is written, and its
-modification time at that moment. Python's audit events report them, so files that a C library opens by itself are not seen.
-Once a program has loaded such a library, the log has a line for each of the `file_groups` that it may read, with the time of day.
+The first use of each kind adds a line to a log, which `traces` reads: a Python tuple of the kind, the path, the file's `Version`
+at that moment, and the time at which the file got that version. Python's audit events report the uses, so files that a C library
+or a command opens by itself are not seen. The log says when a program has loaded such a library, or has started a command.
 
-This module is loaded into the author's programs. It imports only what every Python has imported at its start, so that it neither
-slows them down nor hides their own modules.
+This module is loaded into the author's programs, on any Python from 3.8 on. It imports only what every Python has imported at its
+start, so that it neither slows them down nor hides their own modules.
 """
 
+from __future__ import annotations
+
+import _thread
 import os
+import stat
 import sys
 import time
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from types import CodeType, FrameType
+    from typing import Any
+
+    Version = tuple[int, int] | None  # a file's size and its modification time in nanoseconds; None if there is no such file
+
 VARIABLE = "BOOKSTITCH_TRACE"
 """The environment variable that names the log."""
+BACKUP_VARIABLE = "BOOKSTITCH_BACKUP"
+"""The variable that asks for copies. Its lines are their folder, the book's folder, the run's start, and the folders to skip."""
+BACKUP_INDEX = "index"  # in the folder of copies, with a line for each
+BACKUP_BYTES_MAX = 100_000_000
+
+# The kinds of lines.
+READ = "read"
+LIST = "list"
+REPLACE = "replace"  # a write that keeps nothing of the file
+MODIFY = "modify"  # any other write, or a deletion
+GROUP = "group"  # from the line's time on, native code may read any file of one of the `file_groups`
+COMMAND = "command"  # another program was started
+KERNEL = "kernel"  # the process is a kernel
+PACKAGES = "packages"  # the path is a folder of the kernel's packages
+
 LISTING_EVENTS = {"os.listdir", "os.scandir"}
-FILE_EVENTS = {"open", "os.rename", "sqlite3.connect", *LISTING_EVENTS}
-STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
+FILE_EVENTS = {"open", "os.rename", "os.remove", "os.truncate", "shutil.rmtree", "sqlite3.connect", "_winapi.CopyFile2"}
+COMMAND_EVENTS = {"subprocess.Popen", "os.system", "os.posix_spawn", "os.spawn", "os.exec", "os.forkpty"}
+WATCHED_EVENTS = {"exec", *LISTING_EVENTS, *FILE_EVENTS, *COMMAND_EVENTS}
+IMPORTERS = ("importlib", "_frozen_importlib", "pkg_resources")  # these modules list every folder on `sys.path`
 
 DATA_FILES = "(data files)"
 PICTURES = "(pictures)"
 DATA_READERS = {
-    *("pyarrow", "polars", "duckdb", "datafusion", "chdb", "vaex", "datatable", "deltalake", "lance", "cudf", "pyspark", "apsw"),
+    *(f"pyarrow.{name}" for name in ("csv", "dataset", "feather", "fs", "json", "orc", "parquet")),  # pandas always loads the rest
+    *("polars", "duckdb", "datafusion", "chdb", "vaex", "datatable", "deltalake", "lance", "cudf", "pyspark", "apsw"),
     *("h5py", "tables", "netCDF4", "pyhdf", "eccodes", "pygrib", "fitsio", "ROOT", "tensorstore", "tiledb", "lmdb", "safetensors"),
     *("pyreadstat", "pyreadr", "python_calamine", "fastexcel", "lxml", "pyogrio", "fiona", "soundfile", "pysam", "rdkit"),
     *("torch", "onnxruntime", "xgboost", "lightgbm", "catboost", "faiss", "tokenizers", "sentencepiece", "rpy2", "juliacall"),
@@ -29,77 +58,198 @@ DATA_READERS = {
 """The packages that open data files in native code."""
 PICTURE_READERS = {"cv2", "rasterio", "osgeo", "torchvision", "tensorflow", "av", "pymupdf", "pyvips", "SimpleITK", "itk", "pygame"}
 """The packages that open pictures that way too."""
-WATCHED_EVENTS = {"exec", *FILE_EVENTS}
-
-
-def untraceable_groups(event: str, log_path: str) -> list[str]:
-    """Return the groups of files that a program may read unseen after this audit event."""
-    if event == "sqlite3.connect":  # SQL can attach further databases
-        is_in_a_copy = os.getcwd().startswith(os.path.dirname(log_path))  # a terminal session, whose whole folder is watched
-        return [] if is_in_a_copy else [DATA_FILES]
-    if event != "exec":  # the event of running a module's body, at which the module is already in `sys.modules`
-        return []
-    if not sys.modules.keys().isdisjoint(PICTURE_READERS):
-        return [DATA_FILES, PICTURES]
-    return [] if sys.modules.keys().isdisjoint(DATA_READERS) else [DATA_FILES]
-
-
-def file_uses(event: str, arguments: tuple[object, ...]) -> list[tuple[object, bool]]:
-    """Return the paths that an audit event touches, each with whether it is written."""
-    if event == "os.rename":
-        destination = arguments[1]
-        return [(destination, True)]
-    path = arguments[0]
-    if event in LISTING_EVENTS:
-        return [] if path in sys.path else [(path, False)]  # every import lists those
-    if event == "sqlite3.connect":
-        from urllib.parse import unquote, urlsplit
-
-        database = os.fsdecode(path)  # type: ignore[arg-type]
-        if database.startswith("file:"):
-            database = unquote(urlsplit(database).path)
-        return [(database, False), (database, True)] if database else []
-    open_flags: int = arguments[2]  # type: ignore[assignment]
-    uses: list[tuple[object, bool]] = []
-    if not open_flags & (os.O_WRONLY | os.O_TRUNC):
-        uses.append((path, False))
-    if open_flags & (os.O_WRONLY | os.O_RDWR):
-        uses.append((path, True))
-    return uses
 
 
 def watch(log_path: str) -> None:
     """Note every use of a file from here on, in the file ``log_path``."""
-    logged_uses = {(log_path, True)}  # each is a path and whether it is written; writing the log is an audit event too
-    append_to_log(log_path, (log_path, True, 0))  # a program that leaves no log has not been watched
+    tracer = Tracer(log_path)
 
-    def on_audit_event(event: str, arguments: tuple[object, ...]) -> None:
-        if event not in WATCHED_EVENTS:
-            return
-        try:
-            for group in untraceable_groups(event, log_path):
-                if (group, False) not in logged_uses:
-                    logged_uses.add((group, False))
-                    append_to_log(log_path, (group, False, time.time_ns()))
-            if event not in FILE_EVENTS:
-                return
-            for raw_path, is_write in file_uses(event, arguments):
-                path = os.path.abspath(os.fsdecode(raw_path))  # type: ignore[arg-type]
-                if (path, is_write) in logged_uses or "site-packages" in path or path.startswith(STANDARD_LIBRARY):
-                    continue
-                logged_uses.add((path, is_write))
-                modified_ns = os.stat(path).st_mtime_ns if os.path.exists(path) else 0
-                append_to_log(log_path, (path, is_write, modified_ns))
-        except (OSError, TypeError, ValueError):  # not a usable path; an error here would fail the author's program
-            pass
+    def on_audit_event(event: str, arguments: tuple[Any, ...]) -> None:
+        if event in WATCHED_EVENTS:
+            tracer.on_event(event, arguments, sys._getframe().f_back)
 
     sys.addaudithook(on_audit_event)
+    sys.meta_path.append(tracer)
 
 
-def append_to_log(log_path: str, use: tuple[str, bool, int]) -> None:
+class Tracer:
+    """Writes one process's lines of the log."""
+
+    def __init__(self, log_path: str) -> None:
+        self.log_path = log_path
+        self.work_folder = os.path.dirname(log_path)
+        self.backup_request = os.environ.get(BACKUP_VARIABLE, "")
+        self.logged_uses: set[tuple[str, str]] = set()  # each is a kind and a path
+        self.busy_threads: set[int] = set()  # the tracer's own use of files raises audit events too
+        self.code_names_pyarrow = False
+        self.standard_library = os.path.dirname(os.__file__) + os.sep
+
+    def on_event(self, event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> None:
+        thread = _thread.get_ident()
+        if thread in self.busy_threads:
+            return
+        self.busy_threads.add(thread)
+        try:
+            if event == "exec":  # the event of running a cell or a module's body; the module is already in `sys.modules`
+                self.note_libraries(arguments[0])
+            elif event in COMMAND_EVENTS:
+                self.note_fact(COMMAND)
+            elif event == "sqlite3.connect":
+                self.note_database(os.fsdecode(arguments[0]))
+            elif event in FILE_EVENTS:
+                for kind, path in file_uses(event, arguments):
+                    self.note_use(kind, path)
+            elif not is_importer(caller):
+                self.note_use(LIST, arguments[0] or os.curdir)
+        except Exception:  # for example, not a usable path; an error here would fail the author's program
+            pass
+        finally:
+            self.busy_threads.discard(thread)
+
+    def find_spec(self, name: str, path: Any = None, target: object = None) -> None:
+        """Note where a module would be that the author's code has failed to import. Python asks this finder last."""
+        caller = sys._getframe().f_back
+        while caller and is_importer(caller):
+            caller = caller.f_back
+        if caller is None or self.is_installed(caller.f_code.co_filename):
+            return
+        for folder in path or sys.path:
+            package_path = os.path.join(str(folder), name.rpartition(".")[2])
+            for missing_path in (package_path, f"{package_path}.py"):
+                self.on_event("open", (missing_path, "r", os.O_RDONLY), caller)
+
+    def is_installed(self, path: str) -> bool:
+        return "site-packages" in path or "dist-packages" in path or path.startswith((self.standard_library, "<frozen"))
+
+    def note_libraries(self, code: CodeType) -> None:
+        modules = sys.modules.keys()
+        if "IPython.core.interactiveshell" in modules:
+            self.note_fact(KERNEL)
+        if not self.code_names_pyarrow and not self.is_installed(code.co_filename):
+            self.code_names_pyarrow = names_pyarrow(code)
+        reads_pictures = not modules.isdisjoint(PICTURE_READERS)
+        uses_pyarrow = self.code_names_pyarrow and "pyarrow" in modules  # `pyarrow.memory_map` loads none of the `DATA_READERS`
+        if reads_pictures:
+            self.note_fact(GROUP, PICTURES)
+        if reads_pictures or uses_pyarrow or not modules.isdisjoint(DATA_READERS):
+            self.note_fact(GROUP, DATA_FILES)
+
+    def note_database(self, database: str) -> None:
+        if database.startswith("file:"):
+            from urllib.parse import unquote, urlsplit
+
+            database = unquote(urlsplit(database).path)
+        # The work folder has IPython's history, or the copy in which a terminal session runs.
+        if not database.startswith(self.work_folder) and not os.getcwd().startswith(self.work_folder):
+            self.note_fact(GROUP, DATA_FILES)  # SQL can attach further databases
+        if database not in ("", ":memory:"):
+            self.note_use(READ, database)
+            self.note_use(MODIFY, database)
+
+    def note_fact(self, kind: str, name: str = "") -> None:
+        if (kind, name) not in self.logged_uses:
+            append_to_log(self.log_path, (kind, name, None, time.time_ns()))
+            self.logged_uses.add((kind, name))
+
+    def note_use(self, kind: str, raw_path: Any) -> None:
+        path = os.path.abspath(os.fsdecode(raw_path))
+        if self.is_installed(path):
+            return
+        folder, file_name = os.path.split(path)
+        if os.path.basename(folder) == "__pycache__":
+            if kind != READ or not file_name.endswith(".pyc"):
+                return
+            path = os.path.join(os.path.dirname(folder), file_name.partition(".")[0] + ".py")  # an import may never open it
+        if (kind, path) in self.logged_uses:
+            return
+        version = version_of(path)
+        changed_ns = os.stat(path).st_ctime_ns if version else 0
+        if sys.platform == "win32" and version:  # there, that is the time of the file's creation
+            changed_ns = max(changed_ns, version[1])
+        append_to_log(self.log_path, (kind, path, version, changed_ns))
+        is_first_write = kind in (REPLACE, MODIFY) and self.logged_uses.isdisjoint([(REPLACE, path), (MODIFY, path)])
+        if is_first_write and version and self.backup_request:
+            self.back_up_if_asked(path, changed_ns)
+        self.logged_uses.add((kind, path))  # only now, so that no other thread writes before there is a copy
+
+    def back_up_if_asked(self, path: str, changed_ns: int) -> None:
+        backup_folder, book_folder, began_ns, *skipped_folders = self.backup_request.split("\n")
+        is_temporary = changed_ns >= int(began_ns) and not path.startswith(book_folder)
+        if not is_temporary and not path.startswith(tuple(skipped_folders)):
+            back_up(path, backup_folder, is_at_risk=True)
+
+
+def is_importer(frame: FrameType | None) -> bool:
+    return frame is not None and str(frame.f_globals.get("__name__")).startswith(IMPORTERS)
+
+
+def names_pyarrow(code: CodeType) -> bool:
+    inner_code = [constant for constant in code.co_consts if isinstance(constant, type(code))]
+    return any(name.startswith("pyarrow") for name in code.co_names) or any(map(names_pyarrow, inner_code))
+
+
+def file_uses(event: str, arguments: tuple[Any, ...]) -> list[tuple[str, str]]:
+    """Return the paths that one of the `FILE_EVENTS` touches, each after the kind of its use."""
+    path = os.fsdecode(arguments[0])
+    uses = []
+    if event == "open":
+        open_flags = arguments[2]
+        if not open_flags & (os.O_WRONLY | os.O_TRUNC):
+            uses.append((READ, path))
+        if open_flags & (os.O_WRONLY | os.O_RDWR):
+            uses.append((REPLACE if open_flags & os.O_TRUNC else MODIFY, path))
+    elif event == "_winapi.CopyFile2":
+        uses += [(READ, path), (REPLACE, arguments[1])]
+    elif event == "os.rename":
+        destination = os.path.abspath(os.fsdecode(arguments[1]))
+        for source in files_below(path):
+            uses += [(MODIFY, source), (REPLACE, os.path.join(destination, os.path.relpath(source, path)))]
+    elif event == "shutil.rmtree":
+        uses += [(MODIFY, file) for file in files_below(path)]
+    elif event == "os.truncate" or arguments[1] == -1:  # otherwise the name counts from an open folder, as in `rmtree`
+        uses.append((MODIFY, path))
+    return uses
+
+
+def files_below(path: str) -> list[str]:
+    if not os.path.isdir(path):
+        return [path]
+    return [os.path.join(folder, name) for folder, _, names in os.walk(path) for name in names]
+
+
+def version_of(path: str | os.PathLike[str]) -> Version:
+    try:
+        file_stat = os.stat(path)
+    except OSError:
+        return None
+    return (file_stat.st_size, file_stat.st_mtime_ns) if stat.S_ISREG(file_stat.st_mode) else None
+
+
+def back_up(path: str, backup_folder: str, *, is_at_risk: bool) -> None:
+    """Copy a file, unless it is too large or cannot be copied. `backups.Backup` describes its line in the index."""
+    version = version_of(path)
+    if version is None or version[0] > BACKUP_BYTES_MAX:
+        return
+    copy_name = os.urandom(8).hex()
+    try:
+        if not os.path.isdir(backup_folder):
+            os.makedirs(backup_folder, mode=0o700, exist_ok=True)
+            with open(os.path.join(backup_folder, ".gitignore"), "wb") as rules:
+                rules.write(b"*\n")
+        with open(path, "rb") as file, open(os.path.join(backup_folder, copy_name), "wb") as copy:
+            while block := file.read(1 << 20):
+                copy.write(block)
+        if version_of(path) == version:
+            mode = stat.S_IMODE(os.stat(path).st_mode)
+            append_to_log(os.path.join(backup_folder, BACKUP_INDEX), (path, version, copy_name, mode, is_at_risk))
+    except OSError:  # the build names a changed file that has no copy
+        pass
+
+
+def append_to_log(log_path: str, line: tuple[object, ...]) -> None:
     """Open the log for each line, because a program may close descriptors that it did not open."""
     descriptor = os.open(log_path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     try:
-        os.write(descriptor, f"{use!a}\n".encode())
+        os.write(descriptor, f"{line!a}\n".encode())
     finally:
         os.close(descriptor)

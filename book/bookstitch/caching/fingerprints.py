@@ -19,11 +19,12 @@ from pathlib import Path
 from bookstitch import git
 from bookstitch.caching import file_groups
 from bookstitch.config.settings import Settings
-from bookstitch.files import GENERATED
+from bookstitch.files import GENERATED, PAGE_SUFFIXES
 
 DIGEST_CHARS = 24  # 96 bits
 HASHED_BYTES_MAX = 16_000_000
 FOLDER = "folder"
+ORIGINALS = ".bookstitch-originals"  # a folder in the book, which comes and goes while notebooks run
 FINGERPRINT_BY_VERSION: dict[tuple[object, ...], str] = {}  # the fingerprints that `group_fingerprint` has taken in this process
 
 
@@ -40,9 +41,11 @@ def fingerprint(settings: Settings, path: Path) -> str:
     if path.name in file_groups.NAMES:
         return group_fingerprint(settings, path.name)
     try:
+        if path.name in (file_groups.LISTING, file_groups.PACKAGES):
+            names = listing(settings, path.parent)
+            return digest([name for name in names if not name.startswith(".") and not name.endswith(PAGE_SUFFIXES)])
         if path.is_dir():
-            children = [child for child in path.iterdir() if child.name not in GENERATED and child != settings.committed_folder]
-            return digest(sorted(child.name for child in paths_in_every_checkout(settings, children)))
+            return digest(listing(settings, path))
         if not path.is_file():
             return ""
         file_stat = path.stat()
@@ -57,6 +60,13 @@ def fingerprint(settings: Settings, path: Path) -> str:
             return hashlib.file_digest(file, "sha256").hexdigest()[:DIGEST_CHARS]
     except OSError:
         return ""
+
+
+def listing(settings: Settings, folder: Path) -> list[str]:
+    """Return the names in a folder, without those that builds make."""
+    own_folders = (settings.committed_folder, settings.root / ORIGINALS)
+    children = [child for child in folder.iterdir() if child.name not in GENERATED and child not in own_folders]
+    return sorted(child.name for child in paths_in_every_checkout(settings, children))
 
 
 def group_fingerprint(settings: Settings, group: str) -> str:

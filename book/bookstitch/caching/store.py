@@ -8,7 +8,6 @@ Results are kept below `_build`, or in the folder that `bookstitch_results` name
 
 from __future__ import annotations
 
-import ast
 import json
 import os
 import re
@@ -17,11 +16,11 @@ from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from pathlib import Path
 from time import time_ns
-from typing import Any, NamedTuple
+from typing import Any
 
 from bookstitch import git
 from bookstitch.caching import file_groups, file_tracer
-from bookstitch.caching.fingerprints import DIGEST_CHARS, digest, environment, fingerprint, paths_in_every_checkout
+from bookstitch.caching.fingerprints import DIGEST_CHARS, ORIGINALS, digest, environment, fingerprint, paths_in_every_checkout
 from bookstitch.config.settings import Settings, pythonpath
 from bookstitch.files import RESULTS_MARK, modified_ns, write_atomically
 
@@ -33,6 +32,14 @@ WRITTEN = "written"  # in place of a fingerprint: the run made this file, which 
 OVERTAKEN = "overtaken"  # matches no fingerprint: the file changed after the run had read it
 OPTIONAL = "?"  # before a fingerprint: git ignores this file, so another checkout may lack it
 
+PACKAGES_CHANGED = "the installed packages changed"
+CHANGE_BY_GROUP = {
+    file_tracer.DATA_FILES: "a data file changed, and its code may read any",
+    file_tracer.PICTURES: "a picture changed, and its code may read any",
+    file_groups.LISTING: "the list of files in its folder changed",
+    file_groups.PACKAGES: PACKAGES_CHANGED,
+}
+
 HOME = Path.home().as_posix()
 SYSTEM_FOLDERS = (
     *("/proc/", "/sys/", "/dev/", "/etc/", "/usr/", "/run/", f"{HOME}/."),
@@ -40,13 +47,6 @@ SYSTEM_FOLDERS = (
     *([f"{Path(os.environ['SYSTEMROOT']).as_posix()}/"] if "SYSTEMROOT" in os.environ else []),
 )
 GENERATOR = Path(__file__).parents[1]
-
-
-class Trace(NamedTuple):
-    """The author's files that a run has used."""
-
-    mark_by_input: dict[Path, str]  # each file's *mark*: its fingerprint, `WRITTEN` or `OVERTAKEN`
-    written_paths: set[Path]
 
 
 def folder(settings: Settings) -> Path:
@@ -77,13 +77,26 @@ def read_if_current(
     If ``is_unchanged`` is given, it is called instead of `is_input_unchanged`.
     """
     result = read(path)
+    return None if why_stale(settings, result, is_unchanged) else result
+
+
+def why_stale(settings: Settings, result: dict[str, Any], is_unchanged: Callable[[str, str], bool] | None = None) -> str:
+    """Return what has changed since a result was made, or an empty string if the result is current."""
     if "value" not in result or not isinstance(result.get("inputs"), dict):
-        return None
+        return "its result is damaged"
     if not settings.committed_folder and result.get("environment") != environment(settings.root):
-        return None
+        return PACKAGES_CHANGED
     is_unchanged = is_unchanged or partial(is_input_unchanged, settings)
-    is_current = all(is_unchanged(name, str(mark)) for name, mark in result["inputs"].items())
-    return result if is_current else None
+    for name, mark in result["inputs"].items():
+        if not is_unchanged(name, str(mark)):
+            return describe_change(settings, settings.root / name)
+    return ""
+
+
+def describe_change(settings: Settings, path: Path) -> str:
+    if path.name in CHANGE_BY_GROUP:
+        return CHANGE_BY_GROUP[path.name]
+    return f"{settings.name(path)} {'changed' if os.path.exists(path) else 'is missing'}"
 
 
 def is_input_unchanged(settings: Settings, input_name: str, recorded_mark: str) -> bool:
@@ -97,14 +110,14 @@ def is_input_unchanged(settings: Settings, input_name: str, recorded_mark: str) 
     return current_fingerprint == recorded_mark
 
 
-def save(settings: Settings, result_path: Path, value: object, inputs: dict[Path, str]) -> None:
-    """Keep a result, with the fingerprints of the files that its run used."""
+def save(settings: Settings, result_path: Path, value: object, inputs: dict[Path, str], **details: object) -> None:
+    """Keep a result, with the fingerprints of the files that its run used. Each of the ``details`` becomes a key of the file."""
     prepare(settings)
     if settings.committed_folder:
         inputs = portable_inputs(settings, inputs)
     result: dict[str, object] = {} if settings.committed_folder else {"environment": environment(settings.root)}
     named_inputs = sorted((settings.name(input_path), mark) for input_path, mark in inputs.items())
-    result |= {"inputs": dict(named_inputs), "value": value}
+    result |= {"inputs": dict(named_inputs), **details, "value": value}
     write_atomically(result_path, json.dumps(result, indent=1, default=str) + "\n")
 
 
@@ -118,13 +131,16 @@ def prepare(settings: Settings) -> None:
 
 def portable_inputs(settings: Settings, inputs: dict[Path, str]) -> dict[Path, str]:
     """Return the inputs that can be checked in another checkout."""
-    checkout = git.checkout_of(settings.root) or settings.root.resolve().parent
-    inputs_in_checkout = {
-        path: mark for path, mark in inputs.items() if path.resolve().is_relative_to(checkout) and mark != WRITTEN
-    }
-    authors_inputs = {path: mark for path, mark in inputs_in_checkout.items() if not path.is_relative_to(GENERATOR)}
+    checked_paths = [path for path, mark in inputs.items() if mark != WRITTEN and path.name != file_groups.PACKAGES]
+    authors_inputs = {path: inputs[path] for path in paths_in_checkout(settings, checked_paths)}
     unignored_paths = set(paths_in_every_checkout(settings, authors_inputs))
     return {path: mark if path in unignored_paths else OPTIONAL + mark for path, mark in authors_inputs.items()}
+
+
+def paths_in_checkout(settings: Settings, paths: Iterable[Path]) -> list[Path]:
+    """Return the paths that have the same name in another checkout, without bookstitch's own."""
+    checkout = git.checkout_of(settings.root) or settings.root.resolve().parent
+    return [path for path in paths if path.resolve().is_relative_to(checkout) and not path.is_relative_to(GENERATOR)]
 
 
 def prune(settings: Settings, names_to_keep: Collection[str], *, of_notebooks: bool) -> None:
@@ -144,37 +160,6 @@ def tracing_variables(trace_log: Path, python_path: Iterable[Path]) -> dict[str,
     return {file_tracer.VARIABLE: str(trace_log), **pythonpath([startup_folder, *python_path])}
 
 
-def read_trace(settings: Settings, trace_log: Path) -> Trace:
-    """Return the fingerprints of the author's files in a log of `file_tracer`, and the paths that the run wrote."""
-    lines = trace_log.read_text("ascii").splitlines() if trace_log.exists() else []
-    entries = [ast.literal_eval(line) for line in dict.fromkeys(lines)]
-    uses = []
-    for name, is_write, logged_ns in entries:
-        path = Path(name)
-        if name not in file_groups.NAMES and is_authors_path(settings, path) and not path.is_relative_to(trace_log.parent):
-            uses.append((path, is_write, logged_ns))
-    written_paths = {path for path, is_write, _ in uses if is_write}
-    mark_by_path: dict[Path, str] = {}
-    for path, is_write, logged_ns in uses:
-        if path.parent.name == "__pycache__":  # an import opens only the compiled file
-            source_file = path.parent.with_name(f"{path.name.partition('.')[0]}.py")
-            mark_by_path.setdefault(source_file, fingerprint(settings, source_file))
-            if source_file.parent != settings.root:  # a new module beside it may be one that the code has tried to import
-                mark_by_path.setdefault(source_file.parent, fingerprint(settings, source_file.parent))
-        elif is_write:
-            mark_by_path.setdefault(path, WRITTEN if path.is_file() else "")
-        elif path.is_file() and path not in written_paths and modified_ns(path) != logged_ns:
-            mark_by_path[path] = OVERTAKEN
-        else:
-            mark_by_path.setdefault(path, fingerprint(settings, path))
-    for group in file_groups.NAMES:
-        if group_times_ns := [logged_ns for name, _, logged_ns in entries if name == group]:
-            mark_by_path[settings.root / group] = group_mark(settings, group, min(group_times_ns), written_paths)
-    # A file that the run wrote and then deleted has an empty mark, and is not an input.
-    inputs = {path: mark for path, mark in mark_by_path.items() if mark or path not in written_paths}
-    return Trace(inputs, written_paths)
-
-
 def group_mark(settings: Settings, group: str, since_ns: int, written_files: Collection[Path] = ()) -> str:
     """Return the fingerprint of a group that a run may have read from this time on, or `OVERTAKEN` if it has changed since."""
     group_fingerprint = fingerprint(settings, settings.root / group)
@@ -184,14 +169,21 @@ def group_mark(settings: Settings, group: str, since_ns: int, written_files: Col
     return OVERTAKEN if has_changed else group_fingerprint
 
 
-def is_authors_path(settings: Settings, path: Path) -> bool:
-    """Whether a path may be the author's code or data. Python itself, the system and caches are not."""
-    slashed_path = f"{path.as_posix()}/"
+def foreign_folders(settings: Settings) -> tuple[str, ...]:
+    """Return how the paths begin that are not the author's code or data: those of Python itself, the system and caches."""
     python_folders = [prefix for prefix in map(Path, (sys.prefix, sys.base_prefix)) if not settings.root.is_relative_to(prefix)]
-    excluded_folders = (settings.cache, folder(settings), *python_folders)
-    if slashed_path.startswith(tuple(f"{excluded_folder.as_posix()}/" for excluded_folder in excluded_folders)):
-        return False
-    return slashed_path.startswith(f"{settings.root.as_posix()}/") or not slashed_path.startswith(SYSTEM_FOLDERS)
+    folders = (settings.cache, folder(settings), settings.root / ORIGINALS, *python_folders)
+    return (*(f"{path.as_posix()}/" for path in folders), *SYSTEM_FOLDERS)
+
+
+def is_authors_path(settings: Settings, path: Path, foreign_prefixes: tuple[str, ...] = ()) -> bool:
+    """Whether a path may be the author's code or data. A caller with many paths passes the `foreign_folders`."""
+    slashed_path = f"{path.as_posix()}/"
+    slashed_root = f"{settings.root.as_posix()}/"
+    prefixes = foreign_prefixes or foreign_folders(settings)
+    if slashed_path.startswith(slashed_root):  # the book itself may lie in a folder of the system
+        prefixes = tuple(prefix for prefix in prefixes if not slashed_root.startswith(prefix))
+    return not slashed_path.startswith(prefixes)
 
 
 def without_hashed_inputs(settings: Settings, inputs: dict[Path, str], hashed_names: Collection[str]) -> dict[Path, str]:

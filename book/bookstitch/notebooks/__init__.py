@@ -1,11 +1,15 @@
 """Finds the notebooks, and runs those that are out of date.
 
 `discovery` reads the notebooks and their `cell_options`, and `cache_keys` and `inputs` say what their results depend on.
-`scheduler` runs the stale notebooks side by side, `runner` runs one of them in a `kernel` (which `kernel_launcher` starts), and
-`leaks` checks what it printed.
+`scheduler` runs the stale notebooks side by side, and `reasons` says why. `runner` runs one of them in a `kernel`, which
+`kernel_launcher` starts in the course's `environment`. `output_limit`, `tracebacks` and `leaks` deal with what it prints.
 
-For chapters, `named_files` finds their data, `ordering` keeps their writes in the book's order, and `originals` puts back what
-they overwrite. `endless` finds the cells that must not run, and `failures` remembers why a notebook could not run.
+`run_watch` works out what a run did to files, and other packages ask its `record`. Where the tracer is blind, `named_files` and
+`writing_code` read the code instead. `originals` guards the author's files with `backups`, and `products` tells them from the
+files of earlier runs. `ordering` keeps the writes of chapters in the book's order.
+
+`endless` finds the cells that must not run, `failures` remembers why a notebook could not run, and `notices` mentions lesser
+faults on the `console`.
 
 `public` hands a notebook to the site, after `assignments` has removed the `regions` that `nbgrader_marks` and `otter_marks` find.
 `nbgrader_config` reads a course's own delimiters, and `solution_files` says which files of a solution students get.

@@ -36,7 +36,8 @@ def chapter_digest(settings: Settings, demo: Demo, library_digest: str) -> str:
     return digest(library_digest, settings.parameters, demo.key, intended_errors, demo.allows_errors)
 
 
-def demo_digest(demo: Demo, common_digest: str, kernel: object = None) -> str:
-    """The hash of one notebook."""
+def demo_digest(demo: Demo, common_digest: str, kernel: object = None, *, counts_empty_cells: bool = False) -> str:
+    """The hash of one notebook. The results of version 0.5 and earlier count the empty cells, which Shift-Enter leaves behind."""
     sources_and_tags = [(cell["source"], cell.get("metadata", {}).get("tags", [])) for cell in demo.code_cells]
-    return digest(common_digest, kernel, sources_and_tags)
+    counted_cells = [(source, tags) for source, tags in sources_and_tags if source.strip() or tags or counts_empty_cells]
+    return digest(common_digest, kernel, counted_cells)

@@ -26,7 +26,7 @@ from bookstitch.problems import BookError
 
 FILE_NAME = re.compile(r"([0-9]+)(?:[-_ .].*)?\.\w+", re.DOTALL)
 BINARY = re.compile(r"image/(png|jpeg|gif|webp|bmp)|application/pdf")  # the mime types that are stored in Base64
-SWITCHES = ("alone", "unused", "saved")
+OPTIONS = ("alone", "unused", "saved", "output_limit", "assignments", "timeout")
 
 # A Jupytext header or a cell mark tells a notebook from a chapter or a script with the same suffix.
 HEADER = r"^(?:# )?---\n(?:(?!(?:# )?---).*\n)*?(?:# )?(?:jupyter|jupytext|kernelspec):"
@@ -51,6 +51,7 @@ class Demo:
     unused: bool = False  # no page needs to show it
     saved: bool = False  # is never executed: the book shows the outputs in its file
     timeout: float | None = None  # in seconds; overrides the book's timeout
+    output_limit: float | None = None  # in megabytes of one cell's text; overrides the default
     assignments: str = ""  # overrides the book's option
     allows_errors: bool = False  # any cell may raise an exception
     read_error: str = ""  # why the file cannot be read; `content` is then an empty notebook
@@ -179,12 +180,12 @@ def read_notebook(settings: Settings, path: Path, key: Key) -> Demo:
 def check_options(options: dict[str, Any]) -> None:
     """Raise `ValueError` for a wrong option in a notebook's metadata."""
     for name, value in options.items():
-        if name not in (*SWITCHES, "assignments", "timeout"):
-            raise ValueError(
-                f"metadata: bookstitch has no option {name!r}; there are {', '.join(SWITCHES)}, assignments and timeout"
-            )
+        if name not in OPTIONS:
+            raise ValueError(f"metadata: bookstitch has no option {name!r}; there are {', '.join(OPTIONS[:-1])} and {OPTIONS[-1]}")
         if name == "timeout" and not (is_number(value) and value > 0):
             raise ValueError(f"metadata: timeout: {value!r} is not a number of seconds above 0")
+        if name == "output_limit" and not (is_number(value) and value > 0):
+            raise ValueError(f"metadata: output_limit: {value!r} is not a number of megabytes above 0")
         if name == "saved" and not isinstance(value, bool):
             raise ValueError(f"metadata: saved: {value!r} is not true or false")
         if name == "assignments" and value not in ASSIGNMENTS:
@@ -195,12 +196,12 @@ def check_pair(first_demo: Demo, second_demo: Demo) -> None:
     """Two files may share a number only if they are one notebook in two formats. Raises `ValueError` otherwise."""
     if first_demo.path.stem != second_demo.path.stem:
         raise ValueError(f"demo number {first_demo.number} is already taken by {first_demo.path.name}")
-    if nonblank_lines(first_demo) != nonblank_lines(second_demo):
+    if nonblank_lines(first_demo.content) != nonblank_lines(second_demo.content):
         raise ValueError(f"differs from its pair {first_demo.path.name}; run `jupytext --sync` on it, or remove one of them")
 
 
-def nonblank_lines(demo: Demo) -> list[str]:
-    return [line.rstrip() for cell in demo.content["cells"] for line in cell["source"].splitlines() if line.strip()]
+def nonblank_lines(content: dict[str, Any]) -> list[str]:
+    return [line.rstrip() for cell in content["cells"] for line in cell["source"].splitlines() if line.strip()]
 
 
 def from_text(text: str, suffix: str) -> Any:
@@ -233,6 +234,8 @@ def from_old_format(text: str) -> Any:
 def load(path: Path, *, upgrade: bool = False) -> dict[str, Any]:
     """Return a version 4 notebook as plain data, with each source as one string. Raises `ValueError` for anything else."""
     text = path.read_text("utf-8-sig")
+    if text.startswith("version https://git-lfs."):
+        raise ValueError("it is a pointer of Git LFS; fetch the file with `git lfs pull`")
     if path.suffix == ".ipynb" and re.search(r"^(<{7}|>{7}) ", text, re.MULTILINE):
         raise ValueError("it has a merge conflict")
     content = json.loads(text) if path.suffix == ".ipynb" else from_text(text, path.suffix)

@@ -12,18 +12,25 @@ from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
+from bookstitch import advice
 from bookstitch.caching import store
-from bookstitch.caching.fingerprints import fingerprint
+from bookstitch.caching.fingerprints import digest, fingerprint
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks import named_files
+from bookstitch.notebooks import environment, kernel, named_files, products
+from bookstitch.notebooks.console import printable
 from bookstitch.notebooks.discovery import Demo
 
 CAUSE_CHARS_MAX = 200
 CELL_FILE = re.compile(r"(?<=\()\d+\.py, ")  # IPython's name for a cell, in a SyntaxError
 CELL_OF_IMPORT = re.compile(r"^cell \d+: (?=ModuleNotFoundError)")  # without it, the notebooks that lack one package share a row
 OR_SAVE = "list the notebook in bookstitch_saved"
+MISSING_MODULE = re.compile(r"No module named '?(?!google(?:\.colab)?(?![\w.]))(\w+)(?![\w.])")  # a whole package, but not Colab's
+LEFTOVER = re.compile(r"already exists|FileExistsError|UNIQUE constraint")
 REMEDIES = {  # by a pattern of the cause; the first match counts
+    r"Git LFS": "run `git lfs pull`",
+    r"output_limit": "print less, or tag the cell skip-execution, or raise output_limit in the notebook's metadata",
     r"^not a notebook|^metadata:": "repair the file, or take it out of the table of contents",
     r"No module named '?google(\.colab)?'": f"if the cell is for Colab, tag it skip-execution, or {OR_SAVE}",
     r"'(widget|ipympl)' is not a recognised": "install ipympl",
@@ -43,51 +50,82 @@ REMEDIES = {  # by a pattern of the cause; the first match counts
 
 
 def record_path(settings: Settings, demo: Demo, result_path: Path) -> Path:
-    return settings.cache / "failures" / f"{result_path.stem}-{demo.timeout or settings.timeout_s:g}s.json"
+    limits = digest(demo.timeout or settings.timeout_s, demo.output_limit)[:8]
+    return settings.cache / "failures" / f"{result_path.stem}-{limits}.json"
 
 
-def record(settings: Settings, demo: Demo, result_path: Path, cause: str, used_files: dict[Path, str]) -> None:
-    """Keep a failure until a file changes that the notebook used, missed, or might import."""
+def record(
+    settings: Settings,
+    demo: Demo,
+    result_path: Path,
+    outputs: object,
+    used_files: dict[Path, str],
+    *,
+    cause: str,
+    **details: object,
+) -> None:
+    """Keep a failure, with its outputs so far, until a file changes that the notebook used, missed, or failed to import."""
     local_settings = replace(settings, committed_folder=None)
-    module_paths = [path for cell in demo.code_cells for path in named_files.module_paths(demo.path.parent, cell["source"])]
     missing_files = [demo.path.parent / name for name in named_files.names_in(cause) if Path(name).suffix]
     record_file = record_path(settings, demo, result_path)
     record_file.parent.mkdir(exist_ok=True)
-    fingerprints = {path: fingerprint(local_settings, path) for path in (*used_files, *module_paths, *missing_files)}
+    fingerprints = {path: fingerprint(local_settings, path) for path in (*used_files, *missing_files)}
     for path, traced_fingerprint in used_files.items():
         if traced_fingerprint in (store.WRITTEN, store.OVERTAKEN):
             fingerprints[path] = traced_fingerprint
-    store.save(local_settings, record_file, cause, fingerprints)
+    store.save(local_settings, record_file, outputs, fingerprints, cause=cause, **details)
 
 
-def is_current(settings: Settings, demo: Demo, result_path: Path) -> bool:
-    """Whether a notebook has failed, and nothing has changed since."""
+def why_stale(settings: Settings, demo: Demo, result_path: Path) -> str:
+    """Return what has changed since a notebook failed, or an empty string."""
     local_settings = replace(settings, committed_folder=None)
-    return bool(store.read_if_current(local_settings, record_path(settings, demo, result_path)))
+    return store.why_stale(local_settings, store.read(record_path(settings, demo, result_path)))
 
 
 def last_cause(settings: Settings, demo: Demo, result_path: Path) -> str:
     """Return why the last run failed, or an empty string."""
     failure_record = store.read(record_path(settings, demo, result_path))
-    return str(failure_record.get("value", ""))
+    return str(failure_record.get("cause", ""))
 
 
 def remedy(cause: str) -> str:
-    for pattern, advice in REMEDIES.items():
+    for pattern, template in REMEDIES.items():
         match = re.search(pattern, cause)
         if match:
-            return match.expand(advice)
+            return match.expand(template).replace("bookstitch execute", advice.command("execute"))
     return f"correct the cell, or tag it raises-exception, or {OR_SAVE}"
 
 
-def table(cause_by_notebook: Mapping[str, str]) -> str:
-    """Return the table that ends a build."""
-    lines = [f"{len(cause_by_notebook)} notebook(s) could not run, and show their saved outputs:"]
-    names_by_cause = defaultdict(list)
-    for notebook_name, cause in cause_by_notebook.items():
-        names_by_cause[CELL_OF_IMPORT.sub("", cause)].append(notebook_name)
-    for cause, notebook_names in names_by_cause.items():
+def specific_remedy(settings: Settings, demo: Demo, kernel_spec: dict[str, Any] | None, cause: str) -> str:
+    """Return a remedy that names this machine's Python or files, or an empty string if the cause has none."""
+    missing_module = MISSING_MODULE.search(cause)
+    python = kernel.python_of(settings, kernel_spec)
+    if missing_module and python:
+        return environment.installation_advice(settings, python, missing_module[1])
+    leftovers = products.made_by(settings, demo) if LEFTOVER.search(cause) else {}
+    if leftovers:
+        names = ", ".join(sorted(map(settings.name, leftovers)))
+        return f"an earlier run left {names}; let the code replace what it finds, or delete that before each run"
+    return ""
+
+
+def report(cause: str, line: str = "", known_remedy: str = "") -> str:
+    """Return the rows of the `table` for one notebook."""
+    rows = {
+        "cause": textwrap.shorten(CELL_FILE.sub("", CELL_OF_IMPORT.sub("", cause)), CAUSE_CHARS_MAX),
+        "line": "" if CELL_OF_IMPORT.match(cause) else line,
+        "remedy": known_remedy or remedy(cause),
+    }
+    return "\n".join(f"{label:8}{text}" for label, text in rows.items() if text)
+
+
+def table(report_by_notebook: Mapping[str, str]) -> str:
+    """Return the table that ends a build, from each notebook's `report`."""
+    lines = [f"{len(report_by_notebook)} notebook(s) could not run, and show their saved or partial outputs:"]
+    names_by_report = defaultdict(list)
+    for notebook_name, rows in report_by_notebook.items():
+        names_by_report[rows].append(notebook_name)
+    for rows, notebook_names in names_by_report.items():
         lines += [f"  {notebook_name}" for notebook_name in notebook_names]
-        lines.append(f"      cause   {textwrap.shorten(CELL_FILE.sub('', cause), CAUSE_CHARS_MAX)}")
-        lines.append(f"      remedy  {remedy(cause)}")
-    return "\n".join(re.sub(r"[\x00-\x1f\x7f-\x9f]", "?", line) for line in lines)
+        lines += [f"      {row}" for row in rows.split("\n")]
+    return "\n".join(map(printable, lines))

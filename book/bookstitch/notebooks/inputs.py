@@ -27,6 +27,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files, write_atomically
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Demo, is_numbered_notebook
+from bookstitch.notebooks.run_watch import RunWatch
 
 LEFT_BY_EDITORS = re.compile(r"\.(?!env$).*|.*~|#.*#")
 # These names count from the book's folder.
@@ -83,26 +84,34 @@ def ignoring_writes_to_neighbours(settings: Settings) -> Iterator[None]:
         write_atomically(path_of_write_record(settings), json.dumps(changes, sort_keys=True) + "\n")
 
 
-def observed_files(settings: Settings, demo: Demo, trace_log: Path, began_ns: int) -> tuple[dict[Path, str], set[Path]]:
-    """Return the inputs of a notebook that has just run, and the files that it wrote, from the log of its `file_tracer`."""
-    input_fingerprints, written_files = store.read_trace(settings, trace_log)
-    for group in untraceable_groups(demo, is_traced=trace_log.exists()):
-        input_fingerprints[settings.root / group] = store.group_mark(settings, group, began_ns, written_files)
-    input_fingerprints.pop(demo.path.parent.resolve(), None)
+def input_marks(settings: Settings, demo: Demo, watch: RunWatch) -> dict[Path, str]:
+    """Return the inputs of a notebook that has just run, each with its mark for the `store`."""
+    written_files = {*watch.changes, *watch.trace.first_writes}
+    marks = watch.trace.marks({path: change.before for path, change in watch.changes.items()})
+    for group in untraceable_groups(demo, is_traced=watch.is_traced):
+        marks[settings.root / group] = store.group_mark(settings, group, watch.began_ns, written_files)
+    for path, change in watch.changes.items():
+        if change.is_undone and path not in watch.made_files and marks.get(path) != store.OVERTAKEN:
+            marks[path] = fingerprint(settings, path)  # `ordering.refresh_records` puts the original's fingerprint here
+        elif change.after and not change.before:
+            marks.setdefault(path, store.WRITTEN)
+    own_folder = demo.path.parent.resolve()
+    marks.pop(own_folder, None)  # a new page there must not count
     if demo.is_chapter:
-        named_paths = files_named_by_chapter(demo, written_files)
+        other_paths = files_named_by_chapter(demo, written_files)
+        other_paths += [own_folder / file_groups.LISTING] if own_folder in watch.trace.listed_folders else []
     else:
-        named_paths = [*files_named_in_parent_folders(settings, demo, written_files), *named_pictures(demo, written_files)]
-    for path in named_paths:
-        input_fingerprints.setdefault(path, fingerprint(settings, path))
-    return store.without_hashed_inputs(settings, input_fingerprints, source_fingerprints(settings)), written_files
+        other_paths = [*files_named_in_parent_folders(settings, demo, written_files), *named_pictures(demo, written_files)]
+    for path in other_paths:
+        marks.setdefault(path, store.OVERTAKEN if watch.may_have_missed_edit(path) else fingerprint(settings, path))
+    return store.without_hashed_inputs(settings, marks, source_fingerprints(settings))
 
 
 def untraceable_groups(demo: Demo, *, is_traced: bool) -> Collection[str]:
     """Return the groups of files that a notebook may have used without a sign of it in the log."""
     if not is_traced:
         return file_groups.NAMES
-    # The listing of a demo's own folder is not an input, because every import reads it.
+    # Every other file beside a demo is a neighbour.
     looks_for_files = any(LOOKS_FOR_FILES.search(cell["source"]) for cell in demo.code_cells)
     return [file_tracer.PICTURES] if looks_for_files and not demo.is_chapter else []
 

@@ -1,8 +1,8 @@
 """Chooses the kernel for a notebook, starts it, and stops it.
 
-An ordinary Python notebook runs on the Python that builds the book. Jupyter would look `python3` up by name, and one under the
-user's home could win: another Python with other packages, while the result's key describes this one. The user's IPython profile
-is left out for the same reason. A notebook that names any other installed kernel gets that kernel.
+An ordinary Python notebook runs in the course's `environment`, or else on the Python that builds the book. Jupyter would look
+`python3` up by name, and one under the user's home could win: another Python with other packages. The user's IPython profile is
+left out for the same reason. A notebook that names any other installed kernel gets that kernel.
 
 The folders of the hashed library sources come first on the kernel's path, so that the code that is hashed is the code that runs.
 """
@@ -13,6 +13,7 @@ import contextlib
 import os
 import signal
 import sys
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -23,12 +24,19 @@ from jupyter_client.manager import AsyncKernelManager
 from traitlets import Type
 from zmq.constants import SocketOption
 
-from bookstitch.caching import file_tracer
+from bookstitch.caching import file_tracer, store
 from bookstitch.config.settings import Settings, pythonpath
-from bookstitch.notebooks import kernel_launcher
+from bookstitch.notebooks import environment, kernel_launcher
 from bookstitch.notebooks.discovery import Demo
 
 ORDINARY_NAMES = ("", "python", "python3")  # kernel names that say nothing about an environment
+IPYKERNEL_MODULES = ("ipykernel_launcher", "ipykernel")
+LAUNCHER_OPTIONS = (
+    "--HistoryManager.enabled=False",
+    "--InteractiveShellApp.exec_PYTHONSTARTUP=False",
+    "--InteractiveShell.display_page=True",  # `len?` becomes an output, which is how JupyterLab shows it
+    "--IPKernelApp.log_level=40",  # errors; it warns about loopback at every start
+)
 if sys.platform == "win32":
     KILLED = signal.SIGTERM
 else:
@@ -48,7 +56,7 @@ def name_and_language(demo: Demo) -> tuple[str, str]:
 
 
 def choose(demo: Demo) -> dict[str, Any] | None:
-    """Return the installed kernel for a notebook, or None for the build's own Python. Raises `LookupError` if none fits."""
+    """Return the installed kernel for a notebook, or None for the book's Python. Raises `LookupError` if none fits."""
     kernel_name, language = name_and_language(demo)
     name_suggests_python = not kernel_name or "py" in kernel_name
     is_python = "python" in language.lower() if language else name_suggests_python
@@ -72,6 +80,32 @@ def choose(demo: Demo) -> dict[str, Any] | None:
     raise LookupError(f"{problem}; install one, or save an .ipynb with outputs and list it in bookstitch_saved")
 
 
+def runs_python(chosen_spec: dict[str, Any] | None) -> bool:
+    return chosen_spec is None or "python" in chosen_spec["language"].lower()
+
+
+def python_of(settings: Settings, chosen_spec: dict[str, Any] | None) -> Path | None:
+    """Return the Python that a kernel's command starts, or None if it starts another program, such as a wrapper."""
+    if chosen_spec is None:
+        return environment.configured_python(settings) or Path(sys.executable)
+    program = Path(next(iter(chosen_spec["argv"]), ""))
+    return program if runs_python(chosen_spec) and program.name.lower().startswith("python") else None
+
+
+def spec_to_start(settings: Settings, chosen_spec: dict[str, Any] | None) -> dict[str, Any]:
+    """Return a kernel's spec, with `kernel_launcher` in the place of ipykernel's own launcher."""
+    python = python_of(settings, chosen_spec)
+    ordinary_command = [str(python), "-m", "ipykernel", "-f", "{connection_file}"]
+    spec = chosen_spec or {"argv": ordinary_command, "display_name": "Python 3", "language": "python"}
+    command = list(spec["argv"])
+    for position, (flag, module) in enumerate(pairwise(command)):
+        if python and flag == "-m" and module in IPYKERNEL_MODULES:
+            # IPython refuses an option that is given twice.
+            options = [option for option in LAUNCHER_OPTIONS if option.partition("=")[0] not in " ".join(command)]
+            return {**spec, "argv": [*command[:position], kernel_launcher.__file__, *options, *command[position + 2 :]]}
+    return spec
+
+
 class ShellChannel(AsyncZMQSocketChannel):
     """A channel that does not miss the reply to a cell, when it sends a widget's state at the same moment.
 
@@ -91,8 +125,8 @@ class BookKernel(AsyncKernelManager):
     """A kernel manager that starts the kernel it is given, and leaves no process behind."""
 
     client_factory = Type(BookClient)
-    chosen_spec: ClassVar[dict[str, Any] | None]  # None for the Python that builds the book
-    environment: ClassVar[dict[str, str]]
+    spec: ClassVar[dict[str, Any]]
+    variables: ClassVar[dict[str, str]]
     console_log: ClassVar[Path]  # receives the kernel's output outside cells
     running_process_groups: ClassVar[set[int]] = set()  # process groups: the kernel and every process that it started
     process_group: int | None = None
@@ -100,18 +134,12 @@ class BookKernel(AsyncKernelManager):
     @property
     def kernel_spec(self) -> KernelSpec:
         """Return the spec directly, without searching Jupyter's data folders."""
-        if self.chosen_spec:
-            return KernelSpec(**self.chosen_spec)
-        argv = [sys.executable, kernel_launcher.__file__, "-f", "{connection_file}"]
-        argv += ["--HistoryManager.enabled=False", "--InteractiveShellApp.exec_PYTHONSTARTUP=False"]
-        argv += ["--InteractiveShell.display_page=True"]  # `len?` becomes an output, which is how JupyterLab shows it
-        argv += ["--IPKernelApp.log_level=40"]  # errors; it warns about loopback at every start
-        return KernelSpec(argv=argv, display_name="Python 3", language="python")
+        return KernelSpec(**self.spec)
 
     async def start_kernel(self, **kw: Any) -> None:  # type: ignore[override]
         """Note the process group, for `kill_process_group`."""
         with self.console_log.open("wb") as console:
-            await super().start_kernel(**kw, env=os.environ | self.environment, stdout=console, stderr=console)
+            await super().start_kernel(**kw, env=os.environ | self.variables, stdout=console, stderr=console)
         id_attribute = "pid" if sys.platform == "win32" else "pgid"
         self.process_group = getattr(self.provisioner, id_attribute, None) or None
         if self.process_group:
@@ -127,17 +155,26 @@ class BookKernel(AsyncKernelManager):
 
 
 def manager_class(
-    settings: Settings, chosen_spec: dict[str, Any] | None, work_folder: Path, *, ends_at_input: bool = False
+    settings: Settings,
+    chosen_spec: dict[str, Any] | None,
+    work_folder: Path,
+    variables: dict[str, str],
+    *,
+    ends_at_input: bool = False,
 ) -> type[BookKernel]:
     """Return the manager's class for one run (papermill makes the instance). It writes its logs and signs in ``work_folder``."""
-    environment = {
-        "IPYTHONDIR": str(work_folder / "ipython"),
-        file_tracer.VARIABLE: str(work_folder / "trace"),
-        **pythonpath(settings.python_path),
-    }
+    spec = spec_to_start(settings, chosen_spec)
+    trace_log = work_folder / "trace"
+    variables = {**variables, "IPYTHONDIR": str(work_folder / "ipython")}
+    if runs_python(chosen_spec) and kernel_launcher.__file__ not in spec["argv"]:
+        variables |= store.tracing_variables(trace_log, settings.python_path)
+    else:
+        variables |= {file_tracer.VARIABLE: str(trace_log), **pythonpath(settings.python_path)}
+    if chosen_spec is None:
+        variables |= environment.activation_variables(settings)
     if ends_at_input:
-        environment[kernel_launcher.QUESTION_SIGN] = str(work_folder / "asked")
-    class_attributes = {"chosen_spec": chosen_spec, "environment": environment, "console_log": work_folder / "console"}
+        variables[kernel_launcher.QUESTION_SIGN] = str(work_folder / "asked")
+    class_attributes = {"spec": spec, "variables": variables, "console_log": work_folder / "console"}
     return type("Kernel", (BookKernel,), class_attributes)
 
 

@@ -1,4 +1,7 @@
-"""Starts an IPython kernel that notes which files its cells use. `kernel` runs this file as a script."""
+"""Starts an IPython kernel that notes which files its cells use. `kernel` runs this file as a script.
+
+The Python may be the course's own: any version from 3.8 on, with ipykernel and without bookstitch.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +11,22 @@ import os
 import runpy
 import sys
 import traceback
+from contextlib import suppress
+from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from typing import Any
 
 EDITOR_MODULES = ("debugpy", "jedi")  # the debugger and the completer, which a kernel does without if it cannot import them
 QUESTION_SIGN = "BOOKSTITCH_QUESTION_SIGN"  # the variable that names the file which `end_at_first_input` makes
 POSIX_SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
+GENERATOR = Path(__file__).parents[1]
+
+
+class GeneratorFinder:
+    """Lets a notebook import bookstitch's quizzes and figures in an environment that lacks bookstitch."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        return PathFinder.find_spec(name, [str(GENERATOR.parent)]) if name == GENERATOR.name else None
 
 
 def import_kernel() -> None:
@@ -23,7 +36,8 @@ def import_kernel() -> None:
     blocked_names = [name for name in EDITOR_MODULES if name not in modules]
     modules.update(dict.fromkeys(blocked_names))  # None in `sys.modules` makes an import fail
     importlib.import_module("ipykernel.kernelapp")
-    importlib.import_module("ipykernel.debugger")
+    with suppress(ImportError):  # ipykernel 5 has none
+        importlib.import_module("ipykernel.debugger")
     for name in blocked_names:
         del modules[name]  # a cell may import them
     gc.freeze()
@@ -55,8 +69,13 @@ def finish_last_reply(control_thread: Any) -> None:
 
 
 def main() -> None:
-    if not sys.flags.safe_path:
+    if not getattr(sys.flags, "safe_path", sys.flags.isolated):
         del sys.path[0]  # this folder, whose modules would hide the author's
+    tracer = runpy.run_path(str(GENERATOR / "caching" / "file_tracer.py"))
+    trace_log = os.environ[tracer["VARIABLE"]]
+    for folder in sys.path:  # first of all, because the missing package may be ipykernel
+        if folder.endswith(("site-packages", "dist-packages")):
+            tracer["append_to_log"](trace_log, (tracer["PACKAGES"], folder, None, 0))
     import_kernel()
     close_input_of_commands()
     from ipykernel.kernelapp import IPKernelApp
@@ -69,10 +88,13 @@ def main() -> None:
         os._exit(1)  # an ordinary exit can hang on the sockets that are open already
     if QUESTION_SIGN in os.environ:
         end_at_first_input(app.kernel, Path(os.environ.pop(QUESTION_SIGN)))
-    tracer_globals = runpy.run_path(str(Path(__file__).parents[1] / "caching" / "file_tracer.py"))
-    tracer_globals["watch"](os.environ.pop(tracer_globals["VARIABLE"]))
+    sys.meta_path.append(GeneratorFinder())
+    tracer["watch"](trace_log)
+    startup_folder = str(GENERATOR / "caching" / "startup")  # traces each Python that a cell starts
+    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [startup_folder, os.environ.get("PYTHONPATH")]))
     app.start()
-    finish_last_reply(app.control_thread)
+    if getattr(app, "control_thread", None):
+        finish_last_reply(app.control_thread)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Lets chapters run side by side, and still gives each the files that it would find if they ran in the book's order.
 
-A chapter whose code looks as if it writes files runs after all earlier chapters and before all later ones. If that guess misses a
-write, the reader's `inputs` show it afterwards, and the `scheduler` runs the reader again.
+A chapter that has written files, or looks as if it will, runs after all earlier chapters and before all later ones. If that misses
+a write, the reader's `inputs` show it afterwards, and the `scheduler` runs the reader again.
 
 The author's own files are put back after every build (`originals`). So a chapter that changes one runs again before its readers do.
 """
@@ -10,9 +10,8 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import re
 from collections import defaultdict
-from collections.abc import Collection, Container, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from itertools import groupby
 from pathlib import Path
 from typing import Any
@@ -21,35 +20,21 @@ from bookstitch.caching import file_groups, store
 from bookstitch.caching.fingerprints import fingerprint
 from bookstitch.config.settings import Settings
 from bookstitch.files import write_atomically
-from bookstitch.notebooks import failures, named_files
-from bookstitch.notebooks.discovery import Demo, Key
+from bookstitch.notebooks import failures, named_files, products
+from bookstitch.notebooks.discovery import Key
+from bookstitch.notebooks.run_watch import OVERWRITES, WRITTEN
 from bookstitch.notebooks.runner import Result
-
-OVERWRITES = "overwrites"  # in a chapter's record: the names of the author's files that it changes
-WRITING_CODE = re.compile(
-    r"""
-      ^[ \t]*(!|%%(writefile|file|bash|sh|script)|%(run|store|mkdir|rm|cp|mv)\b)
-    | (,|mode\ ?=|open\()\ *["']([wax][bt]?\+?|rb?\+)["']\ *(\)|,\ *(encoding|newline))
-    | (save|write|export|download|sink_)[\w.]{0,20}\(
-    | \b(dump|tofile|touch|mkdir|makedirs|unlink|urlretrieve|extractall)\(
-    | \.to_(csv|json|pickle|parquet|feather|excel|hdf|sql|netcdf|zarr|file)\(
-    | \b(os\.(system|remove|rename|replace)|subprocess|shutil|sqlite3|shelve|duckdb)\b
-    """,
-    re.VERBOSE | re.MULTILINE,
-)
+from bookstitch.notebooks.writing_code import may_write
 
 
-def may_write(demo: Demo) -> bool:
-    """Whether a chapter's code, or a module of the course that it uses, looks as if it writes files."""
-    sources = [cell["source"] for cell in demo.code_cells]
-    modules = [path for path in named_files.in_code(demo.path.parent, sources) if path.suffix == ".py"]
-    sources += [path.read_text("utf8", "replace") for path in modules]
-    return any(map(WRITING_CODE.search, sources))
-
-
-def batches(chapters: list[Result]) -> Iterator[list[Result]]:
+def batches(settings: Settings, chapters: list[Result]) -> Iterator[list[Result]]:
     """Cut the chapters into consecutive groups whose members may run side by side."""
-    for runs_alone, group in groupby(chapters, lambda result: result.demo.alone or may_write(result.demo)):
+    known_writers = {product.notebook for path, product in products.load(settings).items() if path.is_relative_to(settings.root)}
+
+    def must_run_alone(result: Result) -> bool:
+        return result.demo.alone or result.demo.key in known_writers or may_write(result.demo)
+
+    for runs_alone, group in groupby(chapters, must_run_alone):
         if runs_alone:
             yield from ([result] for result in group)
         else:
@@ -61,19 +46,21 @@ def writers_of_missing_file(cause: str, earlier_chapters: list[Result]) -> list[
     if "NotFoundError" not in cause:
         return []
     missing_stems = {Path(name).stem for name in named_files.names_in(cause)}
-    return [result for result in earlier_chapters if any(map(result.demo.code_contains, missing_stems)) and may_write(result.demo)]
+
+    def is_writer(result: Result) -> bool:
+        written_names = store.read(result.path).get(WRITTEN)
+        if written_names:
+            return any(
+                Path(name).name in cause or missing_stems & {Path(name).stem, Path(name).parent.name} for name in written_names
+            )
+        return any(map(result.demo.code_contains, missing_stems)) and may_write(result.demo)
+
+    return list(filter(is_writer, earlier_chapters))
 
 
 def record_path_of(settings: Settings, result: Result) -> Path:
     """Return the file that tells of a chapter's last run: its result, or else its failure."""
     return result.path if result.path.exists() else failures.record_path(settings, result.demo, result.path)
-
-
-def note_overwrites(settings: Settings, result: Result, overwritten_names: list[str]) -> None:
-    """Note which of the author's files a chapter has changed. Those are put back, so later chapters depend on its running."""
-    record_path = record_path_of(settings, result)
-    if overwritten_names and record_path.exists():
-        write_record(record_path, store.read(record_path) | {OVERWRITES: overwritten_names})
 
 
 def names_overwritten_by(settings: Settings, result: Result) -> set[str]:
@@ -82,11 +69,11 @@ def names_overwritten_by(settings: Settings, result: Result) -> set[str]:
 
 def names_used_by(settings: Settings, result: Result) -> set[str]:
     paths = named_files.in_code(result.demo.path.parent, (cell["source"] for cell in result.demo.code_cells))
-    return set(map(settings.name, paths))
+    return {*map(settings.name, paths), *store.read(record_path_of(settings, result)).get("inputs", ())}
 
 
 def overwriters(settings: Settings, readers: list[Result], earlier_chapters: list[Result]) -> list[Result]:
-    """Return the earlier chapters that have to run first, because they change files of the author's that the readers name."""
+    """Return the earlier chapters that have to run first, because they change files of the author's that the readers use."""
     needed_names = {name for reader in readers for name in names_used_by(settings, reader)}
     if not needed_names:
         return []
@@ -99,15 +86,18 @@ def overwriters(settings: Settings, readers: list[Result], earlier_chapters: lis
 
 
 def refresh_records(
-    settings: Settings, chapters: list[Result], executed_keys: Container[Key], restored_names: Collection[str]
+    settings: Settings, chapters: list[Result], written_files: Mapping[Key, set[Path]], restored_names: Collection[str]
 ) -> None:
     """Keep the chapters' records current, although later chapters have changed their files, or originals have been put back.
 
     A chapter that used another's version of a restored file depends on that other notebook from now on.
     """
-    demos = [result.demo for result in chapters]
-    writers = [(position, demo) for position, demo in enumerate(demos) if demo.key in executed_keys and may_write(demo)]
-    if not writers and not restored_names:
+    last_writers: dict[str, int] = {}  # by an input's name, the position of the last chapter that has changed it
+    for position, result in enumerate(chapters):
+        for path in written_files.get(result.demo.key, ()):
+            listings = [listing for folder in path.parents for listing in (folder, folder / file_groups.LISTING)]
+            last_writers |= dict.fromkeys(map(settings.name, (path, *listings)), position)
+    if not last_writers and not restored_names:
         return
     overwriters_by_name: dict[str, list[Path]] = defaultdict(list)  # among the chapters so far
     for position, result in enumerate(chapters):
@@ -115,11 +105,9 @@ def refresh_records(
         record = store.read(record_path)
         fingerprints = record.get("inputs", {})
         new_fingerprints = {}
-        later_writers = [demo for writer_position, demo in writers if writer_position > position]
         for name, old_fingerprint in fingerprints.items():
-            if store.is_input_unchanged(settings, name, old_fingerprint):
-                continue
-            if name in restored_names or any(demo.code_contains(Path(name).name) for demo in later_writers):
+            is_changed_by_build = name in restored_names or last_writers.get(name, -1) >= position
+            if is_changed_by_build and not store.is_input_unchanged(settings, name, old_fingerprint):
                 prefix = store.OPTIONAL if old_fingerprint.startswith(store.OPTIONAL) else ""
                 new_fingerprints[name] = prefix + fingerprint(settings, settings.root / name)
                 new_fingerprints |= {settings.name(path): fingerprint(settings, path) for path in overwriters_by_name[name]}

@@ -1,147 +1,220 @@
-"""Gives the author back each file that a chapter overwrites or deletes.
+"""Guards the author's files while notebooks run.
 
-A chapter runs in its own folder, as in Jupyter, and a `%%writefile` or `!rm` there may hit a file that exists nowhere else. So the
-book's files are copied into the cache before the chapters run, and put back after the last one.
+A notebook runs in its own folder, as in Jupyter, and a `%%writefile` or `!rm` there may hit a file that exists nowhere else. So a
+file gets one of the `backups` before it changes, and each `run_watch` reports its run's changes here. After the last run:
 
-The author may save a file at the same time. So a file is put back only if a chapter is known to have changed it, and the version
-that it displaces goes to `DISPLACED`. Any other changed file stays as it is, and its copy moves to `FOLDER`.
+1. A chapter's change is undone, if the file is still as the chapter left it.
+2. Any other changed file stays as it is. The build names it, and keeps its original.
+
+The changes are also noted on disk, so the next build does the same for a build that was killed.
 """
 
 from __future__ import annotations
 
-import contextlib
-import filecmp
 import json
-import re
+import os
 import shutil
-import sys
-from collections.abc import Collection
-from itertools import count
+import threading
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
-from bookstitch.caching import store
-from bookstitch.caching.fingerprints import digest
+from bookstitch.caching import file_tracer, store
+from bookstitch.caching.file_tracer import version_of
+from bookstitch.caching.fingerprints import ORIGINALS
+from bookstitch.caching.traces import Version
 from bookstitch.config.settings import Settings
-from bookstitch.files import PAGE_SUFFIXES, files, modified_ns, write_atomically
-from bookstitch.notebooks import ordering
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.files import PAGE_SUFFIXES, files, write_atomically
+from bookstitch.notebooks import backups, products
+from bookstitch.notebooks.console import say
+from bookstitch.notebooks.discovery import Key, is_notebook
+from bookstitch.notebooks.products import Product
 
-FOLDER = ".bookstitch-originals"  # not in `_build`, which authors delete freely
-DISPLACED = "written"  # a folder in the cache
-FILE_BYTES_MAX = 100_000_000
-# The text that names what a shell, a C library or another language writes. The `file_tracer` sees only what Python writes.
-WRITE_TARGET = re.compile(
-    r"""
-      (?:>|\ -[oO]\ |\btee\ )\ *(?:"[^"\n]+"|\S+)
-    | \b(?:rm|mv|cp|sed\ -i|os\.remove|os\.rename|os\.replace|shutil\.move)\b.*
-    | (?:save|write|export|download|\.to_)[\w.]*\(.*
-    | \(.*,\ *["'][wa]b?["']
-    """,
-    re.VERBOSE,
-)
+FOLDER = ORIGINALS
+JOURNAL = "changes.json"  # beside the pending copies
+
+
+class Change(NamedTuple):
+    """What one run did to one file."""
+
+    path: Path
+    before: Version
+    after: Version
+    original: Version  # the author's version, which an earlier run may have replaced already; None if runs made the file
+    is_undone: bool  # whether the original is to be put back
 
 
 class Originals:
-    """The author's files as they are when this object is made. Files that earlier runs created are not among them."""
+    """The guard of the runs within a `with` block."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self.original_mtimes_file = settings.cache / "at-risk.json"
-        self.product_mtimes_file = settings.cache / "products.json"
-        self.names_changed_by_chapters: set[str] = set()
-        self.rescue_originals(store.read(self.original_mtimes_file))  # after a build that was killed
-        product_mtimes = store.read(self.product_mtimes_file)
-        self.original_mtimes = {
-            name: mtime for name, mtime in modification_times(settings).items() if product_mtimes.get(name) != mtime
-        }
-        for name in self.original_mtimes:
-            refresh_copy(settings.root / name, self.backup_path(name))
-        write_atomically(self.original_mtimes_file, json.dumps(self.original_mtimes))
+        self.lock = threading.Lock()  # notebooks run on several threads
+        self.restored_names: list[str] = []  # of the files whose content the end of the block has changed
 
-    def backup_path(self, name: str) -> Path:
-        return self.settings.cache / "copies" / digest(name)
+    def __enter__(self) -> None:
+        self.first_versions = versions_in_book(self.settings)
+        self.products = {path: product for path, product in products.load(self.settings).items() if os.path.exists(path)}
+        self.changes_by_notebook: dict[Key, dict[Path, Change]] = {}  # in the order of the runs
+        self.copied_versions: set[tuple[Path, Version, bool]] = set()  # each with whether it was at risk
+        self.may_have_missed_writes = False
 
-    def note_changes_by(self, chapter: Demo, traced_writes: Collection[Path]) -> list[str]:
-        """Note which files a chapter has just written or deleted, and return those that now differ from their originals."""
-        changed_names = {self.settings.name(path) for path in traced_writes}.intersection(self.original_mtimes)
-        if ordering.may_write(chapter):
-            writing_code = "\n".join(target for cell in chapter.code_cells for target in WRITE_TARGET.findall(cell["source"]))
-            for name, mtime in self.original_mtimes.items():
-                path = self.settings.root / name
-                if modified_ns(path) == mtime:
-                    continue
-                is_named = re.search(rf"(?<![\w.-]){re.escape(path.name)}(?![\w.])", writing_code)
-                is_newly_deleted = not path.exists() and name not in self.names_changed_by_chapters
-                if is_named or (is_newly_deleted and path.suffix not in PAGE_SUFFIXES):  # authors rename pages at any time
-                    changed_names.add(name)
-        self.names_changed_by_chapters |= changed_names
-        return sorted(name for name in changed_names if self.differs_from_original(name))
+    def __exit__(self, *_error: object) -> None:
+        watched_versions = self.first_versions if self.may_have_missed_writes else {}
+        self.restored_names = settle(self.settings, self.changes(), watched_versions)
 
-    def differs_from_original(self, name: str) -> bool:
-        """Whether a file has an original, and no longer has its content."""
-        copy = self.backup_path(name)
-        return copy.exists() and not has_same_content(self.settings.root / name, copy)
+    def changes(self) -> list[Change]:
+        return [change for changes in list(self.changes_by_notebook.values()) for change in changes.values()]
 
-    def restore(self) -> list[str]:
-        """Put back what the chapters have changed, and return the names of the files whose content that changes."""
-        restored_names = []
-        for name in sorted(self.names_changed_by_chapters):
-            with contextlib.suppress(OSError):  # for example, a folder has taken its name; `rescue_originals` then says so
-                was_different = self.differs_from_original(name)
-                self.put_back(name)
-                if was_different:
-                    restored_names.append(name)
-        if restored_names:
-            displaced_folder = self.settings.name(self.settings.cache / DISPLACED)
-            sys.stderr.write(
-                f"bookstitch: put back your files that notebooks changed (their versions are in {displaced_folder}):\n"
-            )
-            sys.stderr.writelines(f"  {name}\n" for name in restored_names)
-        self.rescue_originals(self.original_mtimes)
-        product_mtimes = {
-            name: mtime for name, mtime in modification_times(self.settings).items() if self.original_mtimes.get(name) != mtime
-        }
-        write_atomically(self.product_mtimes_file, json.dumps(product_mtimes))
-        return restored_names
+    def original_of(self, path: Path, version: Version, notebook: Key) -> Version:
+        """Return the author's version of a file that a notebook has found in this version, or None if runs made the file."""
+        for key, changes in reversed(list(self.changes_by_notebook.items())):
+            if key != notebook and path in changes and changes[path].after == version:
+                return changes[path].original
+        return None if self.product_at(path, version) else version
 
-    def put_back(self, name: str) -> None:
-        path = self.settings.root / name
-        if path.exists() and self.differs_from_original(name):
-            displaced_copy = self.settings.cache / DISPLACED / name
-            displaced_copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(path, displaced_copy)
-        path.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy2(self.backup_path(name), path)  # with its time, so that neither Sphinx nor the preview sees a change
+    def product_at(self, path: Path, version: Version) -> Product | None:
+        product = self.products.get(path)
+        return product if product and product.has_version(version) else None
 
-    def rescue_originals(self, original_mtimes: dict[str, int]) -> None:
-        """Move the copies of the files that have changed since these times out of the cache, and say so."""
-        root = self.settings.root
-        for name, mtime in original_mtimes.items():
-            if modified_ns(root / name) == mtime or not self.differs_from_original(name):
-                continue
-            copy = self.backup_path(name)
-            candidates = (root / FOLDER / str(version) / name for version in count(1))
-            target = next(candidate for candidate in candidates if not candidate.exists() or has_same_content(candidate, copy))
-            target.parent.mkdir(parents=True, exist_ok=True)
-            (root / FOLDER / ".gitignore").write_text("*\n")
-            shutil.move(copy, target)
-            sys.stderr.write(f"bookstitch: {name} changed while the notebooks ran; its original is {self.settings.name(target)}\n")
-        self.original_mtimes_file.unlink(missing_ok=True)
+    def copy_in_advance(self, versions: dict[Path, Version], *, are_at_risk: bool) -> None:
+        folder = str(backups.pending_folder(self.settings))
+        with self.lock:
+            for path, version in versions.items():
+                self.first_versions.setdefault(path, version)
+                if self.copied_versions.isdisjoint([(path, version, True), (path, version, are_at_risk)]):
+                    self.copied_versions.add((path, version, are_at_risk))
+                    file_tracer.back_up(str(path), folder, is_at_risk=are_at_risk)
+
+    def note_changes(self, notebook: Key, changes: dict[Path, Change]) -> None:
+        """Note all that a notebook's run has changed so far."""
+        with self.lock:
+            if changes == self.changes_by_notebook.get(notebook, {}):
+                return
+            self.changes_by_notebook[notebook] = changes
+            folder = backups.pending_folder(self.settings)
+            if folder.is_dir():
+                write_atomically(folder / JOURNAL, json.dumps({"changes": self.changes()}, default=str))
+
+    def note_products(self, new_products: dict[Path, Product]) -> None:
+        with self.lock:
+            if new_products:
+                self.products |= new_products
+                products.save(self.settings, self.products)
+
+    def prepare_second_run(self, notebook: Key) -> None:
+        """Give a chapter that runs again the author's files as its first run found them."""
+        with self.lock:
+            first_changes = self.changes_by_notebook.pop(notebook, {})
+            if not first_changes:
+                return
+            backup_by_version = backups.pending(self.settings)
+            for path, change in list(first_changes.items()):
+                backup = backup_by_version.get((path, change.before))
+                if backup and change.is_undone and version_of(path) == change.after:
+                    with suppress(OSError):
+                        put_back(self.settings, backup)
+                        del first_changes[path]
+            self.changes_by_notebook[f"{notebook} (run {len(self.changes_by_notebook)})"] = first_changes
+
+    def unedited_files_by_notebook(self) -> dict[Key, set[Path]]:
+        """Return the files that each notebook has changed, without those that the author has saved since."""
+        paths = {change.path for change in self.changes() if version_of(change.path) == change.after}
+        return {key: paths.intersection(changes) for key, changes in self.changes_by_notebook.items()}
 
 
-def modification_times(settings: Settings) -> dict[str, int]:
-    return {settings.name(path): modified_ns(path) for path in files(settings.root) if path.is_file()}
+def versions_in_book(settings: Settings) -> dict[Path, Version]:
+    folders = [settings.root] if settings.notebooks.is_relative_to(settings.root) else [settings.root, settings.notebooks]
+    return {path: version_of(path) for folder in folders for path in files(folder)}
 
 
-def refresh_copy(path: Path, copy: Path) -> None:
-    with contextlib.suppress(FileNotFoundError, PermissionError):  # such a file is out of a notebook's reach too
-        if modified_ns(path) == modified_ns(copy):
-            return
-        copy.unlink(missing_ok=True)  # it may be read-only, and it must not outlive a file that has grown too large
-        if path.stat().st_size <= FILE_BYTES_MAX:
-            copy.parent.mkdir(exist_ok=True)
-            shutil.copy2(path, copy)
+def is_page(path: Path) -> bool:
+    return path.suffix in PAGE_SUFFIXES or is_notebook(path)
 
 
-def has_same_content(path: Path, copy: Path) -> bool:
-    return path.is_file() and filecmp.cmp(path, copy, shallow=False)
+def settle(settings: Settings, changes: list[Change], watched_versions: dict[Path, Version]) -> list[str]:
+    """Apply the two rules, and return the names of the files that got their content back.
+
+    ``watched_versions`` has the earlier versions of the files that a run may have changed without being known to.
+    """
+    backup_by_version = backups.pending(settings)
+    last_changes = {change.path: change for change in changes if version_of(change.path) == change.after}
+    note_by_name = {}
+    for path, change in reversed(last_changes.items()):  # if links give a file two names, the earlier copy is the original
+        backup = backup_by_version.get((path, change.original))
+        if backup and change.is_undone:
+            with suppress(OSError):  # for example, a folder has taken its name; the second rule then applies
+                if note := put_back(settings, backup):
+                    note_by_name[settings.name(path)] = note
+    if note_by_name:
+        lines = [f"  {name} ({note})" for name, note in sorted(note_by_name.items())]
+        say("bookstitch: put back your files that notebooks changed:", *lines)
+    known_originals = [(change.path, change.original) for change in changes]
+    for path, version in dict.fromkeys([*known_originals, *unexplained_changes(settings, changes, watched_versions)]):
+        backup = backup_by_version.get((path, version))
+        if version is None or version_of(path) == version or (backup and backup.matches_file()):
+            continue
+        event = "changed" if os.path.exists(path) else "was removed"
+        outcome = (
+            f"its original is {settings.name(backups.keep_original(settings, backup))}" if backup else "there is no copy of it"
+        )
+        say(f"bookstitch: {settings.name(path)} {event} while the notebooks ran; {outcome}")
+    backups.delete_pending(settings)
+    return list(note_by_name)
+
+
+def put_back(settings: Settings, backup: backups.Backup) -> str:
+    """Restore a file. Returns what became of the version that was there, or an empty string if that had the same content."""
+    if backup.matches_file():
+        note = ""
+    elif backup.path.exists():
+        note = f"the changed version is {settings.name(backups.keep_displaced(settings, backup.path))}"
+    else:
+        note = "it was removed"
+    backup.copy_to(backup.path)
+    return note
+
+
+def unexplained_changes(settings: Settings, changes: list[Change], versions: dict[Path, Version]) -> Iterable[tuple[Path, Version]]:
+    """Yield the author's files that have changed apart from ``changes``, with their earlier versions. Saving a page is no news."""
+    explained_paths = {change.path for change in changes}
+    product_by_path = products.load(settings)
+    paths_at_risk = {backup.path for backup in backups.pending(settings).values() if backup.is_at_risk}
+    for path, version in versions.items():
+        if path in explained_paths or version_of(path) == version:
+            continue
+        is_product = path in product_by_path and product_by_path[path].has_version(version)
+        is_saved_page = path not in paths_at_risk and path.exists() and is_page(path)
+        if not is_product and not is_saved_page:
+            yield path, version
+
+
+def read_journal(settings: Settings) -> list[Change]:
+    changes = []
+    for name, *versions, is_undone in store.read(backups.pending_folder(settings) / JOURNAL).get("changes", ()):
+        before, after, original = (version and tuple(version) for version in versions)
+        changes.append(Change(Path(name), before, after, original, is_undone))
+    return changes
+
+
+def recover(settings: Settings) -> None:
+    """Finish the work of a build that was killed. The caller holds the lock on the results."""
+    if backups.pending_folder(settings).is_dir():
+        # The journal of a book that has been copied or moved names the files at its old place, which are not this build's.
+        changes = [change for change in read_journal(settings) if change.path.is_relative_to(settings.root)]
+        first_versions = dict(reversed(backups.pending(settings).keys()))
+        settle(settings, changes, first_versions)
+    if not (settings.cache / "at-risk.json").exists():  # version 0.5 copied the whole book, and left this file if it was killed
+        shutil.rmtree(settings.cache / "copies", ignore_errors=True)
+
+
+def in_flux(settings: Settings) -> set[Path]:
+    """Return the author's files that an execution has overwritten or deleted, and has not yet put back. It takes no lock."""
+    copies_at_risk = [backup for backup in backups.pending(settings).values() if backup.is_at_risk]
+    originals: dict[Path, Version] = {backup.path: backup.version for backup in reversed(copies_at_risk)}
+    for path, product in products.load(settings).items():
+        if product.has_version(originals.get(path)):
+            del originals[path]
+    originals |= {change.path: change.original if change.is_undone else None for change in read_journal(settings)}
+    return {path for path, version in originals.items() if version and version_of(path) != version}

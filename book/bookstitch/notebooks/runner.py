@@ -10,11 +10,13 @@ error, because the cells after it did not run. In a chapter, a cell may also rai
 
 from __future__ import annotations
 
+import copy
 import json
 import math
 import tempfile
 import threading
 import time
+from concurrent.futures import CancelledError
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -25,9 +27,11 @@ from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import modified_ns, write_atomically
-from bookstitch.notebooks import failures, inputs, kernel, nbgrader_marks
+from bookstitch.notebooks import failures, inputs, kernel, nbgrader_marks, tracebacks
 from bookstitch.notebooks.discovery import Demo, is_output, join_lines
 from bookstitch.notebooks.leaks import notebook_leaks
+from bookstitch.notebooks.originals import Originals
+from bookstitch.notebooks.run_watch import RunWatch
 
 START_TIMEOUT_S = 60  # a kernel on two busy cores, first import of everything
 STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
@@ -44,10 +48,11 @@ class Result:
     """Where the executed notebook of a demo is, or will be."""
 
     demo: Demo
-    path: Path  # the demo's own file, if its outputs are saved there
+    path: Path  # the demo's own file if its outputs are saved there, or its failure if the page shows a partial run
     kernel_spec: dict[str, Any] | None = None  # see `kernel.choose`
     why_cannot_run: str = ""  # on this machine; a committed result may make a run unnecessary
-    fallback_cause: str = ""  # why it could not run, if its saved outputs stand in for a result
+    fallback_cause: str = ""  # the `failures.report` of a notebook that could not run
+    failure_path: Path | None = None  # the record of the failed run, if saved outputs stand in for it
 
     @property
     def stamp(self) -> str:
@@ -62,7 +67,7 @@ class Outcome(NamedTuple):
     """What one run of a notebook did."""
 
     problems: list[str]  # what is wrong with it, and where
-    written_files: set[Path]  # as far as the `file_tracer` saw
+    written_files: set[Path]  # deleted ones too
 
 
 class TimeIsUp(Exception):
@@ -134,80 +139,123 @@ def with_outputs(settings: Settings, result: Result) -> Any:
     notebook = prepare_notebook(settings, result.demo)
     if not result.demo.saved:
         stored_notebook = nbformat.from_dict(store.read(result.path)["value"])
-        code_cells = (cell for cell in notebook.cells if cell.cell_type == "code")
+        code_cells = [cell for cell in notebook.cells if cell.cell_type == "code"]
+        if len(code_cells) != len(stored_notebook.cells):  # only the results of version 0.5 and earlier have the empty cells
+            code_cells = cells_with_code(notebook)
         for cell, stored_cell in zip(code_cells, stored_notebook.cells, strict=True):
             cell.update(stored_cell)
         notebook.metadata.update(stored_notebook.metadata)
     return notebook
 
 
+def cells_with_code(notebook: Any) -> list[Any]:
+    return [cell for cell in notebook.cells if cell.cell_type == "code" and cell.source.strip()]
+
+
 def stored_parts(notebook: Any) -> dict[str, Any]:
     """Return the parts of an executed notebook that `with_outputs` needs. Times are omitted, so equal outputs give equal files."""
-    cells = [
-        {"outputs": cell.outputs, "execution_count": cell.execution_count} for cell in notebook.cells if cell.cell_type == "code"
-    ]
+    cells = [{"outputs": cell.outputs, "execution_count": cell.execution_count} for cell in cells_with_code(notebook)]
     return {
         "cells": cells,
         "metadata": {key: notebook.metadata[key] for key in ("language_info", "widgets") if key in notebook.metadata},
     }
 
 
-def run(settings: Settings, result: Result) -> Outcome:
-    """Execute one notebook, and keep its result if it is good."""
+def run(settings: Settings, result: Result, originals: Originals) -> Outcome:
+    """Execute one notebook, and keep its result if it is good. The earlier result stays until then, for a preview to read."""
     demo = result.demo
     if result.why_cannot_run:
         return Outcome([f"{settings.name(demo.path)}: {result.why_cannot_run}"], set())
     failed_copy = settings.cache / "failed" / demo.ipynb_name
-    failures.record_path(settings, demo, result.path).unlink(missing_ok=True)
     failed_copy.unlink(missing_ok=True)
-    result.path.unlink(missing_ok=True)
-    (settings.cache / "running").mkdir(parents=True, exist_ok=True)
+    copy_note = f" (partial run saved in {settings.name(failed_copy)})"
     notebook = prepare_notebook(settings, demo)
-    began_ns = time.time_ns()
+    kernel_problems, watch = run_watched(settings, result, notebook, originals)
+    if CANCELLED.is_set():
+        raise CancelledError
+    tracebacks.remove_folder(notebook, settings.root)
+    problems = (
+        [problem + copy_note for problem in kernel_problems]
+        or exception_problems(notebook, copy_note)
+        or damaged_output_problems(notebook.cells, "correct what the cell displays")
+    )
+    marks = inputs.input_marks(settings, demo, watch)
+    if problems:
+        cause, _, _ = problems[0].partition(copy_note)
+        line = next((tracebacks.failing_line(cell) for cell in notebook.cells if cause.startswith(f"{cell_name(cell)}:")), "")
+        outputs = partial_outputs(settings, notebook)
+        failures.record(settings, demo, result.path, outputs, marks, cause=cause, line=line, **watch.record())
+        if remedy := failures.specific_remedy(settings, demo, result.kernel_spec, cause):
+            problems[0] = f"{cause}{copy_note}; {remedy}"
+        problems[0] += f"; the line is `{line}`" if line else ""
+    else:
+        failures.record_path(settings, demo, result.path).unlink(missing_ok=True)
+        problems = leak_problems(settings, notebook, copy_note)
+    if problems:
+        result.path.unlink(missing_ok=True)
+        failed_copy.parent.mkdir(parents=True, exist_ok=True)
+        write_atomically(failed_copy, json.dumps(notebook, indent=1, default=str))
+    else:
+        store.save(settings, result.path, stored_parts(notebook), marks, **watch.record())
+    return Outcome([f"{settings.name(demo.path)}: {problem}" for problem in problems], set(watch.changes))
+
+
+def run_watched(settings: Settings, result: Result, notebook: Any, originals: Originals) -> tuple[list[str], RunWatch]:
+    """Return the problems of `run_cells`, and what the cells did to files."""
+    (settings.cache / "running").mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=settings.cache / "running", ignore_cleanup_errors=True) as work_folder:
-        copy_note = f" (partial run saved in {settings.name(failed_copy)})"
-        problems = [problem + copy_note for problem in run_cells(settings, result, notebook, Path(work_folder))]
-        problems = (
-            problems
-            or exception_problems(notebook, copy_note)
-            or damaged_output_problems(notebook.cells, "correct what the cell displays")
-        )
-        used_files, written_files = inputs.observed_files(settings, demo, Path(work_folder) / "trace", began_ns)
-        if problems and not CANCELLED.is_set():
-            cause, _, _ = problems[0].partition(copy_note)
-            failures.record(settings, demo, result.path, cause, used_files)
-        problems = problems or leak_problems(settings, notebook, copy_note)
-        if problems:
-            failed_copy.parent.mkdir(parents=True, exist_ok=True)
-            write_atomically(failed_copy, json.dumps(notebook, indent=1, default=str))
-        else:
-            store.save(settings, result.path, stored_parts(notebook), used_files)
-    return Outcome([f"{settings.name(demo.path)}: {problem}" for problem in problems], written_files)
+        watch = RunWatch(originals, result.demo, Path(work_folder) / "trace", is_python=kernel.runs_python(result.kernel_spec))
+        try:
+            return run_cells(settings, result, notebook, Path(work_folder), watch), watch
+        finally:
+            watch.finish()
 
 
-def run_cells(settings: Settings, result: Result, notebook: Any, work_folder: Path) -> list[str]:
+def partial_outputs(settings: Settings, failed_notebook: Any) -> dict[str, Any] | None:
+    """Return the `stored_parts` of a failed run that a page may show, or None. The failure's traceback is only for the author."""
+    notebook = copy.deepcopy(failed_notebook)
+    cells = cells_with_code(notebook)
+    for cell in cells:
+        hidden_types = () if "raises-exception" in cell.metadata.tags else ("error",)
+        cell.outputs = [output for output in cell.outputs if is_output(output) and output.output_type not in hidden_types]
+    has_outputs = any(cell.outputs for cell in cells)
+    return stored_parts(notebook) if has_outputs and not leak_problems(settings, notebook) else None
+
+
+def run_cells(settings: Settings, result: Result, notebook: Any, work_folder: Path, watch: RunWatch) -> list[str]:
     """Fill the notebook with its outputs. Returns a problem if the kernel failed; a cell's exception is left in its outputs."""
-    from papermill.engines import NBClientEngine
+    from bookstitch.notebooks.output_limit import LimitedEngine, TooMuchOutput  # papermill is slow to import
 
     timeout_s = result.demo.timeout or settings.timeout_s
     ends_at_input = settings.falls_back and result.demo.is_chapter and not result.demo.allows_errors
+    manager_class = kernel.manager_class(settings, result.kernel_spec, work_folder, watch.variables, ends_at_input=ends_at_input)
     started_cells: list[Any] = []
+
+    def before_cell(cell: Any, **_: object) -> None:
+        if CANCELLED.is_set():  # this kernel was still starting when the others were killed
+            raise CancelledError
+        started_cells.append(cell)
+        watch.before_cell(cell.metadata.get(NUMBER, 0))
+
     for _ in range(STARTS_MAX):
         try:
-            NBClientEngine.execute_notebook(
+            LimitedEngine.execute_notebook(
                 notebook,
                 "python3",  # the manager ignores the name
-                kernel_manager_class=kernel.manager_class(settings, result.kernel_spec, work_folder, ends_at_input=ends_at_input),
+                kernel_manager_class=manager_class,
+                limit_mb=result.demo.output_limit,
                 progress_bar=False,
-                start_timeout=START_TIMEOUT_S,
+                startup_timeout=START_TIMEOUT_S,
                 resources={"metadata": {"path": str(result.demo.path.parent)}},
-                on_cell_execute=lambda cell, **_: started_cells.append(cell),
+                on_cell_execute=before_cell,
                 timeout_func=Deadline(timeout_s).seconds_left,
-                execution_timeout=math.ceil(timeout_s),  # for the kernel's last answer, after all cells
+                timeout=math.ceil(timeout_s),  # for the kernel's last answer, after all cells
                 shell_timeout_interval=1,  # how often that timeout is checked
                 iopub_timeout=OUTPUT_TIMEOUT_S,
             )
             return []
+        except TooMuchOutput as error:
+            cause = str(error)
         except Exception as error:
             cause = "asks for input" if (work_folder / "asked").exists() else describe_failure(error, timeout_s)
         if started_cells:
@@ -266,8 +314,7 @@ def saved_output_problems(settings: Settings, demo: Demo) -> list[str]:
     if damage := damaged_output_problems(demo.content["cells"], "run it, and save the notebook again"):
         return damage
     notebook = prepare_notebook(settings, demo)
-    code_cells = [cell for cell in notebook.cells if cell.cell_type == "code" and cell.source.strip()]
-    runnable_cells = [cell for cell in code_cells if "skip-execution" not in cell.metadata.tags]
+    runnable_cells = [cell for cell in cells_with_code(notebook) if "skip-execution" not in cell.metadata.tags]
     unrun_cells = [cell for cell in runnable_cells if not cell.outputs and not cell.get("execution_count")]
     if runnable_cells and len(unrun_cells) == len(runnable_cells):
         return ["has no saved outputs; run all its cells, and save it as .ipynb"]

@@ -1,4 +1,4 @@
-"""Runs the notebooks that are out of date with papermill, in parallel, and shows a progress bar.
+"""Runs the notebooks that are out of date with papermill, in parallel, and says why each one runs (`reasons`).
 
 `locate_results` names the file that holds each demo's result (the key is in the name, see `cache_keys`); `execute` runs the demos
 whose file is missing or whose `inputs` have changed. Only a good run leaves a result (`runner`), so an unchanged build
@@ -18,25 +18,27 @@ from __future__ import annotations
 import contextlib
 import logging
 import shutil
-import sys
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
-from typing import Any
+from typing import NamedTuple
 
 from filelock import FileLock, Timeout
 
 from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks import failures, inputs, kernel, ordering
+from bookstitch.notebooks import environment, failures, inputs, kernel, notices, ordering, originals, reasons
+from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.notebooks.cache_keys import chapter_digest, common_digests, demo_digest
+from bookstitch.notebooks.console import say
 from bookstitch.notebooks.discovery import Demo, Key, select, unknown_demo_message
 from bookstitch.notebooks.endless import endless_cell_problem
-from bookstitch.notebooks.originals import Originals
 from bookstitch.notebooks.runner import (
     CANCELLED,
     Result,
@@ -46,6 +48,7 @@ from bookstitch.notebooks.runner import (
     saved_output_problems,
     secrets_in_file,
 )
+from bookstitch.notebooks.writing_code import may_write
 from bookstitch.problems import BookError
 
 RUNS_MAX = 2  # of one notebook in one build: two that rewrite each other's data would never settle
@@ -92,12 +95,21 @@ def result_of(settings: Settings, demo: Demo, base_digests: list[str]) -> Result
     is_ordinary = kernel_name in kernel.ORDINARY_NAMES and language.lower() in ("", "python")
     requested_kernel = None if is_ordinary else (kernel_name, language)
     # A spec has paths, which differ between machines.
-    hashed_kernel = requested_kernel if settings.committed_folder else kernel_spec
-    cache_keys = [demo_digest(demo, base_digest, hashed_kernel) for base_digest in base_digests]
+    hashed_kernel = requested_kernel if settings.committed_folder else kernel_spec or environment.configured_python(settings)
+    cache_keys = [
+        demo_digest(demo, base_digest, hashed_kernel, counts_empty_cells=counts_empty_cells)
+        for counts_empty_cells in (False, True)
+        for base_digest in base_digests
+    ]
     result_kind = "demo-chapter" if demo.is_chapter else f"demo-{demo.number}"
     candidate_paths = [store.locate(settings, result_kind, cache_key) for cache_key in cache_keys]
     path = next(filter(Path.exists, candidate_paths), candidate_paths[0])
     return Result(demo, path, kernel_spec, demo.read_error or kernel_problem or endless_cell_problem(demo))
+
+
+def is_due(settings: Settings, result: Result) -> bool:
+    """Whether `execute` would run a notebook, as the files are now. It takes no lock, and writes nothing."""
+    return bool(reasons.why_due(settings, result))
 
 
 def execute(
@@ -107,15 +119,20 @@ def execute(
     forget_others: bool = False,
     force: bool = False,
     only: Collection[Key] = (),
+    on_start: Callable[[Result], None] = lambda _result: None,
 ) -> dict[Key, float]:
     """Execute the notebooks that are out of date, and return the seconds of each by its key. Raises `BookError`.
 
-    With ``only``, the other notebooks run only if those need the files that they write.
+    With ``only``, the other notebooks run only if those need the files that they write. ``on_start`` is called as each
+    notebook starts, on that notebook's thread, and never for two at once.
     """
+    all_results = list(all_results)
     results = [result for result in all_results if not result.demo.saved]
     with lock(settings):
         shutil.rmtree(settings.cache / "running", ignore_errors=True)  # left by a killed build; no other build is running
-        execution = Execution(settings, force=force, only=only)
+        originals.recover(settings)
+        execution = Execution(settings, force=force, only=only, on_start=on_start)
+        execution.waiting_keys.update(result.demo.key for result in results if execution.why_due(result))
         execution.run_demos([result for result in results if not result.demo.is_chapter])
         execution.run_chapters([result for result in results if result.demo.is_chapter])
         execution.keep_current_despite_writes(results)
@@ -123,6 +140,7 @@ def execute(
             raise BookError(sorted(problem for problems in execution.problems_by_key.values() for problem in problems))
         if forget_others:
             store.prune(settings, {result.path.name for result in results}, of_notebooks=True)
+        notices.mention_oversights(settings, filter(execution.is_selected, all_results))
     return execution.seconds_by_key
 
 
@@ -154,7 +172,10 @@ def execute_some(settings: Settings, results: Mapping[Key, Result], selectors: S
 
 
 def with_fallback(settings: Settings, result: Result) -> Result:
-    """Return a result after `execute`: itself, or the saved outputs if the notebook could not run. Raises `BookError`."""
+    """Return a result after `execute`. Raises `BookError`.
+
+    A notebook that could not run gets its saved outputs. If it has none, it gets those of the cells that ran.
+    """
     if result.demo.saved or not settings.falls_back:
         return result
     has_result = store.read_if_current(settings, result.path) if result.why_cannot_run else result.path.exists()
@@ -164,8 +185,17 @@ def with_fallback(settings: Settings, result: Result) -> Result:
     problems = leak_problems(settings, prepare_notebook(settings, demo))
     if problems:
         raise BookError(f"{settings.name(demo.path)}: {problem}" for problem in problems)
-    cause = result.why_cannot_run.partition("; ")[0] or failures.last_cause(settings, demo, result.path)
-    return Result(demo, demo.path, fallback_cause=cause)
+    if result.why_cannot_run:
+        return Result(demo, demo.path, fallback_cause=failures.report(result.why_cannot_run.partition("; ")[0]))
+    failure_path = failures.record_path(settings, demo, result.path)
+    failure = store.read(failure_path)
+    if "cause" not in failure:  # it has yet to run
+        return Result(demo, demo.path)
+    remedy = failures.specific_remedy(settings, demo, result.kernel_spec, failure["cause"])
+    report = failures.report(failure["cause"], failure["line"], remedy)
+    if failure["value"] and not any(cell.get("outputs") for cell in demo.code_cells):
+        return Result(result.demo, failure_path, fallback_cause=report)
+    return Result(demo, demo.path, fallback_cause=report, failure_path=failure_path)
 
 
 @contextlib.contextmanager
@@ -177,21 +207,33 @@ def lock(settings: Settings) -> Iterator[None]:
     try:
         held_lock = file_lock.acquire(blocking=False)
     except Timeout:
-        sys.stderr.write("bookstitch: waiting for another build of this book\n")
-        sys.stderr.flush()
+        say("bookstitch: waiting for another build of this book")
         held_lock = file_lock.acquire()
     with held_lock:
         yield
 
 
+class Run(NamedTuple):
+    """A notebook that has to run."""
+
+    result: Result
+    reason: str
+
+
 class Execution:
     """One pass over the notebooks of a book."""
 
-    def __init__(self, settings: Settings, *, force: bool, only: Collection[Key]) -> None:
+    def __init__(self, settings: Settings, *, force: bool, only: Collection[Key], on_start: Callable[[Result], None]) -> None:
         self.settings = settings
         self.force = force
         self.selected_keys = only
-        self.originals: Originals | None = None  # while chapters run
+        self.on_start = on_start
+        self.originals = originals.Originals(settings)
+        # Many results share an input, so each is looked at only once between two runs.
+        self.is_input_unchanged = cache(partial(store.is_input_unchanged, settings))
+        self.start_lock = threading.Lock()
+        self.start_count = 0
+        self.waiting_keys: set[Key] = set()  # of the notebooks that are known to be due, and have not started
         self.may_have_written_files = False  # whether a notebook that may write files has run
         self.run_counts: Counter[Key] = Counter()
         self.seconds_by_key: dict[Key, float] = {}  # of each notebook's last run
@@ -200,19 +242,23 @@ class Execution:
     def is_selected(self, result: Result) -> bool:
         return not self.selected_keys or result.demo.key in self.selected_keys
 
-    def is_due(self, result: Result) -> bool:
-        """Whether a notebook has to run, or to run again because another has rewritten what it reads."""
+    def why_due(self, result: Result) -> str:
+        """Return why a notebook has to run, or to run again, or else an empty string."""
         run_count = self.run_counts[result.demo.key]
         if not self.is_selected(result) or run_count >= RUNS_MAX or (result.why_cannot_run and self.settings.falls_back):
-            return False
+            return ""
         if self.force and not run_count:
-            return True
-        if result.path.exists():
-            return not store.read_if_current(self.settings, result.path)
-        if run_count:  # it has just failed
+            return "--force was given"
+        if run_count and not result.path.exists():  # it has just failed
             could_recover = result.demo.is_chapter and bool(self.failure_cause(result))
-            return could_recover and not failures.is_current(self.settings, result.demo, result.path)
-        return not (self.settings.falls_back and failures.is_current(self.settings, result.demo, result.path))
+            return failures.why_stale(self.settings, result.demo, result.path) if could_recover else ""
+        return reasons.why_due(self.settings, result, self.is_input_unchanged)
+
+    def due_runs(self, results: list[Result]) -> list[Run]:
+        runs = [Run(result, reason) for result in results if (reason := self.why_due(result))]
+        self.waiting_keys.difference_update(result.demo.key for result in results)
+        self.waiting_keys.update(result.demo.key for result, _ in runs)
+        return runs
 
     def failure_cause(self, result: Result) -> str:
         return failures.last_cause(self.settings, result.demo, result.path)
@@ -229,103 +275,98 @@ class Execution:
 
     def run_demos(self, demos: list[Result]) -> None:
         while not self.problems_by_key:
-            stale_demos = list(filter(self.is_due, demos))
-            if not stale_demos:
+            runs = self.due_runs(demos)
+            if not runs:
                 return
-            with inputs.ignoring_writes_to_neighbours(self.settings), progress_bar(len(stale_demos), "demos") as on_done:
-                run_group(self.run_one, [result for result in stale_demos if not result.demo.alone], self.settings.workers, on_done)
-                run_group(self.run_one, [result for result in stale_demos if result.demo.alone], 1, on_done)
+            lone_runs = [due_run for due_run in runs if runs_alone(due_run.result.demo)]
+            with inputs.ignoring_writes_to_neighbours(self.settings), self.originals:
+                self.run_group([due_run for due_run in runs if due_run not in lone_runs], self.settings.workers)
+                self.run_group(lone_runs, 1)
             self.keep_current_despite_writes(demos)
 
     def run_chapters(self, chapters: list[Result]) -> None:
-        stale_count = sum(map(self.is_due, chapters))
-        if not stale_count:
+        if not self.due_runs(chapters):
             return
-        self.originals = Originals(self.settings)
-        try:
-            with progress_bar(stale_count, "chapters") as on_done:
-                self.run_in_order(chapters, on_done)
-        finally:
-            restored_names = self.originals.restore()
+        with self.originals:
+            self.run_in_order(chapters)
+            written_files = self.originals.unedited_files_by_notebook()
         current_chapters = [result for result in chapters if self.is_selected(result) or self.run_counts[result.demo.key]]
-        ordering.refresh_records(self.settings, current_chapters, self.seconds_by_key, restored_names)
+        ordering.refresh_records(self.settings, current_chapters, written_files, self.originals.restored_names)
 
-    def run_in_order(self, chapters: list[Result], on_done: Callable[[str], None]) -> None:
+    def run_in_order(self, chapters: list[Result]) -> None:
         earlier_chapters: list[Result] = []
-        for batch in ordering.batches(chapters):
-            due_chapters = list(filter(self.is_due, batch))
+        for batch in ordering.batches(self.settings, chapters):
+            runs = self.due_runs(batch)
+            due_chapters = [result for result, _ in runs]
             overwriters = ordering.overwriters(self.settings, due_chapters, self.not_yet_run(earlier_chapters))
-            run_group(self.run_one, overwriters, 1, on_done)
-            run_group(self.run_one, due_chapters, self.settings.workers, on_done)
+            self.run_group([Run(result, "it changes a file that a later chapter uses") for result in overwriters], 1)
+            self.run_group(runs, self.settings.workers)
             self.keep_current_despite_writes(due_chapters)
             for result in batch:
-                run_group(self.run_one, self.runs_for_retry(result, earlier_chapters), 1, on_done)
+                self.run_group(self.runs_for_retry(result, earlier_chapters), 1)
             earlier_chapters += batch
 
     def not_yet_run(self, chapters: list[Result]) -> list[Result]:
         """Return the chapters that could have run in this pass, and have not."""
         return [result for result in chapters if not self.run_counts[result.demo.key] and not result.why_cannot_run]
 
-    def runs_for_retry(self, result: Result, earlier_chapters: list[Result]) -> list[Result]:
+    def runs_for_retry(self, result: Result, earlier_chapters: list[Result]) -> list[Run]:
         """Return what has to run, in order, because a chapter did not find the files that earlier chapters write."""
         cause = self.failure_cause(result) if self.run_counts[result.demo.key] else ""
         writers = ordering.writers_of_missing_file(cause, self.not_yet_run(earlier_chapters))
-        return [*writers, result] if writers or self.is_due(result) else []
+        if not writers:
+            return self.due_runs([result])
+        writer_runs = [Run(writer, f"{result.demo.key} needs a file that it writes") for writer in writers]
+        return [*writer_runs, Run(result, "a file was missing")]
 
-    def run_one(self, result: Result) -> None:
+    def run_one(self, result: Result, reason: str) -> None:
         demo_key = result.demo.key
-        self.mention_missing_kernel(result)
+        self.announce(result, reason)
         start_time = time.monotonic()
-        problems, written_files = run(self.settings, result)
+        with reasons.noting_run(self.settings, result):
+            problems, written_files = run(self.settings, result, self.originals)
         self.seconds_by_key[demo_key] = time.monotonic() - start_time
         self.run_counts[demo_key] += 1
+        self.is_input_unchanged.cache_clear()
         # A notebook that had to run again may have changed its own inputs, unseen.
-        if written_files or ordering.may_write(result.demo) or self.run_counts[demo_key] == RUNS_MAX:
+        if written_files or may_write(result.demo) or self.run_counts[demo_key] == RUNS_MAX:
             self.may_have_written_files = True
-        if self.originals:
-            ordering.note_overwrites(self.settings, result, self.originals.note_changes_by(result.demo, written_files))
         self.problems_by_key.pop(demo_key, None)
         # A forbidden output has no cause, and always stops the build.
         if problems and not (self.settings.falls_back and self.failure_cause(result)):
             self.problems_by_key[demo_key] = problems
 
-    def mention_missing_kernel(self, result: Result) -> None:
-        kernel_name, _ = kernel.name_and_language(result.demo)
-        if not (result.kernel_spec or result.why_cannot_run) and kernel_name not in kernel.ORDINARY_NAMES:
-            notebook_name = self.settings.name(result.demo.path)
-            sys.stderr.write(
-                f"{notebook_name}: the kernel {kernel_name!r} is not installed, so it runs on the Python that builds the book\n"
-            )
+    def announce(self, result: Result, reason: str) -> None:
+        """Print a notebook's line. The total grows when a run makes further notebooks stale."""
+        if reason == reasons.NO_RESULT:
+            reason = reasons.why_no_result(self.settings, result)
+        with self.start_lock:
+            if not self.start_count:
+                notices.mention_missing_python(self.settings)
+            self.start_count += 1
+            self.waiting_keys.discard(result.demo.key)
+            total = self.start_count + len(self.waiting_keys)
+            say(f"[{self.start_count}/{total}] {self.settings.name(result.demo.path)}: {reason}")
+            notices.mention_missing_kernel(self.settings, result)
+            self.on_start(result)
+
+    def run_group(self, runs: list[Run], workers: int) -> None:
+        """Run these notebooks on the given number of threads, each waiting for a kernel."""
+        self.waiting_keys.update(result.demo.key for result, _ in runs)
+        pool = ThreadPoolExecutor(max_workers=workers)
+        try:
+            for future in as_completed([pool.submit(self.run_one, result, reason) for result, reason in runs]):
+                future.result()
+        except BaseException:  # Ctrl-C or SIGTERM: the threads only return when their kernels are gone
+            pool.shutdown(wait=False, cancel_futures=True)
+            CANCELLED.set()
+            kernel.kill_all_kernels()
+            raise
+        finally:
+            pool.shutdown()
+            CANCELLED.clear()
 
 
-@contextlib.contextmanager
-def progress_bar(total: int, plural_noun: str) -> Any:
-    """Show a progress bar on stderr, and yield the function that advances it."""
-    from tqdm import tqdm
-
-    with tqdm(total=total, desc=f"executing {plural_noun}", unit="notebook", dynamic_ncols=True) as bar:
-
-        def on_done(notebook_name: str) -> None:
-            bar.set_postfix_str(notebook_name, refresh=False)
-            bar.total = max(bar.total, bar.n + 1)  # a run can make further notebooks stale
-            bar.update()
-
-        yield on_done
-
-
-def run_group(run_one: Callable[[Result], None], results: list[Result], workers: int, on_done: Callable[[str], None]) -> None:
-    """Run these notebooks on the given number of threads, each waiting for a kernel."""
-    pool = ThreadPoolExecutor(max_workers=workers)
-    try:
-        result_by_future = {pool.submit(run_one, result): result for result in results}
-        for future in as_completed(result_by_future):
-            future.result()
-            on_done(result_by_future[future].demo.path.name)
-    except BaseException:  # Ctrl-C: the threads only return when their kernels are gone
-        pool.shutdown(wait=False, cancel_futures=True)
-        CANCELLED.set()
-        kernel.kill_all_kernels()
-        raise
-    finally:
-        pool.shutdown()
-        CANCELLED.clear()
+def runs_alone(demo: Demo) -> bool:
+    """Whether no other demo may run beside this one. A file that appears while an assignment runs may count as an answer."""
+    return demo.alone or is_assignment(demo.content)

@@ -2,27 +2,18 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from bookstitch.caching import store
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks import named_files
+from bookstitch.notebooks import named_files, products, record, writing_code
 from bookstitch.notebooks.assignments import cells_from_first_gap, is_assignment, public_version
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.public import assignment_mode
+from bookstitch.notebooks.run_watch import ANSWERS, PUBLIC_CELLS, WRITTEN, public_code_count
 from bookstitch.notebooks.runner import Result
-
-# A saved or committed result does not say what its run wrote, so the code is searched too. One group has the file's name.
-WRITING = re.compile(
-    r"""
-      ^%%(?:writefile|file)\ +(?:-a\ +)?(\S+)
-    | \b(?:to_\w+|\w*save\w*)\(\s*f?["']([^"'\n]+)
-    | \bopen\(\s*f?["']([^"'\n]+)["'],\s*(?:mode\ ?=\ ?)?["'][wax]
-    """,
-    re.VERBOSE | re.MULTILINE,
-)
 
 
 def data_files_for_students(demo: Demo) -> set[Path]:
@@ -36,17 +27,28 @@ def data_files_for_students(demo: Demo) -> set[Path]:
 
 
 def answer_files(settings: Settings, results: Iterable[Result]) -> set[Path]:
-    """Return the files that unreleased solutions write, such as the module of a `%%writefile`."""
+    """Return the files that unreleased solutions write, such as the module of a `%%writefile`.
+
+    Any cell after a solution may save its result, so only the cells before the first solution write public files.
+    """
     answer_paths: set[Path] = set()
     for result in results:
         demo = result.demo
         if assignment_mode(settings, demo) == "solutions" or not is_assignment(demo.content):
             continue
         solved_cells = public_version(demo.content, solutions=True)["cells"]
-        solution_code = "\n".join(cell["source"] for cell in cells_from_first_gap(solved_cells) if cell["cell_type"] == "code")
-        input_fingerprints = {} if demo.saved else store.read(result.path).get("inputs", {})
-        written_paths = [settings.root / name for name, fingerprint in input_fingerprints.items() if fingerprint == store.WRITTEN]
-        answer_paths.update(path for path in written_paths if path.stem in solution_code)
-        for match_groups in WRITING.findall(solution_code):
-            answer_paths.update(filter(Path.is_file, named_files.matches(demo.path.parent, "".join(match_groups))))
+        solution_sources = [cell["source"] for cell in cells_from_first_gap(solved_cells) if cell["cell_type"] == "code"]
+        answer_paths |= recorded_answers(settings, result)
+        answer_paths.update(path for path, product in products.made_by(settings, demo).items() if product.is_answer)
+        # Even a good run may skip a write, if it finds the file from the teacher's own run.
+        answer_paths |= writing_code.target_files(demo.path.parent, solution_sources)
     return answer_paths
+
+
+def recorded_answers(settings: Settings, result: Result) -> set[Path]:
+    run_record = record.record_of(result)
+    names = run_record.get(ANSWERS, [])
+    # A mark in a cell's metadata makes it a solution, and does not run the notebook again.
+    if run_record.get(PUBLIC_CELLS, math.inf) > public_code_count(result.demo):
+        names = [*names, *run_record.get(WRITTEN, ())]
+    return record.paths_of(settings, names)

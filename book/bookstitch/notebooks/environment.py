@@ -1,0 +1,136 @@
+"""Finds the course's own Python (`bookstitch_python`), and says how to install a package there."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from bookstitch import advice, git
+from bookstitch.config.settings import Settings
+
+PROGRAMS = ("Scripts/python.exe", "python.exe") if sys.platform == "win32" else ("bin/python", "bin/python3")
+REQUIREMENTS_NAMES = ("requirements.txt", "environment.yml", "environment.yaml")
+PROBE_TIMEOUT_S = 30
+PACKAGE_BY_MODULE = {  # the common packages that are not installed by the name that code imports
+    "bs4": "beautifulsoup4",
+    "cv2": "opencv-python",
+    "dateutil": "python-dateutil",
+    "dotenv": "python-dotenv",
+    "otter": "otter-grader",
+    "PIL": "pillow",
+    "skimage": "scikit-image",
+    "sklearn": "scikit-learn",
+    "yaml": "pyyaml",
+}
+
+
+def find(root: Path) -> str:
+    """Return the value of `bookstitch_python` for a course: the active environment or a `.venv`, if it has a kernel.
+
+    The value is empty if there is none, or if that environment is the one that builds the book.
+    """
+    root = root.resolve()
+    project_folders = folders_up_to_repository(root)
+    venvs = [folder / name for folder in project_folders for name in (".venv", "venv")]
+    conda = os.environ.get("CONDA_PREFIX")
+    is_conda_chosen = os.environ.get("CONDA_DEFAULT_ENV") != "base"  # conda activates that one in every shell
+    for candidate in filter(None, [os.environ.get("VIRTUAL_ENV"), conda if is_conda_chosen else None, *venvs, conda]):
+        prefix = Path(candidate).parent.resolve() / Path(candidate).name  # `.venv` may be a link
+        if prefix.resolve() == Path(sys.prefix).resolve():
+            return ""
+        python = python_in(prefix)
+        if not python or not has_module(python, "ipykernel"):
+            continue
+        if prefix.is_relative_to(project_folders[-1]):
+            return Path(os.path.relpath(prefix, root)).as_posix()
+        return ("~" / prefix.relative_to(Path.home()) if prefix.is_relative_to(Path.home()) else prefix).as_posix()
+    return ""
+
+
+def requirements_file(root: Path) -> Path | None:
+    """Return the file that lists a course's packages: in its folder, in Binder's, or further up in its repository."""
+    for folder in folders_up_to_repository(root):
+        paths = [folder / subfolder / name for subfolder in ("", "binder", ".binder") for name in REQUIREMENTS_NAMES]
+        if path := next(filter(Path.is_file, paths), None):
+            return path
+    return None
+
+
+def folders_up_to_repository(root: Path) -> list[Path]:
+    top = git.repository_top(root)
+    return [root, *(folder for folder in root.resolve().parents if folder.is_relative_to(top))]
+
+
+def python_in(prefix: Path) -> Path | None:
+    return next(filter(os.path.isfile, (prefix / name for name in PROGRAMS)), None)
+
+
+def prefix_of(python: Path) -> Path:
+    return python.parent.parent if python.parent.name in ("bin", "Scripts") else python.parent
+
+
+def has_module(python: Path, module: str) -> bool:
+    program = f"import importlib.util, sys; sys.exit(not importlib.util.find_spec({module!r}))"
+    try:
+        # In its own folder, so that it imports nothing of the course's.
+        subprocess.run([python, "-c", program], cwd=python.parent, capture_output=True, timeout=PROBE_TIMEOUT_S, check=True)
+    except (OSError, subprocess.SubprocessError):
+        return False
+    return True
+
+
+def configured_python(settings: Settings) -> Path | None:
+    """Return the Python that `bookstitch_python` names, or None if the option is empty or this machine lacks that Python."""
+    if not settings.python:
+        return None
+    # Links stay as they are: an environment's Python is a link to one without its packages.
+    path = Path(os.path.normpath(settings.root / os.path.expanduser(settings.python)))  # noqa: PTH111 (pathlib's may raise)
+    return path if os.path.isfile(path) else python_in(path)
+
+
+def activation_variables(settings: Settings) -> dict[str, str]:
+    """Return the variables that make `!python` and `!pip` in a cell use the course's environment."""
+    python = configured_python(settings)
+    if python is None:
+        return {}
+    prefix = prefix_of(python)
+    program_folders = dict.fromkeys(filter(Path.is_dir, [python.parent, prefix / "Scripts", prefix / "Library" / "bin"]))
+    variables = {"PATH": os.pathsep.join([*map(str, program_folders), os.environ.get("PATH", os.defpath)])}
+    if (prefix / "pyvenv.cfg").exists():
+        variables["VIRTUAL_ENV"] = str(prefix)
+    if (prefix / "conda-meta").exists():
+        variables["CONDA_PREFIX"] = str(prefix)
+    return variables
+
+
+def installation_advice(settings: Settings, python: Path, module: str) -> str:
+    """Say which Python lacks a module, and how to install the module or all the course's packages there."""
+    installer = installer_for(python)
+    command = advice.shell_line(*installer, PACKAGE_BY_MODULE.get(module, module))
+    remedies = [f"{python} lacks the package that provides {module}; if the name is right, run `{command}`"]
+    requirements = requirements_file(settings.root)
+    if requirements and requirements.suffix == ".txt":
+        remedies.append(f"install the course's packages with `{advice.shell_line(*installer, '-r', requirements)}`")
+    elif requirements and (prefix_of(python) / "conda-meta").exists():
+        command = advice.shell_line("conda", "env", "update", "--prefix", prefix_of(python), "--file", requirements)
+        remedies.append(f"install the course's packages with `{command}`")
+    elif requirements:
+        remedies.append(
+            f"make the course's environment with `{advice.shell_line('conda', 'env', 'create', '--file', requirements)}`"
+        )
+    if python == Path(sys.executable):
+        remedies.append("name the course's environment in bookstitch_python")
+    return ", or ".join(remedies)
+
+
+def installer_for(python: Path) -> list[str | Path]:
+    """Return the start of the command that installs a package for a Python. An environment that uv has made has no pip."""
+    config_file = prefix_of(python) / "pyvenv.cfg"
+    if not config_file.is_file() or shutil.which("pip", path=python.parent):
+        return [python, "-m", "pip", "install"]
+    if b"\nuv = " in config_file.read_bytes():
+        return ["uv", "pip", "install", "--python", python]
+    return ["pip", "--python", python, "install"]

@@ -1,0 +1,55 @@
+"""Runs a notebook with papermill, and stops a cell that prints without end. It would fill the memory long before the timeout."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from papermill.clientwrap import PapermillNotebookClient
+from papermill.engines import Engine
+from papermill.log import logger
+
+from bookstitch.notebooks.kernel import kill_process_group
+
+DEFAULT_LIMIT_MB = 20  # of the text that one cell prints
+RICH_OUTPUT_FACTOR = 10  # pictures, videos and HTML may be this many times larger
+OUTPUT_CHARS_MIN = 200  # a shorter output counts as this much, for the memory of its structure
+
+
+class TooMuchOutput(Exception):
+    """A cell has passed the limit. The text says which limit."""
+
+
+class LimitedClient(PapermillNotebookClient):  # type: ignore[misc]
+    """Counts the output of the running cell."""
+
+    limit_mb: float = DEFAULT_LIMIT_MB
+    char_count = 0
+    is_over_limit = False
+
+    def output(self, outs: list[Any], msg: dict[str, Any], display_id: str | None, cell_index: int) -> Any:
+        if not outs or self.clear_before_next_output:  # a new cell, or the next frame of an animation
+            self.char_count = 0
+        content = msg["content"]
+        rich_chars = sum(len(str(value)) for value in content.get("data", {}).values())
+        self.char_count += max(len(content.get("text", "")), rich_chars // RICH_OUTPUT_FACTOR, OUTPUT_CHARS_MIN)
+        if self.char_count <= self.limit_mb * 1_000_000:
+            return super().output(outs, msg, display_id, cell_index)
+        self.is_over_limit = True
+        outs.clear()
+        if self.km.process_group:  # nbclient notices an exception here only once the cell has ended
+            kill_process_group(self.km.process_group)
+        raise TooMuchOutput
+
+
+class LimitedEngine(Engine):  # type: ignore[misc]
+    """Takes nbclient's options, and ``limit_mb``."""
+
+    @classmethod
+    def execute_managed_notebook(cls, nb_man: Any, kernel_name: str, *, limit_mb: float | None, **options: Any) -> None:
+        client = LimitedClient(nb_man, kernel_name=kernel_name, log=logger, **options)
+        client.limit_mb = limit_mb or DEFAULT_LIMIT_MB
+        try:
+            client.execute()
+        finally:
+            if client.is_over_limit:  # in place of the error about the dead kernel
+                raise TooMuchOutput(f"printed more than {client.limit_mb:g} MB, and was stopped (output_limit)")

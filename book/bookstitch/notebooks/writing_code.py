@@ -1,0 +1,76 @@
+"""The one guess at what code writes, for the questions that no record can answer.
+
+Those are what a notebook will write when it runs, what a saved notebook once wrote, and whether a change that the tracer did not
+see comes from the notebook or from its author.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+from bookstitch.notebooks import named_files
+from bookstitch.notebooks.discovery import Demo
+
+# An unnamed group has the name of the written file. The group `hidden` is a write that may hit any file, unseen.
+WRITING_CODE = re.compile(
+    r"""
+    # Writes that spell out their file.
+      ^[ \t]*%%(?:writefile|file)\ +(?:-a\ +)?["']?([^"'\n]+)
+    | ^[ \t]*![^;&|>\n]*>+\ *([\w./-]+)\ *$
+    | \bopen\(\s*[rf]?["']([^"'\n]+)["'],\s*(?:mode\ ?=\ ?)?["'][wax]
+    | ["']([^"'\n]+)["']\)\.write_(?:text|bytes)\(
+    | (?:save|write(?!_text|_bytes)|export|sink_|dump|tofile|urlretrieve|\.to_)[\w.]{0,20}
+      \(\s*(?:[\w.]+,\s*)?(?:\w+\ ?=\ ?)?[rf]?["']([^"'\n]+\.[A-Za-z]\w*)["']\s*[,)]
+
+    # Writes that the tracer sees, and commands that leave the book's files alone.
+    | \b(?:dump|tofile|touch|mkdir|makedirs|unlink|urlretrieve|extractall|write_text|write_bytes)\(
+    | \bopen\((?:[^()\n]*,)?\ *(?:mode\ ?=\ ?)?["'](?:[wax][bt]?\+?|rb?\+)["']
+    | \b(?:os\.(?:remove|rename|replace)|shutil)\b
+    | ^[ \t]*(?:%(?:run|store|mkdir)\b|!\ *(?:cat|head|tail|ls|wc|grep|echo|sleep|pip)\b[^;&|>\n]*$)
+
+    | (?P<hidden>
+          ^[ \t]*(?:(?:\w+\ *=\ *)?!(?!=)|%(?:rm|cp|mv|sx|system)\b).*
+        | ^[ \t]*%%(?:bash|sh|script)(?s:.*)
+        | \b(?:os\.system|subprocess)\b.*
+        | (?:,|mode\ ?=)\ *["'](?:[wax][bt]?\+?|rb?\+)["']\ *(?:\)|,\ *(?:encoding|newline))
+        | (?:save|write|export|download|sink_)[\w.]{0,20}\(
+        | \.to_(?:csv|json|pickle|parquet|feather|excel|hdf|sql|netcdf|zarr|file)\(
+        | \b(?:sqlite3|shelve|duckdb)\b
+      )
+    """,
+    re.VERBOSE | re.MULTILINE,
+)
+
+
+class Writes(NamedTuple):
+    """The writes that some code seems to have."""
+
+    exist: bool
+    targets: set[str]  # the names of the files that they spell out
+    hidden: list[str]  # the text of each write that may hit any file, unseen
+
+
+def writes_in(sources: Iterable[str]) -> Writes:
+    matches = [match for source in sources for match in WRITING_CODE.finditer(source)]
+    targets = {match[match.lastindex].strip() for match in matches if match.lastindex and not match["hidden"]}
+    return Writes(bool(matches), targets, [match["hidden"] for match in matches if match["hidden"]])
+
+
+def sources_with_modules(demo: Demo) -> list[str]:
+    """Return the code of a notebook's cells, and of the course's modules that it uses."""
+    sources = [cell["source"] for cell in demo.code_cells]
+    modules = [path for path in named_files.in_code(demo.path.parent, sources) if path.suffix == ".py"]
+    return sources + [path.read_text("utf8", "replace") for path in modules]
+
+
+def may_write(demo: Demo) -> bool:
+    return writes_in(sources_with_modules(demo)).exist
+
+
+def target_files(folder: Path, sources: Iterable[str]) -> set[Path]:
+    """Return the existing files that code in a folder spells out in its writes."""
+    return {path for name in writes_in(sources).targets for path in named_files.matches(folder, name) if os.path.isfile(path)}
