@@ -67,13 +67,16 @@ def public_version(notebook: Any, *, solutions: bool = False) -> Any:
         public_notebook.get("metadata", {}).pop(key, None)
     public_cells = []
     follows_solution = False  # any later cell may print an answer, or show the solution's code in a traceback
+    seed_variables = otter_marks.students_seeds(public_notebook["cells"])
     for cell, verdict in zip(public_notebook["cells"], verdicts, strict=True):
         is_changed = verdict.source != source_of(cell)
         cell.setdefault("metadata", {})
         if cell["cell_type"] == "code" and verdict.role:
             cell["metadata"][ROLE] = verdict.role
         follows_solution |= is_gap(cell) and not solutions
-        if follows_solution or verdict.has_secret_output:
+        is_seeded = cell["cell_type"] == "code" and any(variable in source_of(cell) for variable in seed_variables)
+        follows_solution |= is_seeded and not solutions  # the outputs have the autograder's random numbers
+        if follows_solution or is_seeded or verdict.has_secret_output:
             clear_outputs(cell)
         if is_changed:
             replace_source(cell, verdict.source)
@@ -102,7 +105,9 @@ def read_marks(notebook: Any, *, solutions: bool) -> list[PublicCell]:
     cells = notebook["cells"]
     language = language_of(notebook)
     delimiters = delimiters_of(notebook)
-    otter_reader = otter_marks.Reader(language, solutions) if any(map(otter_marks.is_marked, cells)) else None
+    otter_reader = None
+    if any(map(otter_marks.is_marked, cells)):
+        otter_reader = otter_marks.Reader(language, solutions, otter_marks.students_seeds(cells))
     verdicts = []
     for cell_number, cell in enumerate(cells, 1):
         verdict = PublicCell(source_of(cell))

@@ -15,6 +15,8 @@ from bookstitch.notebooks.regions import Delimiters, PublicCell, replace_regions
 
 COMMENT_START = r"^[ \t#%/*=<!;-]*"
 MARK = r"(BEGIN|END) (SOLUTION|HIDDEN TESTS?|MARK SCHEME)\b"
+STUB = re.compile(r"# YOUR CODE HERE\s+raise NotImplementedError(\(\))?")
+SIGNATURE = re.compile(r'^ *(?:def|class) .*:[ \t\r]*$(?:\s*"""(?s:.*?)""")?', re.MULTILINE)  # with its docstring
 CODE_STUBS = {  # by the kernel's language; the comment's words fill the braces
     "python": "# {}\nraise NotImplementedError()",
     "r": "# {}\nfail()",
@@ -63,15 +65,20 @@ def has_code(source: str) -> bool:
 
 
 def is_stub(cell: Any) -> bool:
-    """Whether a cell is code that waits for a student's answer, and has no solution of the teacher's."""
-    return cell["cell_type"] == "code" and bool(grading_of(cell).get("solution")) and is_unanswered(cell)
+    """Whether a cell is code that waits for a student's answer, and may fail without it."""
+    is_answer = cell["cell_type"] == "code" and bool(grading_of(cell).get("solution"))
+    return is_answer and (bool(STUB.search(source_of(cell))) or is_unanswered(cell))
 
 
 def is_unanswered(cell: Any) -> bool:
-    """Whether an answer's cell is already the students' version: it has the usual stub, or the checksum of its release."""
-    if re.search(r"# YOUR CODE HERE\s+raise NotImplementedError", source_of(cell)):
-        return True
+    """Whether an answer's cell is already the students' version: it has no code but the stub, or the checksum of its release.
+
+    A stub among other code proves nothing in the teacher's file, where it may be left over below the solution.
+    """
     grading = grading_of(cell)
+    other_text, stub_count = STUB.subn("", source_of(cell))
+    if stub_count and not SIGNATURE.sub("", other_text).strip():
+        return True
     is_graded = bool(grading.get("grade"))
     is_solution = True
     is_locked = False

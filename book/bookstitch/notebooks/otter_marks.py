@@ -25,11 +25,15 @@ BOUNDARY_IN_TEXT = re.compile(
 SOLUTION_TAG = "otter_assign_solution_cell"  # in the autograder's copy, which has no boundaries left
 SOLUTION_LINE = re.compile(r"# ?SOLUTION")
 SOLVED_STATEMENT = re.compile(r"^[ \t]*[^#\s].*# ?SOLUTION( NO PROMPT)?[ \t]*$", re.MULTILINE)
-ASSIGNMENT_TARGET = re.compile(r"\s*[\w.$]+(?:, *[\w.]+|\[[^\]]*\])* *(?:=(?!=)|<-)")
+ASSIGNMENT_TARGET = re.compile(r"\s*[\w.$]+(?:, *[\w.$]+)* *(?:=(?!=)|<-)")  # in a line whose subscripts are masked
+INNERMOST_SUBSCRIPT = re.compile(r"\[[^\[\]]*\]")
 REMOVED_LINES = ("# SOLUTION NO PROMPT", "# BEGIN PROMPT", "# END PROMPT", "# SEED")
-IGNORED_CELL = re.compile(r"##?\s*ignore\b", re.I)
+IGNORED_CELL = re.compile(r"##\s*ignore\s*##|#\s*ignore\b", re.I)
 HIDDEN_TEST = re.compile(r"\s*#.*\bhidden\b", re.I)
 HIDDEN_OPTION = re.compile(r"^\s*hidden\s*:\s*(true|yes|on)\b", re.I | re.MULTILINE)
+INCLUDE_TAG = "otter_include"  # on Markdown in a solution block that students get
+SEED_VARIABLE = re.compile(r"""^[^#\n]*\bvariable *: *["']?([\w.]+)""", re.MULTILINE)
+STUDENTS_SEED = re.compile(r"^[^#\n]*\bstudent_value *: *(-?\w+)", re.MULTILINE)
 
 OLD_CONFIG = re.compile(r"^``` *\n *BEGIN (?:QUESTION|ASSIGNMENT)\b.*?^```", re.MULTILINE | re.DOTALL)
 OLD_TEST = re.compile(r"##?\s*(hidden\s*)?test\b|.*# BEGIN TEST CONFIG", re.I)
@@ -55,6 +59,7 @@ class Reader:
 
     language: str
     keeps_solutions: bool  # whether the solutions stay
+    seeds: dict[str, str]  # see `students_seeds`
     open_blocks: list[str] = field(default_factory=list)  # those that have begun and not ended, outermost first
     has_prompt: bool = False  # the current question already has a place for a written answer
     is_old_format: bool = False
@@ -69,6 +74,11 @@ class Reader:
         visible_source = replace_regions(source, "IGNORE")
         visible_source = replace_regions(visible_source, "PLUGIN")
         visible_source = without_lines(visible_source, ("# IGNORE",))
+        for variable, value in self.seeds.items():
+            visible_source = re.sub(rf"(?m)^([ \t]*{re.escape(variable)} *(?:=(?!=)|<-)).*", rf"\1 {value}", visible_source)
+        is_included = INCLUDE_TAG in cell.get("metadata", {}).get("tags", ()) and not BOUNDARY_IN_TEXT.search(source)
+        if cell["cell_type"] == "markdown" and is_included and "TESTS" not in self.open_blocks:
+            return PublicCell(visible_source)
         if cell["cell_type"] != "code":
             return PublicCell(self.read_markdown(visible_source, is_solution=has_solution_tag(cell)))
         if "TESTS" in self.open_blocks or (self.is_old_format and OLD_TEST.match(source)):
@@ -136,11 +146,36 @@ class Reader:
         lines = []
         for line in source_with_stubs.split("\n"):
             if SOLUTION_LINE.search(line):
-                assignment_target = ASSIGNMENT_TARGET.match(line)
-                lines.append(f"{assignment_target[0]} {value_stub}" if assignment_target else indentation(line) + stub)
+                target = assignment_target(line)
+                lines.append(f"{target} {value_stub}" if target else indentation(line) + stub)
             else:
                 lines.append(line)
         return "\n".join(lines)
+
+
+def assignment_target(line: str) -> str:
+    """Return a statement up to its `=`, or an empty string if it assigns nothing.
+
+    >>> assignment_target("table[rows[0]] = totals[1]")
+    'table[rows[0]] ='
+    """
+    masked_line = line
+    while INNERMOST_SUBSCRIPT.search(masked_line):
+        masked_line = INNERMOST_SUBSCRIPT.sub(lambda subscript: "_" * len(subscript[0]), masked_line)
+    target = ASSIGNMENT_TARGET.match(masked_line)
+    return line[: target.end()] if target else ""
+
+
+def students_seeds(cells: list[Any]) -> dict[str, str]:
+    """Return the value that students get for the variable that seeds the autograder, if the configuration names one."""
+    seeds = {}
+    for cell in cells:
+        configuration = source_of(cell) if cell["cell_type"] != "code" and is_marked(cell) else ""
+        variable = SEED_VARIABLE.search(configuration)
+        value = STUDENTS_SEED.search(configuration)
+        if variable:
+            seeds[variable[1]] = value[1] if value else "..."
+    return seeds
 
 
 def without_lines(source: str, endings: tuple[str, ...]) -> str:
