@@ -60,6 +60,15 @@ def modified_ns(path: Path) -> int:
         return 0
 
 
+def file_stamp(path: Path) -> str:
+    """Return a text that changes whenever a file is written or replaced, even by an older one. A missing file's is empty."""
+    try:
+        status = path.stat()
+    except OSError:
+        return ""
+    return f"{status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}"
+
+
 def write_atomically(path: Path, text: str) -> None:
     """Write a file in one step: an interrupted build leaves the old content or the new."""
     temporary_path = path.with_name(f".{path.name}.{os.getpid()}-{threading.get_ident()}")  # two builds may write it at once

@@ -58,6 +58,14 @@ def repository_top(root: Path) -> Path:
     return root if ignored_below(checkout, [root]) else checkout
 
 
+def is_tracked(path: Path) -> bool:
+    """Whether a file is known to be in a repository."""
+    try:
+        return bool(run(path.parent, "--literal-pathspecs", "ls-files", "--", path.name))
+    except GitError:
+        return False
+
+
 def ignored(paths: Iterable[Path], root: Path) -> set[Path]:
     """Return the paths that git ignores, for the book or library in ``root``. A symbolic link is judged by its target too."""
     paths = list(paths)

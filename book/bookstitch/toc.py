@@ -1,4 +1,4 @@
-"""A Sphinx extension for a book whose pages are exactly those of its `_toc.yml`. `bookstitch new` gives it to an adopted course.
+"""A Sphinx extension for a book whose pages are exactly those of its `_toc.yml`. `bookstitch init` gives it to an adopted course.
 
 sphinx-external-toc reads the file. Its own option to leave out the other files takes their names for patterns, and so would publish
 `exam [draft].ipynb`.
@@ -12,6 +12,8 @@ from __future__ import annotations
 import glob
 import html
 import unicodedata
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -21,8 +23,10 @@ from sphinx.project import Project
 from sphinx.util import logging
 from sphinx_external_toc.api import FileItem
 
+from bookstitch import advice, privacy
 from bookstitch.adoption import pages, text_encoding, toc_file
 from bookstitch.files import write_atomically
+from bookstitch.stitching.build_state import build_of
 
 log = logging.getLogger(__name__)
 RESERVED_NAMES = ("index", "search", "genindex")  # in any case, since macOS and Windows take `Index.html` for `index.html`
@@ -36,6 +40,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.connect("config-inited", accept_other_encodings, priority=910)
     app.connect("builder-inited", name_pages, priority=100)
     app.connect("build-finished", write_index_redirect, priority=100)
+    app.connect("build-finished", remember_pages)
     app.connect("build-finished", mention_unlisted_notebooks)
     return {"parallel_read_safe": True, "parallel_write_safe": True}
 
@@ -126,9 +131,21 @@ def write_index_redirect(app: Sphinx, exception: Exception | None) -> None:
         Path(app.outdir, "index.html").write_text(f'<!doctype html>\n<meta http-equiv="Refresh" content="0; url={address}">\n')
 
 
+def remember_pages(app: Sphinx, exception: Exception | None) -> None:
+    """Note the pages that the author has listed by hand, so that they too stay out once their lines are deleted."""
+    root = Path(app.srcdir)
+    if exception is None and (root / toc_file.KNOWN_PAGES).exists():
+        with suppress(OSError):  # the book may be read-only
+            toc_file.remember_pages(root, [Path(app.env.doc2path(docname, False)) for docname in app.env.found_docs])
+
+
 def mention_unlisted_notebooks(app: Sphinx, exception: Exception | None) -> None:
     root = Path(app.srcdir)
     if exception is None and (root / toc_file.NAME).is_file():
         notebooks = [path for path in pages.candidate_pages(root) if pages.is_notebook(root / path)]
-        for path in toc_file.new_pages_among(root, (root / toc_file.NAME).read_text("utf8"), notebooks):
-            log.info("bookstitch: %s is not in %s; `bookstitch new .` adds it", path.as_posix(), toc_file.NAME)
+        new_notebooks = toc_file.new_pages_among(root, (root / toc_file.NAME).read_text("utf8"), notebooks)
+        settings = replace(build_of(app.env).settings, withheld={})
+        private_paths = privacy.why_private(settings, [root / path for path in new_notebooks])
+        command = advice.command_for(root, "init")
+        for path in (path for path in new_notebooks if root / path not in private_paths):
+            log.info("bookstitch: %s is not in %s; `%s` adds it", advice.printable(path.as_posix()), toc_file.NAME, command)

@@ -182,7 +182,7 @@ def test_copies_and_student_submissions_do_not_become_pages(course: Course) -> N
     assert "id7" not in course.read("_toc.yml")
 
 
-def test_author_is_told_of_omissions_and_of_unmarked_solutions(course: Course, capsys: pytest.CaptureFixture[str]) -> None:
+def test_author_is_told_of_omissions_and_of_every_page(course: Course, capsys: pytest.CaptureFixture[str]) -> None:
     course.add("a_sol.ipynb", "b Lösung.ipynb", "private.ipynb")
     course.write("zero.ipynb", "")
     course.add("Untitled.ipynb", text="")
@@ -196,7 +196,7 @@ def test_author_is_told_of_omissions_and_of_unmarked_solutions(course: Course, c
     assert "zero.ipynb: it is empty" in output
     assert "Untitled.ipynb: it is empty" in output
     assert "private.ipynb: git ignores it" in output
-    assert "delete its line in _toc.yml:\n  a_sol.ipynb\n  b Lösung.ipynb\n" in output
+    assert "delete its line in _toc.yml:\n  ./: a_sol.ipynb, b Lösung.ipynb\n" in output
 
 
 def test_adoption_only_appends_to_the_authors_files(course: Course) -> None:

@@ -48,6 +48,12 @@ SECRETS = {
     "list of lines": [{**code(""), "source": SOLVED.splitlines(keepends=True)}],
     "whole cell": [graded(code("secret"), solution=True)],
     "answer below the stub's comment": [graded(code("# YOUR CODE HERE\nsecret"), solution=True, checksum="0")],
+    "answer above a leftover stub": [graded(code(UNSOLVED.replace(":", ":\n    return secret")), solution=True, checksum="0")],
+    "otter seed": [
+        raw("# ASSIGNMENT CONFIG\nseed: {variable: rng, autograder_value: secret, student_value: 7}"),
+        code("rng = secret"),
+        ran("draw()", printed("secret")),
+    ],
     "written answer": [graded(markdown("secret"), solution=True, grade=True)],
     "hidden test": [ran(TESTS, printed("secret"))],
     "mark scheme": [markdown("Prove it.\n=== BEGIN MARK SCHEME ===\nsecret\n=== END MARK SCHEME ===")],
@@ -229,3 +235,19 @@ def test_released_solutions_are_no_secret(tmp_path: Path) -> None:
     for source, is_secret in ((SOLVED, False), (TESTS, True)):
         (tmp_path / "a.ipynb").write_text(json.dumps(notebook(code(source))))
         assert has_secrets(settings, read_assignment(settings, tmp_path / "a.ipynb")) == is_secret
+
+
+def test_otter_gives_students_their_own_seed() -> None:
+    configuration = raw("# ASSIGNMENT CONFIG\nseed:\n  variable: rng\n  autograder_value: 42\n  student_value: 7")
+    assert public_sources(code("rng = 42\nrng == 42\nrng2 = 42"), configuration) == ["rng = 7\nrng == 42\nrng2 = 42"]
+
+
+def test_otter_keeps_included_text_and_a_heading_about_ignoring() -> None:
+    hint = markdown("A hint.") | {"metadata": {"tags": ["otter_include"]}}
+    cells = [markdown("## Ignore outliers"), code("## Ignore ##\n1"), *block("SOLUTION", hint)]
+    assert public_sources(*cells) == ["## Ignore outliers", "A hint."]
+
+
+@pytest.mark.parametrize("target", ["a[b[0]]", "a.loc[a['x'] == 1, 'y']", "a[0].b, c[d[e[1]]]"])
+def test_otter_gap_keeps_a_nested_target(target: str) -> None:
+    assert public_sources(code(f"{target} = secret[0] == 1 # SOLUTION")) == [f"{target} = ..."]

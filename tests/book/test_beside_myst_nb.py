@@ -38,7 +38,7 @@ def test_pages_that_myst_nb_executes_are_read_in_order_and_reported(
     report = capfd.readouterr().out
     assert "read 7 of 7" not in report  # only other processes print that
     assert "ran:  2 notebooks\n" in report
-    commands.build(mine.root, strict=True)
+    commands.build(mine.root, strict=True, verbose=True)
     assert "ran:  nothing\n  kept: 2 notebooks\n" in capfd.readouterr().out
 
 
@@ -51,7 +51,8 @@ def test_page_with_a_folder_of_its_own_lets_pages_be_read_side_by_side(
     for number in range(1, 6):
         mine.page(f"ch{number}", "# Prose\n")
     mine.page("ch6", NOTEBOOK.format("417").replace("kernelspec", "mystnb:\n  execution_in_temp: true\nkernelspec"))
-    assert "417" in mine.built("ch6")
+    assert commands.build(mine.root, strict=True, verbose=True) == 0
+    assert "417" in mine.html("ch6")
     assert "read 7 of 7" in capfd.readouterr().out
 
 

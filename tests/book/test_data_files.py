@@ -6,12 +6,14 @@ import json
 import shutil
 import subprocess
 import zipfile
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import nbformat
 import pytest
 from bookmaker import Book, code, markdown
+from bookstitch import privacy
 from bookstitch.browser import bundle, editable
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks.discovery import read_notebook
@@ -51,7 +53,7 @@ def names(paths: Any) -> set[str]:
 
 
 def test_self_contained_demo_folder_becomes_the_root_of_jupyterlite(settings: Settings) -> None:
-    layout = lay_out(settings, [result_of(settings, code("open('sub/local.txt')"))], ())
+    layout = lay_out(settings, [result_of(settings, code("open('sub/local.txt')"))])
     assert names(layout.source_by_lite_path) == {"sub/local.txt"}
     assert layout.moved_notebooks == {}
     assert layout.warnings == []
@@ -60,7 +62,7 @@ def test_self_contained_demo_folder_becomes_the_root_of_jupyterlite(settings: Se
 @pytest.mark.parametrize("source", ["open('../data/rain.csv')", "open(Path.cwd().parent / 'data' / name)"])
 def test_data_beside_the_folder_of_demos_keeps_its_place(settings: Settings, source: str) -> None:
     result = result_of(settings, code(source), read=("data/rain.csv",))
-    layout = lay_out(settings, [result], ())
+    layout = lay_out(settings, [result])
     assert names(layout.source_by_lite_path) == {"data/rain.csv", "demos/sub/local.txt"}
     assert layout.moved_notebooks == {"01-a.ipynb": "demos/01-a.ipynb"}
     program = cell_program(settings, result)
@@ -94,7 +96,7 @@ def test_a_private_file_is_withheld_with_a_warning(settings: Settings, name: str
     written_name = name.removeprefix("demos/") if name.startswith("demos/") else f"../{name}"
     result = result_of(settings, code(f"open({written_name!r}), open('.env')"), read=(name, "demos/.env"))
     sentence = f"{name} is not published, because {reason}"
-    layout = lay_out(settings, [result], ())
+    layout = lay_out(settings, [result])
     assert names(layout.source_by_lite_path) == {"sub/local.txt"}
     assert layout.warnings == [f"demos/01-a.ipynb: cannot run in JupyterLite: {sentence}"]
     program = cell_program(settings, result)
@@ -104,13 +106,13 @@ def test_a_private_file_is_withheld_with_a_warning(settings: Settings, name: str
 
 def test_files_that_a_library_reads_or_the_code_writes_raise_no_warning(settings: Settings) -> None:
     result = result_of(settings, code("open('roster.csv', 'w')"), read=("../outside.csv",))
-    assert lay_out(settings, [result], ()).warnings == []
+    assert lay_out(settings, [result]).warnings == []
 
 
 def test_files_of_solutions_stay_out_of_jupyterlite(settings: Settings) -> None:
     test = code("assert f()\n### BEGIN HIDDEN TESTS\nopen('../data/wind.csv')\n### END HIDDEN TESTS")
     result = result_of(settings, code("open('../data/rain.csv')"), test, read=("data/rain.csv", "data/wind.csv"))
-    layout = lay_out(settings, [result], {settings.notebooks / "sub/local.txt"})
+    layout = lay_out(replace(settings, withheld={settings.notebooks / "sub/local.txt": privacy.ANSWER}), [result])
     assert names(layout.source_by_lite_path) == {"data/rain.csv"}
 
 
@@ -119,7 +121,7 @@ def test_a_checkout_that_ignores_the_whole_book_withholds_nothing(tmp_path: Path
     Book(tmp_path).write("book/demos/a.csv", "")
     subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
     settings = Settings.make(tmp_path / "book", tmp_path / "_build", {})
-    assert names(lay_out(settings, [], ()).source_by_lite_path) == {"a.csv"}
+    assert names(lay_out(settings, []).source_by_lite_path) == {"a.csv"}
 
 
 @pytest.mark.parametrize("has_repository", [True, False])
@@ -132,7 +134,7 @@ def test_the_book_s_gitignore_holds_wherever_the_book_lies(
     if is_in_ignored_folder:  # as in a home folder whose settings are kept in git
         Book(settings.root.parent).write(".gitignore", "*")
         subprocess.run(["git", "init", "-q"], cwd=settings.root.parent, check=True)
-    assert names(lay_out(settings, [], ()).source_by_lite_path) == {"sub/local.txt"}
+    assert names(lay_out(settings, []).source_by_lite_path) == {"sub/local.txt"}
 
 
 def test_a_library_is_published_with_its_code_and_without_its_private_data(settings: Settings) -> None:
@@ -161,3 +163,18 @@ def test_jupyterlite_folds_what_the_page_hides(cell: dict[str, Any], folded: dic
     node = nbformat.from_dict(cell)
     jupyterlite.collapse_hidden_parts(node)
     assert node.metadata.get("jupyter") == folded
+
+
+def test_only_the_files_that_code_mentions_are_published(settings: Settings) -> None:
+    used = {"kit/__init__.py": "from . import inner", "kit/inner.py": "open('./a.csv')", "a.csv": "", "tables/b.csv": ""}
+    for name, text in (used | {"kit/unused.py": "", "key.txt": "", "exam/paper.tex": "", "exam/key.py": "open('key.txt')"}).items():
+        Book(settings.notebooks).write(name, text)
+    sources = ["import kit  # key.txt", "Path('tables') / name, '', '.', '.env'", "weights = {'exam': 0.6}", "not python"]
+    program = cell_program(settings, result_of(settings, *map(code, sources)))
+    assert names(path.relative_to(settings.notebooks) for path in program.files) == set(used)
+
+
+def test_guesses_in_an_older_result_publish_nothing(settings: Settings) -> None:
+    Book(settings.root).write("demos/exam/paper.tex", "")
+    result = result_of(settings, code("weights = {'exam': 0.6}"), read=("demos/exam/paper.tex",))
+    assert cell_program(settings, result).files == []

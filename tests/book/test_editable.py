@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 from bookmaker import markdown, marker, ran
 from bookstitch.browser import cell_runner, distribution
-from bookstitch.browser.editable import used_files
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import commands
 from sphinxbook import new_project
@@ -85,15 +84,6 @@ def test_a_flood_of_output_is_cut_short(tmp_path: Path, source: str) -> None:
     assert last == cell_runner.TRUNCATION_NOTE
     assert len(kept) <= cell_runner.OUTPUTS_MAX
     assert len("".join(kept)) <= cell_runner.TEXT_CHARS_MAX
-
-
-def test_only_the_files_that_code_mentions_are_published(tmp_path: Path) -> None:
-    used = {"kit/__init__.py": "from . import inner", "kit/inner.py": "open('./a.csv')", "a.csv": "", "data/b.csv": ""}
-    for name, text in (used | {"kit/unused.py": "", "key.txt": "", ".env": ""}).items():
-        (tmp_path / name).parent.mkdir(exist_ok=True)
-        (tmp_path / name).write_text(text)
-    found = used_files(tmp_path, ["import kit  # key.txt", "Path('data') / name, '', '.', '.env'", "not python"])
-    assert {path.relative_to(tmp_path).as_posix() for path in found} == set(used)
 
 
 def test_a_cell_that_cannot_be_edited_is_refused(tmp_path: Path) -> None:

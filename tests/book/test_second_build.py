@@ -2,14 +2,17 @@
 
 A book with demos and an adopted course have one of each thing that an author can add. Each thing has a name, which its files are
 called by, and a word, which the site shows. The test changes, renames, removes and restores every thing, in a seeded order.
-BOOKSTITCH_SEED draws another order.
+In between, it switches options, withdraws a page, and draws strict and interrupted builds. No file of any finished site has
+the text of a private file. BOOKSTITCH_SEED draws another order.
 """
 
+import filecmp
 import json
 import os
 import random
 import shutil
 import sys
+from contextlib import suppress
 from typing import NamedTuple
 
 import pytest
@@ -18,13 +21,16 @@ pytest.importorskip("myst_nb", reason="the extra `book` is not installed")
 
 from bookmaker import Book, code, markdown, marker, printed, ran
 from bookstitch.adoption.course import adopt
-from bookstitch.sphinx_engine import commands
+from bookstitch.sphinx_engine import commands, extension, links
+from sitefiles import site_files
 from sphinxbook import new_project
 
 pytestmark = pytest.mark.slow
 
 EDITS_BETWEEN_CLEAN_BUILDS = 12
-SOLUTION = "never-published"
+SOLUTION = "topsecret"
+UNSTABLE_FILES = {"searchindex.js": b"", ".buildinfo": b""}  # they depend on the order of earlier builds, and on the folder
+INTERRUPTIONS = [(extension, "on_updated"), (extension, "copy_assets"), (links, "on_resolved"), (extension, "on_finished")]
 SHOW_FOLDER = "from pathlib import Path\ntexts = [(path.name, path.read_text()) for path in sorted({}.rglob('*.txt'))]\n"
 LIBRARY = """
 import importlib, pkgutil
@@ -90,7 +96,7 @@ BOOK_DATA = {
     "data that only another program reads": lambda name, word: {f"demos/{name}.csv": word},
     "a module": lambda name, word: {f"library/{name}.py": f"WORD = {word!r}"},
 }
-"""The files of each thing. A change keeps their size and time, because results must depend on their content alone."""
+"""The files of each thing. A change keeps their size and time, because results and pages must depend on their content alone."""
 
 BOOK_THINGS = BOOK_DATA | {
     "a page's title": lambda name, word: {
@@ -181,6 +187,40 @@ COURSE_THINGS = COURSE_DATA | {
 }
 
 
+PRIVATE_FILES = {
+    ".gitignore": "staff*\n",
+    ".env": SOLUTION,
+    "staff/grades.csv": SOLUTION,
+    "staff/scan.svg": svg(SOLUTION),
+    "submitted/essay.txt": SOLUTION,
+    "{pages}/staff-notes.md": f"# Notes\n\n{SOLUTION}",
+    "{pages}/timetable.md": (
+        "# Timetable\n\n[a](../.env) [b](../staff/grades.csv) ![c](../staff/scan.svg) [d](../submitted/essay.txt) "
+        "[e](staff-notes.md) [f](exam.md) [g](../key.txt)"
+    ),
+    "{pages}/exam.md": "# Exam\n\nexamtext ![](../exam.svg)",
+    "exam.svg": svg("examscan"),
+    "key.txt": "keytext",
+    "extra/notice.txt": "extratext",
+}
+"""Files that are never published, and those that the `SWITCHES` publish or withdraw."""
+
+
+class Switch(NamedTuple):
+    file_name: str
+    line: str  # is added to that file, and taken out again
+    words_with: tuple[str, ...] = ()  # in the site only with the line
+    words_without: tuple[str, ...] = ()
+
+
+SWITCHES = {
+    "a withdrawn page": Switch(".gitignore", "exam.md", words_without=("examtext", "examscan")),
+    "a withdrawn download": Switch(".gitignore", "key.txt", words_without=("keytext",)),
+    "extra files": Switch("conf.py", "html_extra_path = ['extra']", words_with=("extratext",)),
+    "the copies of sources": Switch("conf.py", "html_copy_source = False"),
+}
+
+
 class Version(NamedTuple):
     name: str
     word: str
@@ -189,13 +229,14 @@ class Version(NamedTuple):
 class Author:
     """Edits the book's files, and knows which words its site must show."""
 
-    def __init__(self, book: Book, fixed_files, things):
+    def __init__(self, book: Book, fixed_files, things, pages_folder):
         self.book = book
         self.things = things
         self.versions: dict[str, Version] = {}
         self.words_ever_used: list[str] = []
-        for path, text in fixed_files.items():
-            self.book.write(path, text)
+        self.switched_on: set[str] = set()
+        for path, text in (fixed_files | PRIVATE_FILES).items():
+            self.book.write(path.format(pages=pages_folder), text)
         for thing in things:
             self.add(thing)
 
@@ -217,6 +258,12 @@ class Author:
             (self.book.root / path).unlink()
         del self.versions[thing]
 
+    def flip(self, switch_name):
+        file_name, line, *_ = SWITCHES[switch_name]
+        text = (self.book.root / file_name).read_text("utf8")
+        self.switched_on ^= {switch_name}
+        self.book.write(file_name, f"{text}{line}\n" if switch_name in self.switched_on else text.replace(f"{line}\n", ""))
+
     def change(self, thing):
         self.replace(thing, word=self.new_version().word)
 
@@ -232,36 +279,47 @@ class Author:
             status = file.stat()
             if file.read_text("utf8") != text:
                 file.write_text(text, "utf8")
-            if thing in BOOK_DATA | COURSE_DATA:
-                os.utime(file, ns=(status.st_atime_ns, status.st_mtime_ns))
+            os.utime(file, ns=(status.st_atime_ns, status.st_mtime_ns))
 
 
 def author_of_a_book(folder):
     book = new_project(folder)
     book.configure(sources=["library"])
-    return Author(book, BOOK_FILES, BOOK_THINGS)
+    return Author(book, BOOK_FILES, BOOK_THINGS, "pages")
 
 
 def author_of_a_course(folder):
-    author = Author(Book(folder / "course"), COURSE_FILES, COURSE_THINGS)
+    author = Author(Book(folder / "course"), COURSE_FILES, COURSE_THINGS, "week")
     adopt(author.book.root)
     return author
 
 
 def draw_edits(things, seed):
     """Return every edit of every thing, interleaved at random."""
-    turns = [*things] * 4
+    turns = [*things] * 4 + [*SWITCHES] * 2
     random.Random(seed).shuffle(turns)
     remaining_edits = {thing: iter([Author.change, Author.rename, Author.remove, Author.add]) for thing in things}
+    remaining_edits |= {name: iter([Author.flip, Author.flip]) for name in SWITCHES}
     return [(next(remaining_edits[thing]), thing) for thing in turns]
 
 
-def build_site(root):
-    """Build, and return the site's files. The search index and the build's own notes depend on the order of earlier builds."""
-    assert commands.build(root, strict=False) == 0
-    html = root / "_build" / "html"
-    files = {path.relative_to(html).as_posix(): path for path in html.rglob("*") if path.is_file()}
-    return {name: path.read_bytes() for name, path in files.items() if not name.startswith(("_static", ".", "searchindex"))}
+def build_site(root, *, strict=False):
+    """Build, and return the site's files. A strict build of the course finishes, but fails for the chapter that cannot run."""
+    filecmp.clear_cache()  # as in a new process: it trusts a file's size and time
+    assert commands.build(root, strict=strict) == 0 or strict
+    return site_files(root)
+
+
+def interrupt_a_build(root, module, function_name):
+    """Press Ctrl-C when a build reaches a function."""
+
+    def press_ctrl_c(*_):
+        extension.UNDO.close()
+        raise KeyboardInterrupt
+
+    with pytest.MonkeyPatch.context() as patch, suppress(KeyboardInterrupt):
+        patch.setattr(module, function_name, press_ctrl_c)
+        commands.build(root, strict=False)
 
 
 def result_names(root):
@@ -275,18 +333,27 @@ def test_an_incremental_build_equals_a_clean_one_after_any_edits(new_author, tmp
     author = new_author(tmp_path)
     root = author.book.root
     build_site(root)
-    edits = draw_edits(author.things, int(os.environ.get("BOOKSTITCH_SEED", 1)))
+    author.book.write("_build/html/CNAME", "the author's own")
+    seed = int(os.environ.get("BOOKSTITCH_SEED", 1))
+    dice = random.Random(seed)
+    edits = draw_edits(author.things, seed)
     for count, (edit, thing) in enumerate(edits, 1):
         last_edit = f"edit {count}: {edit.__name__} {thing}"
         edit(author, thing)
-        site = build_site(root)
+        if dice.random() < 0.15:
+            interrupt_a_build(root, *dice.choice(INTERRUPTIONS))
+        site = build_site(root, strict=dice.random() < 0.15)
 
+        assert site.pop("CNAME") == b"the author's own", last_edit
         everything = b"".join(site.values())
         words_shown = {word for word in author.words_ever_used if word.encode() in everything}
         assert words_shown == {version.word for version in author.versions.values()}, last_edit
         assert SOLUTION.encode() not in everything, last_edit
+        for name, switch in SWITCHES.items():
+            switched_words = tuple(word for word in switch.words_with + switch.words_without if word.encode() in everything)
+            assert switched_words == (switch.words_with if name in author.switched_on else switch.words_without), last_edit
 
         if count % EDITS_BETWEEN_CLEAN_BUILDS == 0 or count == len(edits):
             clean_root = shutil.copytree(root, tmp_path / f"clean-{count}", ignore=shutil.ignore_patterns("_build"))
-            assert site == build_site(clean_root), last_edit
+            assert site | UNSTABLE_FILES == build_site(clean_root) | UNSTABLE_FILES, last_edit
             assert result_names(root) == result_names(clean_root), last_edit

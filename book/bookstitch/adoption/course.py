@@ -4,58 +4,115 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from string import Template
 
-from bookstitch.adoption import pages, projects, toc_file
-from bookstitch.adoption.names import tokens
+from bookstitch import advice
+from bookstitch.adoption import pages, projects, repository, running, toc_file
+from bookstitch.adoption.names import sort_key
 from bookstitch.adoption.outline import Outline, first_page
 from bookstitch.adoption.titles import course_title, menu_titles
-from bookstitch.config.config_files import TEMPLATE, loads_bookstitch
+from bookstitch.config.config_files import TEMPLATE, literal_options, loads_bookstitch, needs_only_bookstitch
+from bookstitch.config.settings import Settings
 from bookstitch.files import files, write_atomically
-from bookstitch.notebooks.assignments import is_assignment
-from bookstitch.notebooks.discovery import load
 from bookstitch.problems import BookError
 from bookstitch.publishing import github_pages
-
-SOLUTIONS_NAME = re.compile(
-    r"sols?|soln|solu[tcz][ia]\w*|solved|answers?|exams?|examen|resuelt[oa]s?|corriges?|(muster)?loe?sung(en)?"
-)
+from bookstitch.publishing.site_record import by_folder
 
 
-def adopt(root: Path) -> list[str]:
-    """Make a book of a folder, and return what there is to tell its author. Raises `BookError` before it writes anything."""
+def adopt(root: Path, *, run: bool = True) -> list[str]:
+    """Make a book of a folder, and return what there is to tell its author. Raises `BookError` before it writes anything.
+
+    With ``run``, the build executes the notebooks. Without it, a book that runs them already goes on doing so.
+    """
+    root = root.resolve()
     notebooks = [path for path in files(root) if pages.is_notebook(path)]
     if not notebooks and not projects.configuration_in(root):
         raise BookError([f"{root}: already exists and is not an empty folder, and it has no notebooks to make a book of"])
     project = projects.find_project(root, notebooks)
     if project is None:
-        return write_new_book(root)
-    configuration, source_folder = project
+        configuration = root / "conf.py"
+        notes = write_new_book(root)
+    else:
+        old_configuration, root = project
+        configuration = root / old_configuration.name
+        notes = update_project(old_configuration, root)
+    was_bare = needs_only_bookstitch(root)
+    if run:
+        running.turn_on(configuration)
+    if project is None or (run and was_bare):
+        notes += write_workflow(root)
+    with suppress(PermissionError):  # `write_workflow` has named the file
+        notes += repository.guard(settings_for(configuration))
+    return notes + running.notes(configuration, listed_pages(root))
+
+
+def settings_for(configuration: Path) -> Settings:
+    """Return as much of a book's settings as `privacy` needs, without running its configuration."""
+    root = configuration.parent
+    all_options = literal_options(configuration)
+    options = {name: all_options.get(f"bookstitch_{name}", []) for name in ("public", "private")}
+    return Settings.make(root, root / "_build", options, configuration.name)
+
+
+def listed_pages(root: Path) -> list[Path]:
+    """Return the files that `_toc.yml` lists, or all that could be pages if the book has no such file."""
+    candidates = pages.candidate_pages(root)
+    if not (root / toc_file.NAME).is_file():
+        return [root / page for page in candidates]
+    toc_text = re.sub(r"(?m)^\s*#.*", "", (root / toc_file.NAME).read_text("utf8", "replace"))
+    unlisted_pages = set(toc_file.unlisted_pages(toc_text, candidates))
+    return [root / page for page in candidates if page not in unlisted_pages]
+
+
+def page_listing(page_paths: Iterable[Path], remedy: str) -> list[str]:
+    """Return the lines that name these pages, by folder."""
+    names_by_folder = by_folder(page.as_posix() for page in sorted(page_paths, key=lambda page: sort_key(page.stem)))
+    lines = [f"  {folder}: {', '.join(names)}" for folder, names in names_by_folder.items()]
+    return [f"These pages will be published. If one is secret, {remedy}:", *lines]
+
+
+def listing_of_own_contents(root: Path) -> list[str]:
+    remedy = "take it out of the table of contents, and list it in bookstitch_private"
+    return page_listing([page.relative_to(root) for page in listed_pages(root)], remedy)
+
+
+def update_project(configuration: Path, source_folder: Path) -> list[str]:
     if not loads_bookstitch(configuration):
-        return projects.add_bookstitch(configuration, source_folder)
+        return projects.add_bookstitch(configuration, source_folder) + listing_of_own_contents(source_folder)
     if b"bookstitch.toc" in configuration.read_bytes():
-        return write_contents(source_folder, pages.survey(source_folder))
-    if b"bookstitch_on_error" in configuration.read_bytes():  # an earlier run has joined this project
+        return write_contents(source_folder, pages.survey(settings_for(configuration)))
+    if re.search(rb"bookstitch_(on_error|run)", configuration.read_bytes()):  # an earlier run has joined this project
         return [f"{configuration} has bookstitch already. Add new pages to your own table of contents."]
-    raise BookError([f"{root}: already exists and is not an empty folder, but a book; add new pages to its table of contents"])
+    remedy = "add new pages to its table of contents"
+    raise BookError([f"{source_folder}: already exists and is not an empty folder, but a book; {remedy}"])
 
 
 def write_new_book(root: Path) -> list[str]:
-    if (root / "conf.py").exists():
-        raise BookError([f"{root / 'conf.py'}: is not for Sphinx, and the book needs that name; adopt the folder above this one"])
-    survey = pages.survey(root)
-    notes = [f"Kept your {toc_file.NAME}."] if (root / toc_file.NAME).exists() else write_contents(root, survey)
+    configuration = root / "conf.py"
+    if configuration.exists():
+        raise BookError([f"{configuration}: is not for Sphinx, and the book needs that name; adopt the folder above this one"])
+    survey = pages.survey(settings_for(configuration))
+    if (root / toc_file.NAME).exists():
+        notes = [f"Kept your {toc_file.NAME}.", *listing_of_own_contents(root)]
+    else:
+        notes = write_contents(root, survey)
     template = Template((TEMPLATE / "adopted" / "conf.txt").read_text("utf8"))
     title = json.dumps(course_title(root, survey.pages), ensure_ascii=False)
-    try:
-        notes += github_pages.set_up(root, is_strict=False)
-        notes.append("Wrote the files that publish the book on GitHub.")
-    except OSError as error:  # the book builds without them
-        notes.append(f"Could not write {error.filename} ({error.strerror}). Run `bookstitch workflow` before you publish.")
-    configuration = template.substitute(title=title) + projects.option_lines(root)
-    write_atomically(root / "conf.py", configuration)  # last, since it marks the work as done
+    text = template.substitute(title=title) + projects.option_lines(projects.options_for(root, run=False))
+    write_atomically(configuration, text)  # last, since it marks the folder as a book
     return [*notes, "Wrote conf.py, with the title and the options."]
+
+
+def write_workflow(root: Path) -> list[str]:
+    try:
+        notes = github_pages.set_up(root, is_strict=False, is_bare=needs_only_bookstitch(root))
+    except OSError as error:  # the book builds without them
+        command = advice.command_for(root, "workflow")
+        return [f"Could not write {error.filename} ({error.strerror}). Run `{command}` before you publish."]
+    return [*notes, "Wrote the files that publish the book on GitHub."]
 
 
 def write_contents(root: Path, survey: pages.Survey) -> list[str]:
@@ -72,9 +129,11 @@ def write_contents(root: Path, survey: pages.Survey) -> list[str]:
     new_pages = toc_file.new_pages_among(root, old_text, survey.pages)
     if not old_text:
         front_page = first_page(survey.pages) or write_front_page(root, course_title(root, survey.pages))
+        toc_file.remember_pages(root, [front_page])
         titles = menu_titles(root, [page for page in survey.pages if page != front_page])
         write_atomically(toc_path, toc_file.new_text(front_page, parts, titles, survey.reason_by_omitted_file))
         notes = [f"Wrote {toc_path.name}, the table of contents, with {len(new_pages)} of your files. Edit it as you like."]
+        notes += page_listing(new_pages, f"delete its line in {toc_path.name}")
     elif new_pages:
         write_atomically(toc_path, toc_file.with_pages(old_text, parts, new_pages))
         notes = [f"Added {page.as_posix()} to {toc_path.name}." for page in new_pages]
@@ -83,10 +142,6 @@ def write_contents(root: Path, survey: pages.Survey) -> list[str]:
     toc_file.remember_pages(root, survey.pages)
     gone_names = [name for name in toc_file.listed_names(old_text.splitlines()) if is_gone(root, name)]
     notes += [f"{toc_path.name} lists {name}, which is gone. Delete its line." for name in gone_names]
-    revealing_pages = [page for page in new_pages if may_reveal_solutions(root, page)]
-    if revealing_pages:
-        notes.append(f"These pages will be published whole. If one is secret, delete its line in {toc_path.name}:")
-        notes += [f"  {page.as_posix()}" for page in revealing_pages]
     return [*omissions, *notes]
 
 
@@ -103,10 +158,3 @@ def write_front_page(root: Path, title: str) -> Path:
     heading = re.sub(r"[\\`*_\[\]<>&$#]", r"\\\g<0>", title)
     write_atomically(root / page, f"# {heading}\n\n```{{tableofcontents}}\n```\n")
     return page
-
-
-def may_reveal_solutions(root: Path, page: Path) -> bool:
-    """Whether a page's name suggests solutions, and it has no marks that would keep them out of the site."""
-    if not any(SOLUTIONS_NAME.fullmatch(token.letters) for token in tokens(page.as_posix())):
-        return False
-    return not (pages.is_notebook(root / page) and is_assignment(load(root / page, upgrade=True)))

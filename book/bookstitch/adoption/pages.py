@@ -7,16 +7,21 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from bookstitch import git
+from bookstitch import privacy
 from bookstitch.adoption import text_encoding
 from bookstitch.adoption.names import is_numbered
+from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS, load
 
 TEXT_NOTEBOOK_SUFFIXES = tuple(suffix for suffix in NOTEBOOK_SIGNS if suffix not in PAGE_SUFFIXES)
 SUFFIXES = (".ipynb", *TEXT_NOTEBOOK_SUFFIXES, ".md", ".rst")  # of two files with one stem, the earlier kind is the page
-FOREIGN_FOLDERS = {"submitted", "autograded", "submissions", "__MACOSX", "_site", "site-packages"}
-NBGRADER_COPIES = {"release", "feedback", "solution", "source_with_tests", "exchange"}  # these lie beside `source`
+TOOLS_FOLDERS = {"__macosx", "_site", "site-packages"}
+# The reasons for leaving out a file that is no secret, so that a link may still offer it.
+ABOUT_REPOSITORY = "it is about the repository"
+WITHOUT_LESSONS = "its folder has no lessons"
+FRONT_MATTER = re.compile(r"\s*---\s*\n(.*?\n)---", re.DOTALL)
+DRAFT = re.compile(r"^draft: *(true|yes)\b", re.MULTILINE | re.IGNORECASE)
 HOUSEKEEPING = re.compile(
     r"(?i:licen[cs]e([-_.].*)?|copying|contributing|code.of.conduct|changelog|(issue|pull_request)_template)"
     r"|SECURITY|AGENTS|CLAUDE"  # in lower case, these may be lessons
@@ -66,28 +71,43 @@ def canonical_path(root: Path, path: Path) -> Path:
 
 def is_filled_by_students_or_tools(folder: Path) -> bool:
     """Whether students or a tool have filled a folder."""
-    if folder.name in NBGRADER_COPIES:
+    if folder.name == "release":
         return any(folder.parent.glob("source/**/*.ipynb"))
-    if folder.name == "autograder":
-        return folder.with_name("student").is_dir()
     if folder.name == "student" and folder.with_name("autograder").is_dir():  # `otter assign x.ipynb dist` makes both
         return any((folder.parent.parent / copy.name).exists() for copy in folder.glob("*.ipynb"))
-    return folder.name in FOREIGN_FOLDERS
+    return folder.name.lower() in TOOLS_FOLDERS or privacy.serves_grading(folder)
 
 
-def survey(root: Path) -> Survey:
-    paths = candidate_pages(root)
-    ignored_paths = git.ignored([root / path for path in paths], root)
+def supporting_texts(paths: list[Path]) -> dict[Path, str]:
+    """Return the candidates that are not lessons, such as a licence, each with the reason."""
     lesson_folders = {folder for path in paths if not is_readme(path) for folder in path.parents}
+    reason_by_path = {}
+    for path in paths:
+        if path.suffix != ".ipynb" and HOUSEKEEPING.fullmatch(path.stem):
+            reason_by_path[path] = ABOUT_REPOSITORY
+        elif path.parent not in lesson_folders and not is_numbered(path.parent.name):
+            reason_by_path[path] = WITHOUT_LESSONS
+    return reason_by_path
+
+
+def lessons(root: Path) -> set[Path]:
+    """Return the author's notebooks and texts, whether they are pages or not, without the `supporting_texts`."""
+    paths = candidate_pages(root)
+    return set(paths) - supporting_texts(paths).keys()
+
+
+def survey(settings: Settings) -> Survey:
+    root = settings.root
+    paths = candidate_pages(root)
+    reason_by_private_path = privacy.why_private(settings, [root / path for path in paths])
+    reason_by_supporting_text = supporting_texts(paths)
     result = Survey()
     page_by_stem: dict[Path, Path] = {}
     for path in sorted(paths, key=lambda path: SUFFIXES.index(path.suffix)):
-        if root / path in ignored_paths:
-            result.reason_by_omitted_file[path] = "git ignores it"
-        elif path.suffix != ".ipynb" and HOUSEKEEPING.fullmatch(path.stem):
-            result.reason_by_omitted_file[path] = "it is about the repository"
-        elif path.parent not in lesson_folders and not is_numbered(path.parent.name):
-            result.reason_by_omitted_file[path] = "its folder has no lessons"
+        if reason := reason_by_private_path.get(root / path) or reason_by_supporting_text.get(path):
+            result.reason_by_omitted_file[path] = reason
+        elif any(part.startswith("_") for part in path.parts):
+            result.reason_by_omitted_file[path] = "its name, or its folder's, begins with _"
         elif path.parent.name == "source" and path.name in ("header.ipynb", "footer.ipynb"):
             result.reason_by_omitted_file[path] = "nbgrader adds it to other notebooks"
         elif twin := page_by_stem.get(path.with_suffix("")):
@@ -108,13 +128,23 @@ def why_not_a_page(path: Path) -> str | None:
     """Return why a file cannot be a page, if there is a reason."""
     try:
         text = path.read_text(text_encoding.NAME)
+        is_draft = says_draft(text)
         if text.strip() and is_notebook(path):
-            text = "".join(cell["source"] for cell in load(path, upgrade=True)["cells"])
+            notebook = load(path, upgrade=True)
+            text = "\n".join(cell["source"] for cell in notebook["cells"])
+            is_draft |= notebook.get("metadata", {}).get("draft") is True or says_draft(text)
     except OSError as error:
         return f"it cannot be read: {error.strerror}"
     except ValueError as error:
         return f"it cannot be read: {' '.join(str(error).split())}"
+    if is_draft:
+        return "it is a draft"
     return None if text.strip() else "it is empty"
+
+
+def says_draft(text: str) -> bool:
+    front_matter = FRONT_MATTER.match(text)
+    return bool(front_matter and DRAFT.search(front_matter[1]))
 
 
 def prose_of(path: Path) -> str:

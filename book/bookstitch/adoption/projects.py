@@ -7,13 +7,19 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from bookstitch.adoption import toc_file
+from bookstitch import advice
+from bookstitch.adoption import running, toc_file
 from bookstitch.adoption.yaml_edits import with_value
 from bookstitch.config.config_files import LOADER, MYST, TEMPLATE, loads_bookstitch, read_yaml
 from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.problems import BookError
 
-OPTIONS: dict[str, Any] = {"bookstitch_chapters": True, "bookstitch_on_error": "saved", "bookstitch_timeout": 600}
+OPTIONS: dict[str, Any] = {
+    "bookstitch_chapters": True,
+    "bookstitch_on_error": "saved",
+    "bookstitch_timeout": 600,
+    "bookstitch_unlisted": "private",
+}
 SPHINX_OPTION = re.compile(rb"^(project|extensions|html_theme|master_doc|root_doc)\b", re.MULTILINE)
 SPHINX_LINES = """
 # bookstitch reads the Markdown pages and the notebooks, so it takes the place of other extensions that do.
@@ -72,45 +78,48 @@ def add_bookstitch(configuration: Path, pages_folder: Path) -> list[str]:
                 notes.append(f"Copied {configuration.with_name(name)} to {pages_folder}, where its pages are.")
         configuration = pages_folder / configuration.name
     text = configuration.read_bytes().decode("utf8", "surrogateescape")
-    new_text = (
-        conf_py_with_bookstitch(pages_folder, text)
-        if configuration.name == "conf.py"
-        else yaml_with_bookstitch(configuration, text)
-    )
+    options = options_for(pages_folder, running.as_before(configuration))
+    if configuration.name == "conf.py":
+        new_text = conf_py_with_bookstitch(text, options)
+    else:
+        new_text = yaml_with_bookstitch(configuration, text, options)
     configuration.write_bytes(new_text.encode("utf8", "surrogateescape"))
     if configuration.name == MYST and not (pages_folder / LOADER).exists():
         shutil.copyfile(TEMPLATE / "jupyter-book-2" / LOADER, pages_folder / LOADER)
     notes.append(f"Added bookstitch to {configuration}. The table of contents is still your own.")
-    notes.append("`bookstitch workflow` adds the files that install bookstitch and publish the book on GitHub.")
+    notes.append(
+        f"`{advice.command_for(pages_folder, 'workflow')}` adds the files that install bookstitch and publish the book on GitHub."
+    )
     return notes
 
 
-def options_for(root: Path) -> dict[str, Any]:
+def options_for(root: Path, run: bool | str) -> dict[str, Any]:
     """Return the options of an adopted course. A folder `demos` of its own holds pages, and not the notebooks of markers."""
-    return {**OPTIONS, "bookstitch_notebooks": "_demos"} if (root / "demos").exists() else OPTIONS
+    options = {**OPTIONS, "bookstitch_run": run}
+    return {**options, "bookstitch_notebooks": "_demos"} if (root / "demos").exists() else options
 
 
-def option_lines(root: Path) -> str:
-    return "".join(f"{name} = {value!r}\n" for name, value in options_for(root).items())
+def option_lines(options: dict[str, Any]) -> str:
+    return "".join(f"{name} = {value!r}\n" for name, value in options.items())
 
 
-def conf_py_with_bookstitch(root: Path, text: str) -> str:
+def conf_py_with_bookstitch(text: str, options: dict[str, Any]) -> str:
     compatibility_lines = "".join(
         f"{line}\n" for pattern, line in COMPATIBILITY_LINES.items() if re.search(pattern, text, re.MULTILINE)
     )
-    addition = SPHINX_LINES + compatibility_lines + option_lines(root)
+    addition = SPHINX_LINES + compatibility_lines + option_lines(options)
     return text + (addition.replace("\n", "\r\n") if "\r\n" in text else addition)
 
 
-def yaml_with_bookstitch(configuration: Path, text: str) -> str:
+def yaml_with_bookstitch(configuration: Path, text: str, options: dict[str, Any]) -> str:
     additions = {"sphinx.extra_extensions": ["bookstitch"]}
-    additions |= {f"sphinx.config.{name}": value for name, value in options_for(configuration.parent).items()}
+    additions |= {f"sphinx.config.{name}": value for name, value in options.items()}
     if configuration.name == MYST:
         additions = {"project.plugins": [LOADER]}
     try:
         for dotted_key, value in additions.items():
             text = with_value(text, dotted_key.split("."), value)
     except ValueError as error:
-        advice = [f"  {dotted_key}: {value}" for dotted_key, value in additions.items()]
-        raise BookError([f"{configuration}: cannot be added to ({error}); add these yourself:", *advice]) from error
+        lines = [f"  {dotted_key}: {value}" for dotted_key, value in additions.items()]
+        raise BookError([f"{configuration}: cannot be added to ({error}); add these yourself:", *lines]) from error
     return text

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 from collections.abc import Iterable
 from pathlib import Path
@@ -12,16 +13,18 @@ import yaml
 from sphinx_external_toc.parsing import MalformedError, parse_toc_data
 
 from bookstitch.adoption.outline import Part
+from bookstitch.adoption.pages import ABOUT_REPOSITORY, WITHOUT_LESSONS
 from bookstitch.caching import store
-from bookstitch.files import write_atomically
+from bookstitch.files import PAGE_SUFFIXES, write_atomically
+from bookstitch.notebooks.named_files import matches
 from bookstitch.notebooks.regions import indentation
 from bookstitch.problems import BookError
 
 NAME = "_toc.yml"
-KNOWN_PAGES = ".bookstitch-pages.json"  # the pages that `new` has seen, so that a deleted line does not come back
+KNOWN_PAGES = ".bookstitch-pages.json"  # the files that have been pages, so that a deleted line stays deleted and private
 HEADER = """\
 # The table of contents. Move lines, change captions, or add `title: Another title` below a file.
-# To leave a page out, delete its lines or put # before them. `bookstitch new .` adds your new files.
+# To leave a page out, delete its lines or put # before them. `bookstitch init` adds your new files.
 """
 ENTRY = re.compile(r"[\s#]*(?:- +)?(?P<key>file|root|glob) *:(?P<value>.*)")
 
@@ -90,14 +93,34 @@ def without_empty_lists(contents: Any) -> Any:
     return None if is_empty_part else pruned_contents
 
 
+def known_pages(root: Path) -> set[str]:
+    """Return the names of the files that have been pages. Raises `BookError` if the list is damaged, since it guards secrets."""
+    names = store.read(root / KNOWN_PAGES).get("pages") if (root / KNOWN_PAGES).exists() else []
+    if not isinstance(names, list):
+        raise BookError([f"{KNOWN_PAGES}: is damaged, perhaps by a merge; restore it, since it names the pages that you hold back"])
+    return set(map(str, names))
+
+
 def remember_pages(root: Path, pages: Iterable[Path]) -> None:
-    names = sorted(page.as_posix() for page in pages)
-    write_atomically(root / KNOWN_PAGES, json.dumps({"pages": names}, indent=1) + "\n")
+    old_names = known_pages(root)
+    names = old_names | {page.as_posix() for page in pages}
+    if names != old_names:
+        write_atomically(root / KNOWN_PAGES, json.dumps({"pages": sorted(names)}, indent=1) + "\n")
+
+
+def withdrawn_pages(root: Path) -> set[Path]:
+    """Return the files whose lines the author has deleted or commented out. A pattern may still list them."""
+    lines = (root / NAME).read_text("utf8", "replace").splitlines() if (root / NAME).is_file() else []
+    comments = [line for line in lines if line.lstrip().startswith("#") and not line.endswith((ABOUT_REPOSITORY, WITHOUT_LESSONS))]
+    names = known_pages(root).union(map(file_named_in, comments)).difference(listed_names(lines))
+    paths = {root / f"{name}{suffix}" for name in names if name for suffix in ("", *PAGE_SUFFIXES)}
+    paths |= {path for name in names if "*" in name for path in matches(root, name) if path.suffix in PAGE_SUFFIXES}
+    return {Path(os.path.normpath(path)) for path in paths if os.path.isfile(path)}
 
 
 def new_pages_among(root: Path, toc_text: str, pages: Iterable[Path]) -> list[Path]:
     """Return the pages that the table of contents does not name, unless the author has deleted their lines."""
-    known_names = store.read(root / KNOWN_PAGES).get("pages", ()) if toc_text else ()
+    known_names = known_pages(root) if toc_text else set()
     return [page for page in unlisted_pages(toc_text, pages) if page.as_posix() not in known_names]
 
 

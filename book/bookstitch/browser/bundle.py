@@ -26,6 +26,7 @@ from bookstitch.browser.downloads import KEY_CHARS, filling, node_path
 from bookstitch.config.settings import Settings, importable_from
 from bookstitch.files import files, make_zip
 from bookstitch.messages import translate
+from bookstitch.notebooks.public import public_file
 from bookstitch.problems import BookError
 
 HERE = Path(__file__).parent
@@ -100,31 +101,39 @@ def without_own_code(distribution_packages: dict[str, Any], own_modules: set[str
     return entries
 
 
+def live_modules(settings: Settings) -> dict[Path, str]:
+    """Return the path as a module of each module in `bookstitch_live`, by its file."""
+    if not settings.live:
+        return {}
+    paths = data_files.library_files(settings, settings.live)
+    return {path: path.relative_to(settings.live).as_posix() for path in paths if path.suffix == ".py"}
+
+
 def live_module_names(settings: Settings) -> list[str]:
-    """Return the names of the modules in `bookstitch_live`."""
-    live_folder = settings.live
-    if not live_folder:
-        return []
-    return [module_name(path.relative_to(live_folder).as_posix()) for path in files(live_folder) if path.suffix == ".py"]
+    return list(map(module_name, live_modules(settings).values()))
 
 
 def own_code(settings: Settings) -> dict[str, bytes]:
     """The figures and the `library_code`, by their paths as modules."""
-    live_folder = settings.live
-    live_code = {}
-    if live_folder:
-        module_files = [path for path in files(live_folder) if path.suffix == ".py"]
-        live_code = {path.relative_to(live_folder).as_posix(): path.read_bytes() for path in module_files}
+    live_code = {name: path.read_bytes() for path, name in live_modules(settings).items()}
     return live_code | library_code(settings)
+
+
+def library_roots(settings: Settings) -> dict[Path, Path]:
+    """Return the public files of `bookstitch_sources`, each with the folder from which it is imported."""
+    import_root_by_file: dict[Path, Path] = {}
+    for source in settings.sources:
+        if import_root := importable_from(source):
+            import_root_by_file |= dict.fromkeys(data_files.library_files(settings, source), import_root)
+    return import_root_by_file
 
 
 def library_code(settings: Settings) -> dict[str, bytes]:
     """`bookstitch_sources`, and the part of this package that works in a browser, by their paths as modules."""
-    import_root_by_file = {PACKAGE / name: PACKAGE.parent for name in PORTABLE}
-    for source in settings.sources:
-        if import_root := importable_from(source):
-            import_root_by_file |= {path: import_root for path in data_files.library_files(source)}
-    code = {path.relative_to(import_root).as_posix(): path.read_bytes() for path, import_root in import_root_by_file.items()}
+    code = {f"{PACKAGE.name}/{name}": (PACKAGE / name).read_bytes() for name in PORTABLE}
+    for path, import_root in library_roots(settings).items():
+        public_path = path if path.suffix == ".py" else public_file(settings, path)
+        code[path.relative_to(import_root).as_posix()] = public_path.read_bytes()
     if translations := messages.catalog():
         code[f"{PACKAGE.name}/{messages.BROWSER_CATALOG}"] = json.dumps(translations).encode()
     return {**code, f"{PACKAGE.name}/__init__.py": b""}  # the modules that are kept need none of the others

@@ -1,24 +1,19 @@
 """Collects the code and files that an editable cell needs in a browser: the notebook's earlier cells, and the files that they use.
 
-A file is published only if the code imports it, or names it or its folder in a string, and if `data_files` allows it.
+`data_files` chooses the files.
 """
 
 from __future__ import annotations
 
-import ast
 import os
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 from bookstitch.browser import data_files
-from bookstitch.browser.bytecode import imports, module_name, with_parent_packages
-from bookstitch.browser.cell_runner import SET_UP_MAGIC
 from bookstitch.caching.fingerprints import digest, fingerprints
 from bookstitch.config.settings import Settings
-from bookstitch.files import files, make_zip
-from bookstitch.notebooks import named_files
+from bookstitch.files import make_zip
 from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.notebooks.public import public_file
 from bookstitch.notebooks.runner import NUMBER, Result
@@ -46,19 +41,16 @@ def program_for(settings: Settings, result: Result, location: str, cells: list[A
     paths = needed_files(settings, result, sources)
     reason_by_withheld_path = data_files.withheld_files(settings, paths)
     withheld_notes = tuple(data_files.describe_withheld(settings, reason_by_withheld_path))
-    program_without_files = Program(location, cell_records, [], "", top_folder, withheld_notes)
+    program_without_files = Program(location, cell_records, [], "", top_folder, withheld_notes, tuple(sorted(paths)))
     return with_files(settings, program_without_files, paths - reason_by_withheld_path.keys())
 
 
 def needed_files(settings: Settings, result: Result, sources: list[str]) -> set[Path]:
     """Return the files that some of a notebook's cells name, or that the notebook has read and they name in part."""
-    demo = result.demo
-    paths = set(named_files.in_code(demo.path.parent, sources))
-    if not demo.is_chapter:  # within the folder of notebooks, the code's syntax tells more exactly
-        paths = {path for path in paths if not path.is_relative_to(settings.notebooks)}
-        paths.update(used_files(settings.notebooks, sources))
-    if not is_assignment(demo.content):  # a hidden test may have read the expected answers
-        paths |= data_files.mentioned_files(data_files.files_read_by(settings, result), sources + data_files.module_sources(paths))
+    paths = data_files.files_named_in(settings, result, sources)
+    if not is_assignment(result.demo.content):  # a hidden test may have read the expected answers
+        all_sources = sources + data_files.module_sources(paths)
+        paths |= data_files.mentioned_files(data_files.files_read_by(settings, result), all_sources, settings.root)
     return paths
 
 
@@ -66,38 +58,6 @@ def with_files(settings: Settings, program: Program, paths: Iterable[Path]) -> P
     """Return a program with these files instead of its own."""
     paths = sorted(paths)
     return program._replace(files=paths, digest=digest(program.cells, fingerprints(settings, paths)))
-
-
-def used_files(folder: Path, sources: list[str]) -> list[Path]:
-    """Return the files below a folder that some code mentions, directly or through the modules that it imports from there."""
-    path_by_name = {path.relative_to(folder).as_posix(): path for path in files(folder) if not path.name.startswith(".")}
-    used_names: set[str] = set()
-    pending_sources = [(source, "") for source in sources]  # each with its package
-    while pending_sources:
-        source, package = pending_sources.pop()
-        mentions = set(mentioned_names(source, package))
-        for name in path_by_name.keys() - used_names:
-            if name.endswith(".py") and module_name(name) in mentions:
-                used_names.add(name)
-                module_source = path_by_name[name].read_text("utf-8-sig", "replace")
-                module_folder, _, _ = name.rpartition("/")
-                pending_sources.append((module_source, module_folder.replace("/", ".")))
-                continue
-            file_and_its_folders = (Path(name), *Path(name).parents[:-1])
-            if any(f"./{path.as_posix()}" in mentions for path in file_and_its_folders):
-                used_names.add(name)
-    return [path_by_name[name] for name in sorted(used_names)]
-
-
-def mentioned_names(source: str, package: str) -> Iterator[str]:
-    """Yield the modules that code imports, and each of its strings as a path that begins with `./`."""
-    with suppress(SyntaxError, ValueError, ImportError):  # the `trial` reports them
-        tree = ast.parse(SET_UP_MAGIC.sub("", source))
-        for node in ast.walk(tree):
-            if isinstance(node, ast.Constant) and isinstance(node.value, str):
-                yield f"./{Path(node.value).as_posix()}"
-        for name in imports(tree, package, by_name=False, is_main=not package):
-            yield from with_parent_packages(name)
 
 
 def write_archive(settings: Settings, program: Program) -> Path | None:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import ast
 import re
 import shutil
+from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -13,6 +15,7 @@ from bookstitch.publishing import github_pages
 
 TEMPLATE = Path(__file__).parents[1] / "template"
 MYST = "myst.yml"
+CONFIG_NAMES = ("conf.py", "_config.yml", MYST)
 LOADER = "bookstitch.mjs"  # the file in a book that hands Jupyter Book 2 over to `mystmd`
 
 
@@ -48,13 +51,48 @@ def loads_bookstitch(configuration: Path) -> bool:
 
 def book_folder(folder: Path) -> Path:
     """Return the folder itself, unless it has no book and exactly one of its subfolders has, such as `docs` or `docs/source`."""
-    config_names = ("conf.py", "_config.yml", MYST)
     is_book = any((folder / name).exists() for name in ("conf.py", "_toc.yml", MYST)) or loads_bookstitch(folder / "_config.yml")
     if is_book:
         return folder
-    configurations = [path for depth in (1, 2) for name in config_names for path in folder.glob("[!._]*/" * depth + name)]
+    configurations = [path for depth in (1, 2) for name in CONFIG_NAMES for path in folder.glob("[!._]*/" * depth + name)]
     book_folders = {path.parent for path in configurations if loads_bookstitch(path)}
     return book_folders.pop() if len(book_folders) == 1 else folder
+
+
+def find_book(folder: Path) -> Path:
+    """Return the book in or below a folder, or else the nearest one above it. Raises `BookError` if the folder does not exist."""
+    if not folder.is_dir():
+        raise BookError([f"{folder}: is not a folder"])
+    root = book_folder(folder)
+    if any((root / name).exists() for name in CONFIG_NAMES):
+        return root
+    return next(filter(has_book, folder.parents), root)
+
+
+def has_book(folder: Path) -> bool:
+    return any(loads_bookstitch(folder / name) for name in CONFIG_NAMES)
+
+
+def literal_options(configuration: Path) -> dict[str, Any]:
+    """Return the options of Sphinx that a configuration sets to plain values, without running it."""
+    if configuration.name != "conf.py":
+        sphinx_section = read_yaml(configuration).get("sphinx")
+        config_section = sphinx_section.get("config") if isinstance(sphinx_section, dict) else None
+        return config_section if isinstance(config_section, dict) else {}
+    options = {}
+    with suppress(OSError, SyntaxError, ValueError):  # the build reports it
+        for statement in ast.parse(configuration.read_bytes()).body:
+            if isinstance(statement, ast.Assign):
+                with suppress(ValueError, TypeError):
+                    options[ast.unparse(statement.targets[0])] = ast.literal_eval(statement.value)
+    return options
+
+
+def needs_only_bookstitch(root: Path) -> bool:
+    """Whether a book is an adopted course that runs nothing, and has no extension or theme of its own."""
+    options = literal_options(root / "conf.py")
+    is_plain = options.get("extensions") == ["bookstitch", "bookstitch.toc"] and options.get("html_theme") == "sphinx_book_theme"
+    return is_plain and options.get("bookstitch_run") is False
 
 
 def configuration_file(root: Path) -> str:
@@ -72,7 +110,7 @@ def configuration_file(root: Path) -> str:
         raise BookError(["_config.yml: this book needs Jupyter Book 1: pip install 'jupyter-book<2'"])
     if (root / MYST).exists():
         return MYST
-    raise BookError([f"{root}: has neither _config.yml nor conf.py nor {MYST}; run this in the book's folder, or pass --root"])
+    raise BookError([f"{root}: has neither _config.yml nor conf.py nor {MYST}; name the book's folder, or make a book with `init`"])
 
 
 def read_yaml(path: Path) -> dict[str, Any]:

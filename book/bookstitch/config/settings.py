@@ -51,10 +51,12 @@ class Settings:
     chapters: bool = False  # whether bookstitch, and not MyST-NB, runs the notebooks that are pages
     falls_back: bool = False  # whether a notebook that cannot run shows its saved outputs, instead of stopping the build
     assignments: str = ""  # one of `options.ASSIGNMENTS`, or empty if the author has not chosen
-    run: bool | str = True  # whether chapters are executed; "auto" for only those that lack outputs
+    run: bool | str = True  # whether chapters are executed; "auto" or "empty" for only those that lack outputs
     python: str = ""  # the Python of the notebooks, or its environment, as the author wrote it; empty for the one that builds
     public: tuple[str, ...] = ()  # files, folders and patterns that may be published although a rule of `privacy` holds them back
     private: tuple[str, ...] = ()  # files, folders and patterns that the author holds back
+    hides_unlisted: bool = False  # whether every notebook and text that is not a page is private
+    withheld: Mapping[Path, str] = field(default_factory=dict)  # the unlisted pages and solutions' files, with their reasons
 
     @classmethod
     def make(cls, root: Path, build_folder: Path, options: Mapping[str, Any], config_name: str = "_config.yml") -> Settings:
@@ -97,6 +99,7 @@ class Settings:
             handouts={name: [parts] if isinstance(parts, str) else list(parts) for name, parts in values["handouts"].items()},
             subtitle=values["subtitle"],
             chapters=values["chapters"],
+            hides_unlisted=values["unlisted"] == "private",
             run=values["run"],
             python=values["python"],
             public=tuple(values["public"]),

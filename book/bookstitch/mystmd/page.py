@@ -159,7 +159,7 @@ class Stitcher:
         self.page.markers.append((demo.number, location))
         target_name = f"demo-{demo.number}"
         links = []
-        downloads = [demo.path] if self.build.dry else notebook_links.downloads(self.settings, demo)
+        downloads = [demo.path] if self.build.dry else notebook_links.downloads(self.settings, self.build.results[demo.key])
         for path in downloads:
             link_text = {"type": "inlineCode", "value": path.name if path.name == demo.path.name else path.suffix}
             links += [text(" "), make_node("link", link_text, url=quote(os.path.relpath(path, self.folder)), static=True)]

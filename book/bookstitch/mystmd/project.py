@@ -19,7 +19,20 @@ from bookstitch.publishing import notebook_links
 from bookstitch.stitching.build_state import Build
 
 OPTIONS = "bookstitch.yml"  # myst.yml has no place for a plugin's options
-SPHINX_ONLY = ("chapters", "gallery", "web", "live", "wrap", "packages", "distribution", "pdf", "handouts", "subtitle")
+SPHINX_ONLY = (
+    "chapters",
+    "gallery",
+    "web",
+    "live",
+    "wrap",
+    "packages",
+    "distribution",
+    "pdf",
+    "handouts",
+    "subtitle",
+    "private",
+    "unlisted",
+)
 
 
 def open_book(root: Path, *, dry: bool) -> Build:

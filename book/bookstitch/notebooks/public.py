@@ -17,10 +17,12 @@ from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import write_atomically
 from bookstitch.notebooks.assignments import fault_in_marks, is_assignment, note_delimiters, public_version
-from bookstitch.notebooks.discovery import Demo, empty_notebook, is_notebook, read_notebook
+from bookstitch.notebooks.discovery import Demo, empty_notebook, is_notebook, load, read_notebook
 from bookstitch.notebooks.runner import Result, prepare_notebook, with_outputs
 
 SIGNS_OF_MARKS = re.compile(rb"""(BEGIN|END) (SOLUTION|HIDDEN TEST|MARK SCHEME|TESTS)|# ?SOLUTION|nbgrader["']?\s*[:=]""")
+# Colab notes a user's name and picture in each cell. papermill and editors note paths and times.
+TRACES = {"colab", "executionInfo", "outputId", "papermill", "interpreter", "vscode", "ExecuteTime"}
 SCRIPT_LANGUAGES = {".py": "python", ".r": "r", ".jl": "julia", ".m": "matlab", ".java": "java", ".c": "c", ".cpp": "c++"}
 
 
@@ -99,16 +101,33 @@ def script_as_notebook(path: Path) -> dict[str, Any]:
 
 
 def public_file(settings: Settings, path: Path) -> Path:
-    """Return the file to publish for any file of the author's: itself, or the public version of an assignment, in the cache."""
-    demo = read_assignment(settings, path)
-    return public_copy(settings, demo) if demo else path
+    """Return the file to publish for any file of the author's: itself, or the public version of a notebook, in the cache."""
+    if demo := read_assignment(settings, path):
+        return public_copy(settings, demo)
+    if path.is_relative_to(settings.cache) or not os.access(path, os.R_OK) or not is_notebook(path):
+        return path
+    try:
+        content = load(path)
+    except (OSError, ValueError):
+        return path
+    return path if without_traces(content) == content else public_copy(settings, Demo(settings.name(path), path, content))
+
+
+def without_traces(notebook: Any) -> dict[str, Any]:
+    """Return a notebook without the metadata that says who ran it, when and where."""
+
+    def cleaned(part: dict[str, Any]) -> dict[str, Any]:
+        metadata = {key: value for key, value in part.get("metadata", {}).items() if key not in TRACES}
+        return {**part, "metadata": metadata}
+
+    return cleaned({**notebook, "cells": list(map(cleaned, notebook["cells"]))})
 
 
 def public_copy(settings: Settings, demo: Demo) -> Path:
     """Return the file to publish for what `read_assignment` gave."""
     if demo.read_error and not settings.guards_solutions:
         return demo.path
-    content = for_readers(settings, demo, demo.content)
+    content = without_traces(for_readers(settings, demo, demo.content))
     if demo.path.suffix == ".ipynb" or (is_notebook(demo.path) and not demo.read_error):
         text = file_text(content, demo.path.suffix)
     else:

@@ -3,6 +3,7 @@
 - `notebook_links` lets a reader download a demo as `.ipynb`, or open it in JupyterLite, Colab or Binder.
 - `jupyterlite` puts JupyterLite into the site, and `pdf` prints the site in the page order that `contents` gives.
   `printed_solutions` moves the solutions of a handout to its back.
+- `site_record` remembers which of the author's files a site has.
 - `extension` joins these to Sphinx.
 - `github_pages` gives a book the workflow that publishes it, and `versions` pins the packages that it installs.
 """

@@ -6,8 +6,6 @@ change or add to. A preview makes neither JupyterLite nor the PDF, which would d
 
 from __future__ import annotations
 
-import json
-import shutil
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -15,15 +13,12 @@ from typing import Any
 from sphinx.application import Sphinx
 from sphinx.environment import BuildEnvironment
 from sphinx.util import logging
-from sphinx.util.display import progress_message
 from sphinx.util.typing import ExtensionMetadata
 
-from bookstitch.caching import store
-from bookstitch.caching.fingerprints import digest
+from bookstitch import privacy
+from bookstitch.browser import bundle
 from bookstitch.config.settings import Settings
-from bookstitch.files import write_atomically
 from bookstitch.messages import translate
-from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.problems import BookError
 from bookstitch.publishing import jupyterlite, notebook_links, pdf
 from bookstitch.publishing.contents import Page, choose_pages, contents, number_pages
@@ -80,31 +75,40 @@ def on_page(app: Sphinx, page_name: str, _template: str, context: dict[str, Any]
             context["header_buttons"].append(link | {"label": "handout-button", "icon": "fas fa-print"})
 
 
-def finish(app: Sphinx) -> None:
-    """Add the remaining files to the site, once its pages are written. Raises `BookError`."""
+def finish(app: Sphinx) -> list[tuple[Path, str]]:
+    """Add the remaining files to the site, once its pages are written. Returns what `add_jupyterlite` does. Raises `BookError`."""
     build = build_of(app.env)
     site = Path(app.outdir)
     (site / ".nojekyll").touch()  # without it, GitHub Pages omits each folder whose name begins with an underscore
     settings = build.settings
     for problem in notebook_links.colab_problems(settings, (result.demo for result in build.results.values())):
         log.info("bookstitch: %s", problem)
-    extra_names = [jupyterlite.FOLDER] if "jupyterlite" in settings.launch else []
-    extra_names += settings.pdf_names
-    remove_outdated_extras(app, [] if app.tags.has(PREVIEW) else extra_names)
     if app.tags.has(PREVIEW):
-        return
-    if "jupyterlite" in settings.launch:
-        with progress_message("building JupyterLite"):
-            notebooks = {result.demo.ipynb_name: jupyterlite.for_the_browser(settings, result) for result in build.results.values()}
-            app.emit(EVENT, notebooks)
-            layout = lay_out(settings, build.results.values(), build.answer_files)
-            jupyterlite.build(settings, notebooks, site, layout, app.config.language)
-        for problem in jupyterlite.missing_packages(settings, notebooks, site):
-            log.info("bookstitch: %s", problem)
-        for warning in layout.warnings:
-            log.warning("%s", warning, type="bookstitch", subtype="unpublished")
+        return []
+    reasons = add_jupyterlite(app) if "jupyterlite" in settings.launch else []
     if settings.pdf_names:
         print_pdfs(app)
+    return reasons
+
+
+def add_jupyterlite(app: Any) -> list[tuple[Path, str]]:
+    """Build JupyterLite, and return each of the author's files in it, with why it is there. Raises `BookError`."""
+    build = build_of(app.env)
+    settings = build.settings
+    site = Path(app.outdir)
+    log.info("bookstitch: building JupyterLite")
+    shown_keys = {key for page in app.env.bookstitch.values() for key in page.download_stamps}
+    private_notebooks = privacy.why_private(settings, [path for path, key in build.key_by_path.items() if key not in shown_keys])
+    results = [result for result in build.results.values() if result.demo.path not in private_notebooks]
+    notebooks = {result.demo.ipynb_name: jupyterlite.for_the_browser(settings, result) for result in results}
+    app.emit(EVENT, notebooks)
+    layout = lay_out(settings, results)
+    jupyterlite.build(settings, notebooks, site, layout, app.config.language)
+    for problem in jupyterlite.missing_packages(settings, notebooks, site):
+        log.info("bookstitch: %s", problem)
+    for warning in layout.warnings:
+        log.warning("%s", warning, type="bookstitch", subtype="unpublished")
+    return layout.reasons + [(path, "in bookstitch_sources") for path in bundle.library_roots(settings)]
 
 
 def print_pdfs(app: Sphinx) -> None:
@@ -117,32 +121,11 @@ def print_pdfs(app: Sphinx) -> None:
     title = app.config.html_title if "html_title" in build.authors_options else app.config.project
     cover = pdf.Cover(title or app.config.project, settings.subtitle, app.config.author, app.config.language)
     if settings.pdf:
-        with progress_message("printing the PDF"):
-            (site / settings.pdf).write_bytes(pdf.print_pages(site, cover, contents(app.env)))
+        log.info("bookstitch: printing the PDF")
+        (site / settings.pdf).write_bytes(pdf.print_pages(site, cover, contents(app.env)))
     for file_name, pages in handouts(app.env).items():
-        with progress_message(f"printing {file_name}"):
-            (site / file_name).write_bytes(pdf.print_pages(site, cover, pages, solutions_at_back=True))
-
-
-def remove_outdated_extras(app: Sphinx, new_names: list[str]) -> None:
-    """Delete an earlier JupyterLite or PDF if the assignments have changed since, because it may have solutions.
-
-    ``new_names`` are those that this build is about to make.
-    """
-    build = build_of(app.env)
-    site = Path(app.outdir)
-    stamps = [result.stamp for result in build.results.values() if is_assignment(result.demo.content)]
-    assignments_digest = digest(build.settings.assignments, stamps)
-    record_path = Path(app.doctreedir, f"bookstitch-extras-{site.name}.json")
-    digest_by_extra = store.read(record_path)
-    outdated_names = [extra_name for extra_name, old_digest in digest_by_extra.items() if old_digest != assignments_digest]
-    for extra_name in outdated_names:
-        del digest_by_extra[extra_name]
-        if extra_name == jupyterlite.FOLDER:
-            shutil.rmtree(site / extra_name, ignore_errors=True)
-        else:
-            (site / extra_name).unlink(missing_ok=True)
-    write_atomically(record_path, json.dumps(digest_by_extra | dict.fromkeys(new_names, assignments_digest)))
+        log.info("bookstitch: printing %s", file_name)
+        (site / file_name).write_bytes(pdf.print_pages(site, cover, pages, solutions_at_back=True))
 
 
 def setup(app: Sphinx) -> ExtensionMetadata:

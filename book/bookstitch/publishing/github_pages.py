@@ -17,6 +17,7 @@ import shlex
 import sys
 from pathlib import Path
 
+from bookstitch import advice
 from bookstitch.files import files, make_zip, write_atomically
 from bookstitch.git import repository_top
 from bookstitch.publishing import versions
@@ -28,20 +29,32 @@ WHEEL = b"Wheel-Version: 1.0\nGenerator: bookstitch\nRoot-Is-Purelib: true\nTag:
 ENTRY_POINTS = b"[console_scripts]\nbookstitch = bookstitch.__main__:main\n"
 VENDORED_WHEEL = r"\./vendor/bookstitch-[^-]+-py3-none-any\.whl"
 INSTALL_COMMAND = "python -m pip install -r requirements.txt"
+BARE_INSTALL_COMMAND = rf"python -m pip install {VENDORED_WHEEL}(?:\[(.*?)\])?"  # a pattern; its group has the extras
+CHECKOUT_STEP = (
+    r"(?m)^( *)- uses: actions/checkout@\S+(\r?\n)(?: *with:\s+lfs: true\r?\n)?(?=\1- )"  # unless the author has edited it
+)
 NAMES_LISTED = 5
 BINDER_RUNTIME = "python-3.12\n"  # Binder would take a Python that is too old
 BINDER_SETUPS = ("binder", ".binder", "Dockerfile", "environment.yml", "Pipfile")  # with one, Binder ignores requirements.txt
 
 
-def set_up(root: Path, extras: str = "", *, is_strict: bool = True) -> list[str]:
+def set_up(root: Path, extras: str = "", *, is_strict: bool = True, is_bare: bool = False) -> list[str]:
     """Write the wheel, the versions, and whatever else is missing. Returns what there is to tell the author, whose lines are kept.
 
-    A strict workflow publishes nothing if the build has a warning.
+    A strict workflow publishes nothing if the build has a warning. A bare one installs only bookstitch, and not the author's
+    `requirements.txt`, unless that file names bookstitch already.
     """
     root = root.resolve()
     repository = repository_top(root)
     book_folder = root.relative_to(repository).as_posix()
-    require_wheel(root, extras)
+    is_bare = is_bare and not re.search(VENDORED_WHEEL, read_exactly(root / "requirements.txt")[0])
+    workflow_text, _ = read_exactly(repository / WORKFLOW)
+    extras = extras or "".join(re.findall(BARE_INSTALL_COMMAND, workflow_text)[:1])
+    wheel_path = replace_wheel(root)
+    requirement = f"{wheel_path}[{extras}]" if extras else wheel_path
+    if not is_bare:
+        require_wheel(root, wheel_path, requirement)
+    install_command = f"python -m pip install {requirement}" if is_bare else INSTALL_COMMAND
     versions.write(root, requirements(root))
     add_lines(root / ".gitignore", (TEMPLATE / "gitignore.txt").read_text("utf8").splitlines())
     notes = []
@@ -49,24 +62,27 @@ def set_up(root: Path, extras: str = "", *, is_strict: bool = True) -> list[str]
         notes.append(f"The book is the folder {book_folder} of the repository {repository}, so its workflow belongs there.")
     return [
         *notes,
-        *set_up_workflow(repository / WORKFLOW, book_folder, is_strict=is_strict),
-        *set_up_binder(repository, book_folder),
+        *set_up_workflow(repository, book_folder, install_command, is_strict=is_strict),
+        *([] if is_bare else set_up_binder(repository, book_folder)),
     ]
 
 
-def require_wheel(root: Path, extras: str) -> None:
-    """Replace the book's copy of bookstitch, and name the new one in `requirements.txt`."""
+def replace_wheel(root: Path) -> str:
+    """Replace the book's copy of bookstitch, and return its path for pip."""
     for old_wheel in root.glob("vendor/bookstitch-*-py3-none-any.whl"):
         old_wheel.unlink()
-    new_wheel = write_wheel(root / "vendor")
-    wheel_requirement = f"./vendor/{new_wheel.name}"
+    return f"./vendor/{write_wheel(root / 'vendor').name}"
+
+
+def require_wheel(root: Path, wheel_path: str, requirement: str) -> None:
+    """Name the new wheel in `requirements.txt`: in the place of an earlier one, or else as ``requirement``."""
     requirements_path = root / "requirements.txt"
     text, encoding = read_exactly(requirements_path)
     if re.search(VENDORED_WHEEL, text):
-        requirements_path.write_bytes(re.sub(VENDORED_WHEEL, wheel_requirement, text).encode(encoding))
+        requirements_path.write_bytes(re.sub(VENDORED_WHEEL, wheel_path, text).encode(encoding))
     else:
         comment = "# Add the packages that your notebooks import. bookstitch is not on PyPI, so the book carries a copy."
-        add_lines(requirements_path, [comment, f"{wheel_requirement}[{extras}]" if extras else wheel_requirement])
+        add_lines(requirements_path, [comment, requirement])
 
 
 def requirements(root: Path) -> list[str]:
@@ -86,29 +102,53 @@ def version_notes(root: Path) -> list[str]:
     if not package_names:
         return []
     listing = ", ".join(package_names[:NAMES_LISTED]) + (" and more" if len(package_names) > NAMES_LISTED else "")
-    return [f"{versions.FILE} lacks your version of {listing}. To publish with yours, run `python -m bookstitch workflow`."]
+    command = advice.command_for(root, "workflow")
+    return [f"{versions.FILE} lacks your version of {listing}. To publish with yours, run `{command}`."]
 
 
-def set_up_workflow(path: Path, book_folder: str, *, is_strict: bool) -> list[str]:
-    """Write the workflow, or bring the Python and the constraints of an earlier one up to date. Returns notes."""
+def set_up_workflow(repository: Path, book_folder: str, install_command: str, *, is_strict: bool) -> list[str]:
+    """Write the workflow, or bring the checkout, the Python and the packages of an earlier one up to date. Returns notes."""
+    path = repository / WORKFLOW
     template = (TEMPLATE / "pages.yml").read_text("utf8")
+    folders = {".": book_folder, "_build/html": Path(book_folder, "_build/html").as_posix()}
     if path.exists():
-        text, encoding = read_exactly(path)
+        text = path.read_bytes().decode("utf8", "surrogateescape")
+        for folder in folders.values():  # release 0.5.0 escaped them
+            text = text.replace(json.dumps(folder), yaml_string(folder))
         working_directories = re.findall(r'working-directory: (".*")', text) or ['"."']
         is_generated = text.startswith(template.splitlines()[0])
-        if not is_generated or working_directories != [json.dumps(book_folder)]:
-            commands = f"`{INSTALL_COMMAND} -c {versions.FILE}` and `python -m bookstitch build`"
+        if not is_generated or working_directories != [yaml_string(book_folder)]:
+            commands = f"`{install_command} -c {versions.FILE}` and `python -m bookstitch build`"
             return [f"Kept your {WORKFLOW}. To publish this book, it has to run {commands} in the book's folder."]
     else:
         text = template if is_strict else template.replace("build -W", "build")
-        site_folder = Path(book_folder, "_build/html").as_posix()
-        text = text.replace('"."', json.dumps(book_folder)).replace('"_build/html"', json.dumps(site_folder))
-        encoding = "utf8"
+        for default_folder, folder in folders.items():
+            text = text.replace(yaml_string(default_folder), yaml_string(folder))
+        text = text.replace(INSTALL_COMMAND, install_command)
+    text = re.sub(BARE_INSTALL_COMMAND, install_command, text)
     text = re.sub(r'(?<=python-version: ")[\d.]+', f"{sys.version_info.major}.{sys.version_info.minor}", text)
     text = re.sub(rf"{INSTALL_COMMAND}(?=\r?\n)", f"{INSTALL_COMMAND} -c {versions.FILE}", text)
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(text.encode(encoding))
+    path.write_bytes(with_whole_checkout(text, repository).encode("utf8", "surrogateescape"))
     return []
+
+
+def yaml_string(text: str) -> str:
+    """JSON would escape an emoji as two surrogates, which YAML does not join."""
+    return json.dumps(text, ensure_ascii=False)
+
+
+def with_whole_checkout(workflow: str, repository: Path) -> str:
+    """Return a workflow that also fetches the files of Git LFS, and the submodules if there are any."""
+
+    def whole_checkout(step: re.Match[str]) -> str:
+        indent, newline = step.groups()
+        lines = [step[0].splitlines()[0], f"{indent}  with:", f"{indent}    lfs: true"]
+        if (repository / ".gitmodules").exists():
+            lines.append(f"{indent}    submodules: recursive")
+        return newline.join(lines) + newline
+
+    return re.sub(CHECKOUT_STEP, whole_checkout, workflow)
 
 
 def set_up_binder(repository: Path, book_folder: str) -> list[str]:
@@ -148,11 +188,15 @@ def add_lines(path: Path, lines: list[str]) -> None:
         path.write_bytes(new_text.encode(encoding))
 
 
+def own_version() -> str:
+    metadata = (TEMPLATE / "METADATA.txt").read_text("utf8")
+    return str(re.findall(r"^Version: (.*)", metadata, re.MULTILINE)[0])
+
+
 def write_wheel(folder: Path) -> Path:
     """Pack this package. The template has its metadata, since an installation as part of `durable-book` has none of its own."""
     metadata = (TEMPLATE / "METADATA.txt").read_text("utf8")
-    version = re.findall(r"^Version: (.*)", metadata, re.MULTILINE)[0]
-    versioned_name = f"bookstitch-{version}"
+    versioned_name = f"bookstitch-{own_version()}"
     members = {path.relative_to(PACKAGE.parent).as_posix(): path.read_bytes() for path in files(PACKAGE)}
     members |= {f"{versioned_name}.dist-info/METADATA": metadata.encode(), f"{versioned_name}.dist-info/WHEEL": WHEEL}
     members[f"{versioned_name}.dist-info/entry_points.txt"] = ENTRY_POINTS

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+from bookstitch import privacy
 from bookstitch.browser import data_files
 from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files
@@ -27,23 +28,25 @@ class Layout(NamedTuple):
     source_by_lite_path: dict[Path, Path]  # the file to publish, by its path there
     moved_notebooks: dict[str, str]  # the path of a notebook there, by the name in its links, if the two differ
     warnings: list[str]  # one for each file that a notebook needs, and does not get
+    reasons: list[tuple[Path, str]]  # each of the author's files there, with why it is there
 
 
-def lay_out(settings: Settings, results: Collection[Result], answer_files: Collection[Path]) -> Layout:
-    """Return the layout for these notebooks. ``answer_files`` are those that unreleased solutions write."""
+def lay_out(settings: Settings, results: Collection[Result]) -> Layout:
+    """Return the layout for these notebooks."""
     chapter_files: set[Path] = set()
     demo_files = {path for path in files(settings.notebooks) if not is_numbered_notebook(path) and path not in settings.pages}
     demo_files -= data_files.withheld_files(settings, demo_files).keys()
     warnings = []
+    reasons = [(path, "in JupyterLite, with the folder of demos") for path in sorted(demo_files)]
     for result in results:
         paths, problems = files_of(settings, result)
+        reasons.append((result.demo.path, "in JupyterLite"))
+        reasons += [(path, f"in JupyterLite, for {settings.name(result.demo.path)}") for path in sorted(paths)]
         if result.demo.is_chapter:
             chapter_files.update(paths)
         else:
             demo_files.update(paths)
         warnings += [f"{settings.name(result.demo.path)}: cannot run in JupyterLite: {problem}" for problem in problems]
-    for paths in (chapter_files, demo_files):
-        paths -= {path for path in paths if path in answer_files or path.resolve() in answer_files}
 
     is_flat = all(path.is_relative_to(settings.notebooks) for path in demo_files)
     chapters_top = settings.root if is_flat else data_files.top_folder(settings)
@@ -55,7 +58,7 @@ def lay_out(settings: Settings, results: Collection[Result], answer_files: Colle
         if folder.parts:
             moved_notebooks[demo.ipynb_name] = (folder / demo.ipynb_name).as_posix()
     public_files = {lite_path: public_file(settings, path) for lite_path, path in source_by_lite_path.items()}
-    return Layout(public_files, moved_notebooks, warnings)
+    return Layout(public_files, moved_notebooks, warnings, reasons)
 
 
 def by_relative_path(paths: Iterable[Path], top_folder: Path) -> dict[Path, Path]:
@@ -68,7 +71,7 @@ def files_of(settings: Settings, result: Result) -> tuple[set[Path], list[str]]:
     cells = for_readers(settings, demo, demo.content)["cells"]
     code_sources = [cell["source"] for cell in cells if cell["cell_type"] == "code"]
     prose_sources = [cell["source"] for cell in cells if cell["cell_type"] == "markdown"]
-    named_paths = {*named_files.in_code(demo.path.parent, code_sources), *data_files_for_students(demo)}
+    named_paths = {*data_files.files_named_in(settings, result, code_sources), *data_files_for_students(demo)}
     read_paths = data_files.files_read_by(settings, result)
     linked_paths = named_files.in_prose(demo.path.parent, prose_sources)
     if not demo.is_chapter:
@@ -79,8 +82,8 @@ def files_of(settings: Settings, result: Result) -> tuple[set[Path], list[str]]:
 
     # Libraries read files too, and code also names the files that it writes. Neither kind is missed.
     all_sources = code_sources + data_files.module_sources(named_paths)
-    needed_paths = (named_paths & read_paths) | data_files.mentioned_files(read_paths, all_sources)
-    needed_paths |= {path for path in named_paths if demo.saved or withheld_files.get(path) == data_files.OUTSIDE}
+    needed_paths = (named_paths & read_paths) | data_files.mentioned_files(read_paths, all_sources, settings.root)
+    needed_paths |= {path for path in named_paths if demo.saved or withheld_files.get(path) == privacy.OUTSIDE}
     missed_files = {}
     if not needs_processes(demo):
         missed_files = {path: reason for path, reason in withheld_files.items() if path in needed_paths}

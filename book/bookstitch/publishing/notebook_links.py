@@ -16,28 +16,45 @@ from bookstitch.git import repository_top
 from bookstitch.messages import translate
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Demo
-from bookstitch.notebooks.public import file_text, for_readers, has_secrets, public_file, write_if_changed
+from bookstitch.notebooks.public import (
+    file_text,
+    has_secrets,
+    public_file,
+    public_notebook,
+    without_traces,
+    write_if_changed,
+)
+from bookstitch.notebooks.runner import NUMBER, Result
 from bookstitch.problems import BookError
+from bookstitch.stitching.outputs import WIDGET_VIEW, has_tag
 
 LITE = "lite/lab/index.html?path="  # from the top of the site; followed by a notebook's name, or by nothing
 
 
-def as_ipynb(demo: Demo) -> dict[str, Any]:
-    """Return a demo in a text format as the content of an `.ipynb`. Jupytext would draw the ids at random."""
-    cells = [{**cell, "id": f"cell-{number}"} for number, cell in enumerate(demo.content["cells"], 1)]
-    metadata = {key: value for key, value in demo.content["metadata"].items() if key != "jupytext"}
-    return {"cells": cells, "metadata": metadata, "nbformat": 4, "nbformat_minor": 5}
+def as_ipynb(settings: Settings, result: Result) -> dict[str, Any]:
+    """Return a notebook with the outputs that its page shows. Cells that the page leaves out stay, since others may need them."""
+    notebook = public_notebook(settings, result)
+    is_text = result.demo.path.suffix != ".ipynb"
+    for cell in notebook.cells:
+        if is_text or NUMBER not in cell.metadata:  # Jupytext draws its ids at random, and so does papermill for the parameters
+            cell.id = f"cell-{cell.metadata.get(NUMBER, 'parameters')}"
+        if cell.cell_type == "code" and has_tag(cell, "remove-cell", "remove-output"):
+            cell.outputs = []
+        elif cell.cell_type == "code":
+            cell.outputs = [output for output in cell.outputs if not has_tag(cell, f"remove-{output.get('name')}")]
+        cell.metadata = {key: value for key, value in cell.metadata.items() if not key.startswith(("bookstitch_", "execution"))}
+    if not any(WIDGET_VIEW in output.get("data", ()) for cell in notebook.cells for output in cell.get("outputs", ())):
+        notebook.metadata.pop("widgets", None)
+    notebook.metadata.pop("jupytext", None)  # a reader does not have its pair
+    return without_traces(notebook)
 
 
-def downloads(settings: Settings, demo: Demo) -> list[Path]:
-    """Return the demo's file, and an `.ipynb` in the cache if that file is something else."""
-    own_file = public_file(settings, demo.path)
-    if demo.path.suffix == ".ipynb":
-        return [own_file]
-    ipynb_path = settings.cache / "ipynb" / demo.ipynb_name
-    readers_notebook = for_readers(settings, demo, as_ipynb(demo))
-    write_if_changed(ipynb_path, file_text(readers_notebook, ".ipynb"))
-    return [own_file, ipynb_path]
+def downloads(settings: Settings, result: Result) -> list[Path]:
+    """Return the files that readers get of a notebook: its text, if it has a text format, and an `.ipynb` in the cache."""
+    demo = result.demo
+    ipynb_path = settings.cache / ("chapter-ipynb" if demo.is_chapter else "ipynb") / demo.ipynb_name
+    write_if_changed(ipynb_path, file_text(as_ipynb(settings, result), ".ipynb"))
+    return [ipynb_path] if demo.path.suffix == ".ipynb" else [public_file(settings, demo.path), ipynb_path]
 
 
 def needs_processes(demo: Demo) -> bool:

@@ -5,8 +5,10 @@ with what `render` makes of a notebook, helped by `mime_types`, `links`, `headin
 listings.
 
 `chapters` finds the notebooks that are pages themselves, which `page_parser` reads with `page_renderer` and `anchors`.
-`public_copies` keeps a teacher's files out of the site.
+
+`private_pages` and `linked_files` keep private files out of the site, and `public_copies` a teacher's solutions. `site_plan` lists
+the site's files, and `site_update` deletes those that have left it.
 
 `incremental` decides what a second build must redo, `speedups` and `sidebar` make it quick, and `report` says where it is.
-`commands` and `preview` serve `python -m bookstitch`.
+`commands` and `preview` serve `python -m bookstitch`, the latter with `preview_jobs` and `drafts`.
 """

@@ -26,9 +26,21 @@ def discover_all(app: Sphinx, build: Build) -> dict[Key, Demo]:
     for key, demo in discover(build.settings, filter(is_notebook, page_paths)).items():
         if not demo.is_chapter or demo.read_error:
             notebooks[key] = demo
+        elif not is_asked_to_run(build.settings.run, env.mystnb_config, demo):
+            notebooks[key] = replace(demo, saved=True)
         elif not needs_live_kernel(env.mystnb_config, demo):
             notebooks[key] = with_book_options(env.mystnb_config, demo)
     return notebooks
+
+
+def is_asked_to_run(run: bool | str, nb_config: Any, demo: Demo) -> bool:
+    """Apply `bookstitch_run`. With False, not even a notebook's own metadata can ask for a run."""
+    cells_with_outputs = [cell for cell in demo.code_cells if cell.get("outputs")]
+    if run == "empty":  # nbsphinx's rule
+        return not cells_with_outputs
+    if run == "auto":  # MyST-NB's rule
+        return len(cells_with_outputs) < len(demo.code_cells) or execution_option(nb_config, demo, "mode") != "auto"
+    return bool(run)
 
 
 def needs_live_kernel(nb_config: Any, demo: Demo) -> bool:

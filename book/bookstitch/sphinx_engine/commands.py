@@ -7,21 +7,27 @@ page or a notebook is. A book is a Jupyter Book (`_config.yml`) or a Sphinx proj
 from __future__ import annotations
 
 import io
+import logging
 import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, TextIO
 
 from sphinx.application import Sphinx
 from sphinx.errors import SphinxError
 from sphinx.util.docutils import docutils_namespace, patch_docutils
+from sphinx.util.logging import SafeEncodingWriter
 
+from bookstitch import advice
 from bookstitch.config.config_files import configuration_file, read_yaml
+from bookstitch.config.settings import Settings
 from bookstitch.notebooks.scheduler import execute_some
 from bookstitch.problems import BookError, BuildStopped
 from bookstitch.publishing import notebook_links
+from bookstitch.publishing.site_record import SiteRecord, full_listing
+from bookstitch.sphinx_engine import report
 from bookstitch.stitching.build_state import DRY, build_of
 
 
@@ -41,14 +47,50 @@ def execute_only(root: Path, selectors: list[int | str], *, force: bool) -> tupl
     """Execute the notebooks with these numbers or paths, or all. Returns how many ran, and how many were asked for."""
     with open_dry(root, needs_pages=False) as app:
         book_build = build_of(app.env)
+    if book_build.settings.run is False:
+        sys.stderr.write(f"bookstitch: this book runs no chapter; `{advice.command_for(root, 'init', '--run')}` turns that on\n")
     return execute_some(book_build.settings, book_build.results, selectors, force=force)
 
 
-def build(root: Path, *, strict: bool) -> int:
+def build(root: Path, *, strict: bool, verbose: bool = False) -> int:
     """Build the site, and return Sphinx's status. A strict build reads every page again, because only reading repeats a warning."""
-    with open_book(root, root / "_build", status=sys.stdout, warningiserror=strict, keep_going=strict, freshenv=strict) as app:
+    options: dict[str, Any] = {"warningiserror": strict, "keep_going": strict, "freshenv": strict}
+    with status_stream(verbose=verbose) as status, open_book(root, root / "_build", status=status, **options) as app:
         app.build()
-        return app.statuscode
+    if app.statuscode:
+        sys.stderr.write("bookstitch: the build has failed, because -W treats the warnings above as errors\n")
+    else:
+        sys.stdout.write(f"bookstitch: the site is in {app.outdir}\n")
+    return app.statuscode
+
+
+def list_files(root: Path) -> list[str]:
+    """Return a line for each of the author's files that the last build published or held back. Raises `BookError`."""
+    record = SiteRecord.load(Settings.make(root, root / "_build", {}), root / "_build" / "html")
+    if record is None:
+        raise BookError([f"there is no record of _build/html yet; run `{advice.command_for(root, 'build')}` first"])
+    return full_listing(record)
+
+
+@contextmanager
+def status_stream(*, verbose: bool, shows_phases: bool = True) -> Iterator[TextIO | None]:
+    """Yield the stream for Sphinx's progress. Without ``verbose`` there is none, and only bookstitch's own lines are printed."""
+    if verbose:
+        yield sys.stdout
+        return
+
+    def is_wanted(record: logging.LogRecord) -> bool:
+        is_phase = record.name == report.log.logger.name
+        return record.levelno == logging.INFO and bool(record.msg) and (shows_phases or not is_phase)
+
+    handler = logging.StreamHandler(SafeEncodingWriter(sys.stdout))
+    handler.addFilter(is_wanted)
+    own_logger = logging.getLogger("sphinx.bookstitch")
+    own_logger.addHandler(handler)
+    try:
+        yield None
+    finally:
+        own_logger.removeHandler(handler)
 
 
 @contextmanager
@@ -63,15 +105,17 @@ def open_dry(root: Path, *, needs_pages: bool = True) -> Iterator[Sphinx]:
 
 
 @contextmanager
-def open_book(root: Path, output_folder: Path, *, needs_pages: bool = True, **options: Any) -> Iterator[Sphinx]:
-    """Yield a Sphinx that writes to `html` in ``output_folder``; ``options`` go to it. Every fault comes out as `BookError`."""
+def open_book(
+    root: Path, output_folder: Path, *, site_name: str = "html", needs_pages: bool = True, **options: Any
+) -> Iterator[Sphinx]:
+    """Yield a Sphinx that writes to ``site_name`` in ``output_folder``; ``options`` go to it. Each fault becomes a `BookError`."""
     is_plain_sphinx = configuration_file(root) == "conf.py"
     confdir = str(root) if is_plain_sphinx else None
     overrides = {} if is_plain_sphinx else jupyter_book_options(root, needs_pages)
     options.setdefault("warning", sys.stderr)
     try:
         with patch_docutils(confdir), docutils_namespace():
-            app = Sphinx(root, confdir, output_folder / "html", output_folder / ".doctrees", "html", overrides, **options)
+            app = Sphinx(root, confdir, output_folder / site_name, output_folder / ".doctrees", "html", overrides, **options)
             if "bookstitch" not in app.extensions:
                 if is_plain_sphinx:
                     remedy = "in conf.py: add it to `extensions`"

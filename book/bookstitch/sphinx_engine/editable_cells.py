@@ -13,11 +13,11 @@ from collections.abc import Iterable
 from functools import cached_property
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 from docutils import nodes
 from sphinx.application import Sphinx
 
+from bookstitch import privacy
 from bookstitch.browser import editable, trial
 from bookstitch.caching.fingerprints import digest
 from bookstitch.markup import tag
@@ -28,6 +28,7 @@ from bookstitch.notebooks.public import assignment_mode
 from bookstitch.notebooks.runner import NUMBER, Result, cell_name, with_outputs
 from bookstitch.notebooks.solution_files import data_files_for_students
 from bookstitch.problems import BookError
+from bookstitch.sphinx_engine.links import download_name
 from bookstitch.stitching.build_state import Program, build_of, page_of
 from bookstitch.stitching.cell_selection import EDITABLE
 from bookstitch.stitching.outputs import has_tag
@@ -60,7 +61,7 @@ def mark(env: Any, rendered_node: nodes.Element, result: Result, notebook: Any, 
             box["classes"].append(CLASS)
             box[WHERE] = location
             box += hidden_program(env, result.demo, readers_program, is_test=is_visible_test(cell))
-            if not result.fallback_cause:  # the page and the build already say that the notebook cannot run
+            if not result.fallback_cause:  # the build already says that the notebook cannot run
                 page_of(env).programs.append(trial_program)
     if problems:
         raise BookError(problems)
@@ -96,7 +97,7 @@ class Programs:
         )
         teachers_program = editable.program_for(settings, self.result, location, cells_up_to(cell, self.solved_cells))
         needed_data_files = self.data_files_for_students.intersection(teachers_program.files)
-        public_files = {*readers_program.files, *needed_data_files} - self.build.answer_files
+        public_files = {*readers_program.files, *needed_data_files}
         if is_exercise:  # a reader must be able to solve it with the files of the page
             teachers_program = editable.with_files(settings, teachers_program, public_files)
         return editable.with_files(settings, readers_program, public_files), teachers_program
@@ -132,30 +133,28 @@ def hidden_program(env: Any, demo: Demo, program: Program, *, is_test: bool) -> 
     earlier_uses = page.editable_cells.count(program.where)
     program_name = f"{notebook_name}-cell-{cell_number}-edit" + "-again" * earlier_uses
     page.editable_cells.append(program.where)
+    new_files = {*program.needed_files, *program.files} - page.cell_files.keys()
+    private_files = privacy.why_private(settings, new_files)
+    page.cell_files |= {path: path in private_files for path in new_files}
     archive_address = None
     if archive := editable.write_archive(settings, program):
-        for path in (archive, *program.files):
+        for path in program.files:
             env.note_dependency(str(path))
-        download_path = env.dlfiles.add_file(env.docname, settings.name(archive))
-        archive_address = f"bookstitch-file:{quote(str(download_path))}"  # see `links`
+        page.originals[archive] = program.files
+        archive_address = f"bookstitch-file:{download_name(env, archive)}"  # see `links`
     data_attributes = {"data_name": program_name, "data_cells": json.dumps(program.cells), "data_files": archive_address}
     if is_test:
         data_attributes["data_test"] = ""
     return nodes.raw("", tag("span", class_="editable-program", hidden="", **data_attributes), format="html")
 
 
-def note_failures(env: Any, verdicts: Iterable[trial.Verdict]) -> list[str]:
-    """Note on each page which of its cells have failed their trial, and return the pages for which that has changed."""
+def note_failures(env: Any, verdicts: Iterable[trial.Verdict]) -> None:
+    """Note on each page which of its cells have failed their trial."""
     failure_by_digest = {verdict.program.digest: verdict.failure for verdict in verdicts if verdict.program and verdict.failure}
-    changed_pages = []
-    for docname, page in env.bookstitch.items():
-        failed_trials = {
+    for page in env.bookstitch.values():
+        page.failed_trials = {
             program.where: failure_by_digest[program.digest] for program in page.programs if program.digest in failure_by_digest
         }
-        if failed_trials != page.failed_trials:
-            page.failed_trials = failed_trials
-            changed_pages.append(docname)
-    return changed_pages
 
 
 def on_resolved(app: Sphinx, doctree: nodes.document, docname: str) -> None:

@@ -1,14 +1,15 @@
 """Connects bookstitch to Sphinx. These are the events of a build, in order:
 
-1. `config-inited`: read the options, tell pages from notebooks (`page_discovery`), fetch the browser's files (`downloads`).
+1. `config-inited`: read the options, tell pages from notebooks (`page_discovery`) and from `private_pages`, and fetch the
+   browser's files (`downloads`).
 2. `builder-inited`: execute the notebooks that are out of date, and meanwhile pack the `bundle`. A failure here ends the build.
 3. `env-get-outdated`: a page whose results have changed must be read again, though its text did not change (`incremental`).
 4. reading: `page_parser` reads the chapters, `stitch.StitchDemos` replaces markers, and the directives run.
-   Each notes its problems on its page.
+   Each notes its problems on its page. `linked_files` then takes out the links to private files.
 5. `env-updated`: duplicates, unknown numbers, unused notebooks, editable cells that fail their `trial`. It runs after all pages
    are read and before Sphinx saves them, so the next build finds the same fault again. If the fault were raised later, the next
    build would find unchanged pages, read nothing, and succeed.
-6. `build-finished`: add what `publishing` makes, and give the `report` and the table of `failures`.
+6. `build-finished`: add what `publishing` makes, finish the `site_update`, and give the `report` and the table of `failures`.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from __future__ import annotations
 import difflib
 import os
 import shutil
+import site
 import sys
 import time
 from collections.abc import Iterator
@@ -30,9 +32,11 @@ from myst_nb.sphinx_ import NbMetadataCollector
 from myst_nb.sphinx_ext import add_global_html_resources
 from sphinx.application import Sphinx
 from sphinx.config import Config
+from sphinx.environment import CONFIG_OK
 from sphinx.util import logging
 from sphinx.util.docutils import is_directive_registered
 
+from bookstitch import privacy
 from bookstitch.browser import bundle, trial
 from bookstitch.browser.downloads import fetch
 from bookstitch.caching import store
@@ -48,6 +52,7 @@ from bookstitch.directives.quiz import CollectKeys, Quiz
 from bookstitch.directives.terminal import Terminal
 from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks import failures, solution_files
+from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.notebooks.scheduler import execute, locate_results, with_fallback
 from bookstitch.problems import BookError, BuildStopped
 from bookstitch.publishing import extension as publishing
@@ -55,14 +60,17 @@ from bookstitch.publishing import notebook_links
 from bookstitch.sphinx_engine import (
     anchors,
     chapters,
+    drafts,
     editable_cells,
     equation_numbers,
     headings,
     incremental,
     language,
+    linked_files,
     links,
     myst_nb_pages,
     page_discovery,
+    private_pages,
     public_copies,
     sidebar,
     speedups,
@@ -72,12 +80,14 @@ from bookstitch.sphinx_engine.line_wrapping import on_page
 from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
 from bookstitch.sphinx_engine.page_parser import PageParser
 from bookstitch.sphinx_engine.report import Report, name_cells_in_warnings
+from bookstitch.sphinx_engine.site_update import SiteUpdate
 from bookstitch.sphinx_engine.stitch import StitchDemos
 from bookstitch.stitching.build_state import BUILDS, DRY, Build, Work, book_problems, build_of, page_of
 
 log = logging.getLogger(__name__)
 STYLE = Path(__file__).parents[1] / "static" / "bookstitch.css"
 REPORTS: WeakKeyDictionary[Sphinx, Report] = WeakKeyDictionary()  # a dry build has none
+UPDATES: dict[Sphinx, SiteUpdate] = {}  # while the pages are written
 UNDO = ExitStack()  # restores the settings of the process that a build has changed
 
 
@@ -100,7 +110,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     for name, default in DEFAULTS.items():
         if name in ("timeout", "workers"):  # `sphinx-build -D` can set a number only if its default is an int
             app.add_config_value(f"bookstitch_{name}", int(default), "", [int, float])
-        elif name == "distribution":
+        elif name in ("distribution", "run"):
             app.add_config_value(f"bookstitch_{name}", default, "env", [bool, str])
         else:
             app.add_config_value(f"bookstitch_{name}", default, "env", [list, tuple, str] if isinstance(default, list) else [])
@@ -112,14 +122,22 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.add_directive("terminal", Terminal)
     app.add_directive("drawn", Drawn)
     app.add_directive("doctable", DocTable)
+    connect_events(app)
+    return {"version": "1", "env_version": 14, "parallel_read_safe": True, "parallel_write_safe": True}
+
+
+def connect_events(app: Sphinx) -> None:
     app.connect("config-inited", on_config, priority=950)  # after `_toc.yml` is read
     app.connect("builder-inited", theme.on_builder, priority=400)  # before the theme fills in its own defaults
     app.connect("builder-inited", on_builder)
     app.connect("env-get-outdated", on_outdated)
     app.connect("env-before-read-docs", on_reading)
+    app.connect("env-before-read-docs", incremental.before_reading, priority=990)
     app.connect("source-read", public_copies.on_source, priority=100)  # before other extensions add to the text
     app.connect("doctree-read", on_read)
-    app.connect("doctree-read", public_copies.on_read, priority=400)
+    app.connect("doctree-read", public_copies.on_read)
+    app.connect("doctree-read", linked_files.on_read, priority=400)  # before Sphinx collects the pictures and downloads
+    app.connect("doctree-read", incremental.on_read, priority=900)  # after that
     app.connect("env-purge-doc", on_purge)
     app.connect("env-merge-info", on_merge)
     app.connect("env-updated", on_updated)
@@ -140,7 +158,6 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.setup_extension(publishing.__name__)
     app.connect("build-finished", on_written, priority=950)  # after all style sheets are in place
     app.connect("build-finished", on_finished, priority=990)
-    return {"version": "1", "env_version": 13, "parallel_read_safe": True, "parallel_write_safe": True}
 
 
 @stop_on_book_error()
@@ -152,6 +169,7 @@ def on_config(app: Sphinx, config: Config) -> None:
     build = Build(settings, app.tags.has(DRY), authors_options)
     app.bookstitch = build  # type: ignore[attr-defined]
     config.exclude_patterns = [*config.exclude_patterns, *page_discovery.exclude_patterns(settings, Path(app.outdir))]
+    private_pages.hold_back(app, config, build)
     import_folders = [str(folder) for folder in settings.python_path]  # so that directives can import whatever notebooks can
     sys.path[:] = [*import_folders, *(entry for entry in sys.path if entry not in import_folders)]
     app.add_role("play", Play())
@@ -199,28 +217,54 @@ def on_builder(app: Sphinx) -> None:
     env.bookstitch = getattr(env, "bookstitch", {})
     build = app.bookstitch  # type: ignore[attr-defined]
     BUILDS[env] = build
+    build.tool_folders = tool_folders(app, build.settings)
     build.results = locate_results(build.settings, chapters.discover_all(app, build))
     notebook_links.check(build.settings, (result.demo for result in build.results.values()))
     if build.dry:
         env.mystnb_config = env.mystnb_config.copy(execution_excludepatterns=["*"])  # the pages that are left to MyST-NB
-    else:
-        report = Report(is_quiet=app.quiet, is_parallel=app.parallel > 1)
-        REPORTS[app] = report
-        phase = "executing the notebooks that are out of date"
-        if build.settings.live:
-            phase += ", and compiling for the browser"
-        report.begin(phase)
-        with ThreadPoolExecutor(1) as executor:  # notebooks mostly wait; the thread has ended before Sphinx forks
-            packing_future = executor.submit(pack_for_the_browser, app, build) if build.settings.live else None
-            seconds_by_key = execute(build.settings, build.results.values(), forget_others=True)
-        build.results = {key: with_fallback(build.settings, result) for key, result in build.results.items()}
-        build.answer_files = solution_files.answer_files(build.settings, build.results.values())
-        log.info("bookstitch: %d of %d notebooks executed", len(seconds_by_key), len(build.results))
-        for key, result in build.results.items():
-            if key in seconds_by_key or not result.fallback_cause:  # a notebook that cannot run has nothing to keep
-                report.work_outside_pages.append(Work("notebook", build.settings.name(result.demo.path), seconds_by_key.get(key)))
-        if packing_future:
-            report.work_outside_pages.append(packing_future.result())
+        return
+    if app.tags.has(drafts.DRAFT) or app.tags.has(drafts.UNLESS_DUE):
+        drafts.note_due_notebooks(build)
+    if app.tags.has(drafts.UNLESS_DUE) and build.due_keys:
+        raise drafts.NotebooksDue
+    report = Report(is_quiet=app.quiet, is_parallel=app.parallel > 1)
+    REPORTS[app] = report
+    runs_notebooks = not all(result.demo.saved for result in build.results.values())
+    phase = "executing the notebooks that are out of date" if runs_notebooks else "no notebook is to be run"
+    report.begin(phase + (", and compiling for the browser" if build.settings.live else ""))
+    # A solution may write into the library, and only its run tells.
+    packs_early = build.settings.live and not any(is_assignment(result.demo.content) for result in build.results.values())
+    with ThreadPoolExecutor(1) as executor:  # notebooks mostly wait; the thread has ended before Sphinx forks
+        packing_future = executor.submit(pack_for_the_browser, app, build) if packs_early else None
+        if app.tags.has(drafts.DRAFT):
+            drafts.use_what_is_there(build)
+        else:
+            run_notebooks(build, report)
+    answers = dict.fromkeys(solution_files.answer_files(build.settings, build.results.values()), privacy.ANSWER)
+    build.settings = replace(build.settings, withheld={**build.settings.withheld, **answers})
+    if build.settings.live:
+        report.work_outside_pages.append(packing_future.result() if packing_future else pack_for_the_browser(app, build))
+
+
+def run_notebooks(build: Build, report: Report) -> None:
+    seconds_by_key = execute(build.settings, build.results.values(), forget_others=True)
+    build.results = {key: with_fallback(build.settings, result) for key, result in build.results.items()}
+    failure_count = sum(bool(build.results[key].fallback_cause) for key in seconds_by_key)
+    report.count_runs(len(seconds_by_key), failure_count, len(build.results))
+    for key, result in build.results.items():
+        if key in seconds_by_key or not result.fallback_cause:  # a notebook that cannot run has nothing to keep
+            report.work_outside_pages.append(Work("notebook", build.settings.name(result.demo.path), seconds_by_key.get(key)))
+
+
+def tool_folders(app: Any, settings: Settings) -> list[Path]:
+    """Return the folders of the files that the build, an extension or an installed package supplies."""
+    doctrees = Path(app.doctreedir)
+    folders = [settings.cache.parent, doctrees, Path(app.outdir), Path(app.env.mystnb_config.output_folder)]
+    folders += [doctrees.with_name("plot_directive"), STYLE.parent]  # the first is where Matplotlib's extension draws
+    folders += [Path(name).resolve() for name in (*site.getsitepackages(), site.getusersitepackages())]
+    if settings.web:
+        folders.append(settings.web / ".cache")
+    return [folder for folder in folders if not settings.root.is_relative_to(folder)]
 
 
 def pack_for_the_browser(app: Sphinx, build: Build) -> Work:
@@ -258,7 +302,8 @@ def on_outdated(app: Sphinx, env: Any, *_: object) -> list[str]:
     """Reading is about to begin: note how the last build left things. Its results count as kept unless they are run again."""
     build = build_of(env)
     build.fingerprints_by_watched.clear()
-    build.previous_site_files = incremental.site_files(app)
+    if env.config_status != CONFIG_OK:  # the environment is new, or an option has changed: every site is written anew
+        env.bookstitch_epoch = time.time_ns()
     for page in env.bookstitch.values():
         page.work = [work._replace(seconds=None) for work in page.work]
     if not build.dry:
@@ -322,23 +367,28 @@ def on_updated(app: Sphinx, env: Any) -> list[str]:
         return []
     verdicts = try_editable_cells(app, build)
     results_in_use = {path.name for path in verdicts} | {name for page in env.bookstitch.values() for name in page.results}
-    store.prune(build.settings, results_in_use, of_notebooks=False)
-    incremental.remove_leftovers(app, build.previous_site_files or public_copies.earlier_copies(app))
+    if not app.tags.has(drafts.DRAFT):  # it has not tried the cells of the notebooks that are due
+        store.prune(build.settings, results_in_use, of_notebooks=False)
+    editable_cells.note_failures(env, verdicts.values())
     REPORTS[app].begin("writing the pages")
+    UPDATES[app] = SiteUpdate(app)
+    pages_to_write = UPDATES[app].begin(assets(app))
     copy_assets(app)
-    return [*incremental.pages_to_rewrite(app, env), *editable_cells.note_failures(env, verdicts.values())]
+    return pages_to_write
 
 
 @stop_on_book_error()
 def on_written(app: Sphinx, exception: Exception | None) -> None:
     if exception is None and app.builder.name in links.SITE_BUILDERS:
-        publishing.finish(app)
+        UPDATES[app].add_extras()
         public_copies.finish(app)
 
 
 def on_finished(app: Sphinx, exception: Exception | None) -> None:
     UNDO.close()
-    if exception is None and (report := REPORTS.get(app)):
+    update = UPDATES.pop(app, None)
+    if exception is None and update and (report := REPORTS.get(app)):
+        update.finish()
         report.finish(work for page in app.env.bookstitch.values() for work in page.work)  # type: ignore[attr-defined]
         list_failures(app)
 
@@ -347,23 +397,31 @@ def list_failures(app: Sphinx) -> None:
     """End the build with the notebooks that could not run, here or in a browser. The table is a warning, so that -W fails."""
     build = build_of(app.env)
     cause_by_notebook = {
-        build.settings.name(result.demo.path): result.fallback_cause for result in build.results.values() if result.fallback_cause
+        build.settings.name(result.demo.path): result.fallback_cause
+        for result in build.results.values()
+        if result.fallback_cause not in ("", drafts.NOT_YET_RUN)
     }
     tables = [failures.table(cause_by_notebook) if cause_by_notebook else "", editable_cells.table_of_failures(app.env)]
     if any(tables):
         log.warning("%s", "\n".join(filter(None, tables)))
 
 
-def copy_assets(app: Sphinx) -> None:
-    """Copy the few lines of CSS that a box needs in any theme, and the scripts that the theme, widgets and Plotly need.
+def assets(app: Sphinx) -> list[Path]:
+    """Return the few lines of CSS that a box needs in any theme, and the scripts that the theme, widgets and Plotly need."""
+    if app.builder.format != "html":
+        return []
+    has_plotly_figures = any(PLOTLY_JS in NbMetadataCollector.get_js_files(app.env, docname) for docname in app.env.found_docs)
+    return list(filter(None, (STYLE, *theme.scripts(app), plotly_script() if has_plotly_figures else None)))
 
-    A page's link to such a file has its checksum, if the file is there already. So they are copied before any page is written, and
-    so is MyST-NB's style sheet: otherwise the first build would give other pages than the second.
+
+def copy_assets(app: Sphinx) -> None:
+    """Copy the `assets` and MyST-NB's style sheet before any page is written.
+
+    A page's link to such a file has its checksum only if the file is there already, so the first build would give other pages than
+    the second.
     """
     if app.builder.format == "html":
-        has_plotly_figures = any(PLOTLY_JS in NbMetadataCollector.get_js_files(app.env, docname) for docname in app.env.found_docs)
         (Path(app.outdir) / "_static").mkdir(parents=True, exist_ok=True)
-        assets = (STYLE, *theme.scripts(app), plotly_script() if has_plotly_figures else None)
-        for path in filter(None, assets):
+        for path in assets(app):
             shutil.copyfile(path, Path(app.outdir) / "_static" / path.name)
         add_global_html_resources(app, None)

@@ -1,7 +1,7 @@
 """Resolves the paths in a notebook as Jupyter does, whichever page shows the notebook.
 
 Sphinx resolves paths from the page. `Links` resolves them from the notebook: in links, images, attachments, directives that read a
-file, and raw HTML. The files are copied into the site, and a missing one is a warning, as on any page.
+file, and raw HTML. `linked_files` then has the public ones copied. A missing file is a warning, as on any page.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import Any
 from urllib.parse import quote, unquote
 
@@ -24,10 +24,11 @@ from sphinx.application import Sphinx
 from sphinx.util import docname_join, logging
 from sphinx.util.nodes import make_refnode
 
+from bookstitch import privacy
+from bookstitch.caching.file_groups import is_picture
 from bookstitch.notebooks.discovery import Demo, join_lines
 from bookstitch.notebooks.runner import cell_name
 from bookstitch.sphinx_engine.anchors import find_anchor, first_page_in, slug
-from bookstitch.sphinx_engine.public_copies import download_for
 from bookstitch.stitching.build_state import build_of
 from bookstitch.stitching.cell_selection import BadRequest
 from bookstitch.stitching.raw_html import NOT_RELATIVE, replace_addresses
@@ -37,6 +38,8 @@ log = logging.getLogger(__name__)
 # A placeholder for the address of a copied file, a page, a demo or another file of the site, which only the builder knows.
 PENDING = re.compile(r"bookstitch-(file|page|demo|site):([\w%/.~-]+)")
 PENDING_ANCHOR = re.compile(r"""bookstitch-page:([\w%/.~-]+)#([^\s"'>]+)""")
+LINKED_FILE = re.compile(r"bookstitch-linked:([\w%/.~-]+)")  # a file in raw HTML, until `linked_files` has judged it
+MISSING_FILE = "bookstitch_missing_file"  # on a link: the private file that it names, and that this checkout lacks
 SITE_BUILDERS = ("html", "dirhtml", "singlehtml")
 IN_THE_SITE = re.compile(r"_static/|_images/")
 ANCHOR = re.compile(r"""<(?:a|div|span|h\d)\b[^<>]*?\s(?:id|name)=["']?([^\s"'>]+)""")
@@ -77,8 +80,15 @@ class Links:
         return name if is_independent_of_folder(name) else f"/{self.build.settings.name(self.locate(name))}"
 
     def is_page(self, path: Path) -> bool:
-        docname = self.env.path2doc(str(path))
-        return docname in self.env.found_docs and Path(self.env.doc2path(docname)) == path
+        return is_page(self.env, path)
+
+    def is_private_elsewhere(self, path: Path) -> bool:
+        """Whether a missing file would be private. A clone lacks the files that git ignores, and must build all the same."""
+        if "." not in path.name or os.path.exists(path) or is_embedded(path):
+            return False
+        if path.suffix == ".html" or IN_THE_SITE.search(path.as_posix()):  # it may be an address in the site
+            return False
+        return privacy.why_private(self.build.settings, [path]).get(path, privacy.OUTSIDE) != privacy.OUTSIDE
 
     @contextmanager
     def as_source(self) -> Iterator[None]:
@@ -110,9 +120,8 @@ class Links:
                 if not path.exists():
                     folder.mkdir(parents=True, exist_ok=True)
                     path.write_bytes(content)
-                address = quote(os.path.relpath(path, self.demo.path.parent))
-                for spelling in (name, quote(name)):
-                    cell.source = cell.source.replace(f"attachment:{spelling}", address)
+                address = quote(Path(os.path.relpath(path, self.demo.path.parent)).as_posix())
+                cell.source = re.sub(f"attachment:{quoted_or_not(name)}", address, cell.source)
 
     def rebase_links_and_paths(self, box: nodes.Element, title: nodes.Element | None) -> None:
         """Rewrite the paths that Sphinx resolves later, when it no longer knows that they came from a notebook."""
@@ -143,7 +152,7 @@ class Links:
                 self.rebase_html_addresses(node)
 
     def rebase_html_addresses(self, node: nodes.raw) -> None:
-        """Copy the files that raw HTML refers to into the site, and point the HTML at the copies."""
+        """Replace the addresses of files and pages in raw HTML by placeholders."""
         new_html = replace_addresses(node.astext(), lambda address: self.placeholder_for(address, node))
         node[:] = [nodes.Text(new_html)]
 
@@ -153,16 +162,13 @@ class Links:
         name_in_book = self.build.settings.name(path)
         if self.is_page(path):
             return f"bookstitch-page:{quote(self.env.path2doc(str(path)))}"
-        if os.path.isfile(path):
-            self.env.note_dependency(str(path))
-            public_name = self.build.settings.name(download_for(self.env, path))
-            download_name = quote(str(self.env.dlfiles.add_file(self.env.docname, public_name)))
-            if path in self.demo_number_by_path:
-                return f"bookstitch-demo:{self.demo_number_by_path[path]}/{download_name}"
-            return f"bookstitch-file:{download_name}"
+        if os.path.isfile(path) or self.is_private_elsewhere(path):
+            return f"bookstitch-linked:{quote(name_in_book)}"
         for docname in (name_in_book.removesuffix(".html"), docname_join(self.env.docname, address.removesuffix(".html"))):
             if docname in self.env.found_docs:
                 return f"bookstitch-page:{quote(docname)}"
+            if docname in self.build.held_pages:
+                return f"bookstitch-linked:{quote(self.build.settings.name(self.build.held_pages[docname]))}"
         first_page = first_page_in(self.env, name_in_book)
         if first_page:
             return f"bookstitch-page:{quote(first_page)}"
@@ -170,6 +176,23 @@ class Links:
             self.env.note_reread()
             log.warning("file not found: %s", name_in_book, location=node, type="bookstitch", subtype="file")
         return None
+
+
+def is_page(env: Any, path: Path) -> bool:
+    docname = env.path2doc(str(path))
+    return docname in env.found_docs and Path(env.doc2path(docname)) == path
+
+
+def is_embedded(path: Path) -> bool:
+    """Whether pages show such a file, instead of linking to it."""
+    return is_picture(path) and path.suffix.lower() != ".pdf"
+
+
+def download_name(env: Any, path: Path) -> str:
+    """Have a file copied for the page that is being read, and return its address below `_downloads`."""
+    env.note_dependency(str(path))
+    name = env.dlfiles.add_file(env.docname, build_of(env).settings.name(path))
+    return quote(name.as_posix() if isinstance(name, PurePath) else name)  # Sphinx 9 returns a path, with Windows's backslashes
 
 
 def on_resolved(app: Sphinx, doctree: nodes.document, docname: str) -> None:
@@ -209,6 +232,11 @@ def on_page(app: Sphinx, _page: str, _template: str, context: dict[str, Any], _d
 
     if "body" in context:
         context["body"] = PENDING.sub(resolve_placeholder, PENDING_ANCHOR.sub(resolve_anchor, context["body"]))
+
+
+def quoted_or_not(name: str) -> str:
+    """Return a pattern for a name in an address. Editors differ in which characters they quote."""
+    return "".join(f"(?:(?i:%{character.encode().hex('%')})|{re.escape(character)})" for character in name)
 
 
 def is_independent_of_folder(address: str) -> bool:

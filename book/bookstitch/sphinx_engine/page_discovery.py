@@ -104,4 +104,11 @@ def exclude_patterns(settings: Settings, output_folder: Path) -> list[str]:
         excluded_paths = [
             path for path in settings.notebooks.iterdir() if is_numbered_notebook(path) and path not in settings.pages
         ]
-    return LEFT_BY_BUILDS + [re.sub(r"[*\[]", "?", settings.name(path)) for path in (*excluded_paths, output_folder)]
+    if not output_folder.is_relative_to(settings.root / "_build"):  # a pattern that changes makes Sphinx read every page
+        excluded_paths.append(output_folder)
+    return LEFT_BY_BUILDS + [exact_pattern(settings, path) for path in excluded_paths]
+
+
+def exact_pattern(settings: Settings, path: Path) -> str:
+    """Return a pattern of Sphinx for one file or folder."""
+    return re.sub(r"[*\[]", "?", settings.name(path))

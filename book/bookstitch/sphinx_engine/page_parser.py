@@ -22,12 +22,13 @@ from myst_parser.warnings_ import create_warning
 
 from bookstitch.messages import translate
 from bookstitch.notebooks.discovery import Demo, empty_notebook
-from bookstitch.notebooks.public import file_text, public_notebook
+from bookstitch.notebooks.public import public_notebook
 from bookstitch.notebooks.runner import Result
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import editable_cells, mime_types
 from bookstitch.sphinx_engine.links import Links
 from bookstitch.sphinx_engine.page_renderer import PageRenderer
+from bookstitch.sphinx_engine.public_copies import notebook_downloads
 from bookstitch.sphinx_engine.render import Logger, configurations, download_and_launch_links, prepare_cells, saved_note
 from bookstitch.stitching import jupyter_markdown, nbsphinx_cells
 from bookstitch.stitching.build_state import build_of, page_of
@@ -83,7 +84,8 @@ def parse_chapter(document: nodes.document, result: Result) -> None:
     links = Links(document, demo)
     logger = Logger(document, demo.path)
     document["nb_renderer"] = mime_types.renderer_class(nb_config.render_plugin)(parser.renderer, logger)
-    write_for_page(document, ".ipynb", file_text(notebook, ".ipynb"))  # the book theme offers it for download
+    if not build.dry:  # the book theme offers this copy for download
+        write_for_page(document, ".ipynb", notebook_downloads(env, demo.key)[-1].read_text("utf8"))
     with NotebookClientBase(notebook, demo.path, nb_config, logger) as client:  # takes the glue, before hidden outputs are dropped
         parser.options["nb_client"] = client
         if not hasattr(env.config, "external_site_map"):  # nbsphinx knows no `_toc.yml`
@@ -134,22 +136,13 @@ def adapt_jupyter_habits(demo: Demo, notebook: Any) -> None:
 
 
 def header(env: Any, result: Result, notebook: Any) -> list[nodes.Element]:
-    """Return what follows a chapter's title: its links, and a note if this build did not produce its outputs.
-
-    The note does not give the cause of a failure, which may quote a hidden test or a path of the author's machine.
-    """
+    """Return what follows a chapter's title: its links, and a label if its outputs are saved ones."""
     if result.demo.read_error:
         return [failure_note(translate("This notebook could not be read when the book was built."))]
     if not result.demo.code_cells:
         return []
     links_line = nodes.paragraph("", "", *download_and_launch_links(env, result.demo), classes=["bookstitch-links"])
     has_outputs = any(cell.get("outputs") for cell in notebook.cells)
-    if result.fallback_cause and has_outputs:
-        text = translate("This notebook could not run when the book was built. The page shows its saved outputs.")
-        return [links_line, failure_note(text)]
-    if result.fallback_cause:
-        text = translate("This notebook could not run when the book was built. It has no saved outputs to show.")
-        return [links_line, failure_note(text)]
     if result.demo.saved and has_outputs:
         links_line += [nodes.Text(" "), saved_note()]
     return [links_line]

@@ -1,146 +1,173 @@
 """A live preview: serve the book on loopback, rebuild it when a file changes, and reload the pages that are open.
 
-Each build is a new process, so it sees a changed configuration or library, and a crash does not end the preview. It is forked from
-a server that has imported Sphinx already, which is most of the time that a small build takes. The script that reloads a page is
-added as the page is served: the site on disk stays fit to publish.
+The work is done in `preview_jobs`. While notebooks run, edits are shown in `drafts`. The script that reloads a page is added as
+the page is served: the site on disk stays fit to publish.
 """
 
 from __future__ import annotations
 
 import contextlib
 import functools
-import io
 import json
-import multiprocessing
+import math
 import signal
 import sys
 import threading
 import time
 from collections.abc import Iterable
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-from sphinx.application import builtin_extensions
-
-from bookstitch.caching import store
+from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files, modified_ns
-from bookstitch.notebooks.leaks import COLOUR
+from bookstitch.notebooks import originals
+from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS
+from bookstitch.notebooks.scheduler import RUNS_MAX
 from bookstitch.problems import BookError
-from bookstitch.sphinx_engine.commands import open_book
-from bookstitch.stitching.build_state import BUILDS, PREVIEW
+from bookstitch.sphinx_engine import drafts
+from bookstitch.sphinx_engine.preview_jobs import Job, Outcome, run_notebooks, write_pages
 
 POLL_S = 0.2
 STATUS = "/_bookstitch/status"
 SCRIPT = Path(__file__).parents[1] / "static" / "preview.js"
-EDITED_SUFFIXES = (*PAGE_SUFFIXES, ".py", ".yml", ".css")
-PRELOADED = [__name__, "bookstitch.sphinx_engine.extension", "papermill", "jupytext", "myst_nb.sphinx_ext", *builtin_extensions]
-PRELOADED += ["jupyter_book.config", "sphinx_book_theme", "sphinx_design.extension", "sphinxcontrib.bibtex", "IPython.lib.lexers"]
+EDITED_SUFFIXES = (*PAGE_SUFFIXES, *NOTEBOOK_SIGNS, ".yml", ".css")
+USUAL_PORTS = range(8765, 8785)  # so that an open tab survives a restart
+DRAFT_DELAY_S = 2.0  # notebooks that end sooner need no draft
 
 
-def serve(root: Path, port: int) -> None:
+class Server(ThreadingHTTPServer):
+    allow_reuse_address = sys.platform != "win32"  # Windows would let two previews share a port
+
+
+def serve(root: Path, port: int | None, *, verbose: bool = False) -> None:
     """Preview the book until the process is interrupted."""
-    status = {"build": "", "problems": "Building the book…"}
-    try:
-        server = ThreadingHTTPServer(("127.0.0.1", port), functools.partial(Handler, status, directory=root / "_build" / "html"))
-    except (OSError, OverflowError) as error:
-        raise BookError([f"cannot listen on port {port}: {error}; choose another with --port"]) from error
-    if sys.platform != "win32":
-        multiprocessing.set_forkserver_preload(PRELOADED)
+    preview = Preview(root, verbose=verbose)
+    server = listen(preview, port)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with server, contextlib.suppress(KeyboardInterrupt):
         threading.Thread(target=server.serve_forever, daemon=True).start()
         print_line(f"http://127.0.0.1:{server.server_port}/  (Ctrl-C stops the preview)")
-        keep_building(root, status)
+        preview.keep_building()
 
 
-def keep_building(root: Path, status: dict[str, str]) -> None:
-    """Build, wait for a change, and repeat."""
-    watched_paths = {root}
-    edited_paths: set[Path] = set()
-    changed_in_last_build: set[Path] = set()
-    while True:
-        mtimes_before = modification_times(watched_paths)
+def listen(preview: Preview, port: int | None) -> Server:
+    handler = functools.partial(Handler, preview)
+    for usual_port in USUAL_PORTS if port is None else ():
+        with contextlib.suppress(OSError):
+            return Server(("127.0.0.1", usual_port), handler)
+    try:
+        return Server(("127.0.0.1", port or 0), handler)
+    except (OSError, OverflowError) as error:
+        raise BookError([f"cannot listen on port {port}: {error}; choose another with --port"]) from error
+
+
+class Preview:
+    """Keeps a book built, and knows what to serve."""
+
+    def __init__(self, root: Path, *, verbose: bool) -> None:
+        self.root = root
+        self.verbose = verbose
+        self.site = root / "_build" / "html"  # the folder that is served: the site, or a draft
+        self.status = {"build": "", "problems": "", "activity": "Building the book…"}  # what the pages' script asks for
+        self.watched_paths = {root}
+        self.mtimes: dict[Path, int] = {}  # of the watched files, when the pages were last read
+
+    def keep_building(self) -> None:
+        """Build, wait for a change, and repeat."""
+        changed_in_last_build: set[Path] = set()
+        while True:
+            self.update()
+            mtimes_after = modification_times(self.watched_paths)
+            changed_in_build = changed_paths(self.mtimes, mtimes_after)
+            # Data that changes during two builds in a row is written by the build, which must not keep triggering itself.
+            edited_paths = {
+                path for path in changed_in_build if path.suffix in EDITED_SUFFIXES or path not in changed_in_last_build
+            }
+            changed_in_last_build = changed_in_build
+            while not edited_paths:
+                time.sleep(POLL_S)
+                edited_paths = changed_paths(mtimes_after, modification_times(self.watched_paths))
+
+    def update(self) -> None:
+        """Run the notebooks that are due, and write the site."""
         start_time = time.monotonic()
-        has_succeeded, problems, outside_paths = build_in_new_process(root, edited_paths)
-        status.update(build=str(time.time_ns()), problems=problems)
-        outcome = "built" if has_succeeded else "failed"
-        print_line(f"{problems}\n{outcome} in {time.monotonic() - start_time:.1f} s".lstrip())
-        mtimes_before = modification_times(outside_paths - watched_paths) | mtimes_before
-        watched_paths |= outside_paths
-        mtimes_after = modification_times(watched_paths)
-        changed_in_build = changed_paths(mtimes_before, mtimes_after)
-        # Data that changes during two builds in a row is written by the build, which must not keep triggering itself.
-        edited_paths = {path for path in changed_in_build if path.suffix in EDITED_SUFFIXES or path not in changed_in_last_build}
-        changed_in_last_build = changed_in_build
-        while not edited_paths:
-            time.sleep(POLL_S)
-            edited_paths = changed_paths(mtimes_after, modification_times(watched_paths))
+        earlier_runs: list[dict[str, str]] = []
+        outcome = self.write_pages(drafts.UNLESS_DUE)
+        while outcome.due_code:
+            if earlier_runs.count(outcome.due_code) == RUNS_MAX:  # they never settle, so build as `build` does
+                outcome = self.write_pages()
+                break
+            due_code = outcome.due_code
+            run_outcome = self.run_notebooks(due_code)
+            if run_outcome and not run_outcome.has_succeeded:
+                outcome = self.after_failure(run_outcome, due_code)
+                continue
+            earlier_runs += [due_code] if run_outcome else []
+            outcome = self.write_pages(drafts.UNLESS_DUE)
+        self.status.update(activity="")
+        self.show(outcome, "html")
+        verdict = "built" if outcome.has_succeeded else "failed"
+        print_line(f"{outcome.problems}\n{verdict} in {time.monotonic() - start_time:.1f} s".lstrip())
+
+    def run_notebooks(self, due_code: dict[str, str]) -> Outcome | None:
+        """Run these notebooks, and meanwhile show edits in drafts. Returns None if an edit has made the run pointless."""
+        settings = Settings.make(self.root, self.root / "_build", {})
+        first_draft_time = time.monotonic() + DRAFT_DELAY_S
+        drafted_data: set[Path] = set()  # each starts only one draft, since a notebook may keep writing it
+        with contextlib.closing(Job(run_notebooks, self.root)) as job:
+            while not job.wait(POLL_S):
+                self.status.update(activity=f"Running {job.progress or 'the notebooks'}… Pages may show saved outputs until then.")
+                changed_files = changed_paths(self.mtimes, modification_times(self.watched_paths))
+                edited_paths = changed_files - drafted_data - originals.in_flux(settings)
+                if not edited_paths and time.monotonic() < first_draft_time:
+                    continue
+                first_draft_time = math.inf
+                drafted_data |= {path for path in edited_paths if path.suffix not in EDITED_SUFFIXES}
+                draft = self.write_pages(drafts.DRAFT)
+                self.show(draft, drafts.SITE_NAME)
+                if is_superseded(due_code, draft):
+                    return None
+            return job.outcome
+
+    def after_failure(self, run_outcome: Outcome, due_code: dict[str, str]) -> Outcome:
+        """Show the prose in spite of a failed run. Returns the failure, or what is due if the author has edited the code since."""
+        self.watch(run_outcome.outside_paths)
+        draft = self.write_pages(drafts.DRAFT)
+        self.show(draft, drafts.SITE_NAME)
+        return self.write_pages(drafts.UNLESS_DUE) if is_superseded(due_code, draft) else run_outcome
+
+    def write_pages(self, *tags: str) -> Outcome:
+        self.mtimes = modification_times(self.watched_paths)
+        with contextlib.closing(Job(write_pages, self.root, list(tags), self.verbose)) as job:
+            outcome = job.wait()
+        assert outcome is not None  # this job reports no progress
+        self.watch(outcome.outside_paths)
+        return outcome
+
+    def watch(self, paths: set[Path]) -> None:
+        self.mtimes = modification_times(paths - self.watched_paths) | self.mtimes
+        self.watched_paths |= paths
+
+    def show(self, outcome: Outcome, site_name: str) -> None:
+        """Have the open pages reload, from the folder of this build if it has succeeded."""
+        if outcome.has_succeeded:
+            self.site = self.root / "_build" / site_name
+        self.status.update(build=str(time.time_ns()), problems=outcome.problems)
+
+
+def is_superseded(due_code: dict[str, str], draft: Outcome) -> bool:
+    """Whether a notebook that was due has other code now, or is no longer to be run."""
+    return draft.has_succeeded and not due_code.items() <= draft.all_code.items()
 
 
 def modification_times(watched_paths: Iterable[Path]) -> dict[Path, int]:
     paths = (path for watched_path in watched_paths for path in files(watched_path))
-    return {path: modified_ns(path) for path in paths if not path.name.startswith(".")}
+    return {path: modified_ns(path) for path in paths if not path.name.startswith(".") or path.name == ".gitignore"}
 
 
 def changed_paths(mtimes_before: dict[Path, int], mtimes_after: dict[Path, int]) -> set[Path]:
     return {path for path, _ in mtimes_before.items() ^ mtimes_after.items()}
-
-
-def build_in_new_process(root: Path, edited_paths: set[Path]) -> tuple[bool, str, set[Path]]:
-    """Build in a new process. Returns whether it worked, the faults and warnings, and what the book uses outside its folder."""
-    if sys.platform == "win32":
-        context = multiprocessing.get_context("spawn")
-    else:
-        context = multiprocessing.get_context("forkserver")
-    receiver, sender = context.Pipe(duplex=False)
-    process = context.Process(target=build, args=(root, edited_paths, sender))
-    with sender:
-        process.start()
-    try:
-        outcome: tuple[bool, str, set[Path]] = receiver.recv()
-        return outcome
-    except EOFError:
-        return False, "The build crashed; the terminal shows why.", set()
-    except KeyboardInterrupt:
-        process.terminate()
-        raise
-    finally:
-        process.join()
-        receiver.close()
-
-
-def build(root: Path, edited_paths: set[Path], outcome_pipe: Connection) -> None:
-    """Run one build, and send its outcome."""
-    signal.signal(signal.SIGINT, lambda *_: None)  # the parent passes Ctrl-C on, so that it arrives once
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # an exception, so that the kernels are ended
-    warnings = io.StringIO()
-    try:
-        with open_book(root, root / "_build", status=None, warning=warnings, tags=[PREVIEW]) as app:
-            env = app.env
-
-            def edited_pages(*_: object) -> list[str]:
-                return [docname for docname in env.found_docs if Path(env.doc2path(docname)) in edited_paths]
-
-            app.connect("env-get-outdated", edited_pages)  # Sphinx misses an edit that was saved while it was reading the page
-            app.build()
-    except BookError as error:
-        outcome_pipe.send((False, str(error), paths_used_outside(root)))
-    else:
-        outcome_pipe.send((True, COLOUR.sub("", warnings.getvalue()).strip(), paths_used_outside(root)))
-
-
-def paths_used_outside(root: Path) -> set[Path]:
-    """Return the files and folders outside the book that this process's build has used, however far it got."""
-    paths: set[Path] = set()
-    for env, book_build in BUILDS.items():
-        result_files = store.folder(book_build.settings).glob("*.json")
-        name_lists = [*env.dependencies.values(), *(store.read(path).get("inputs", ()) for path in result_files)]
-        paths |= {watched_entry.path for page in env.bookstitch.values() for watched_entry in page.watched}
-        input_paths = {(root / name).resolve() for name in set().union(*name_lists)}
-        paths |= {book_build.settings.notebooks, *book_build.settings.sources, *filter(Path.is_file, input_paths)}
-    return {path for path in paths if not path.is_relative_to(root)}
 
 
 def print_line(text: str) -> None:
@@ -151,18 +178,21 @@ def print_line(text: str) -> None:
 class Handler(SimpleHTTPRequestHandler):
     """Serves the site, with the script in every page, and the status that the script asks for."""
 
-    def __init__(self, status: dict[str, str], *arguments: Any, **options: Any) -> None:
-        self.status = status
+    def __init__(self, preview: Preview, *arguments: Any) -> None:
+        self.preview = preview
         with contextlib.suppress(ConnectionError):  # a page that reloads drops its requests
-            super().__init__(*arguments, **options)
+            super().__init__(*arguments, directory=str(preview.site))
 
     def do_GET(self) -> None:
+        # The status comes first, so that a page of the last folder never carries the number of the next build.
+        status = dict(self.preview.status)
+        self.directory = str(self.preview.site)
         file_name = self.translate_path(self.path)
         path = Path(file_name, "index.html") if file_name.endswith("/") else Path(file_name)
         if self.path == STATUS:
-            self.send_answer(200, "application/json", json.dumps(self.status).encode())
+            self.send_answer(200, "application/json", json.dumps(status).encode())
         elif path.suffix == ".html" and "_downloads" not in path.parts:
-            script = f'<script data-build="{self.status["build"]}" data-status="{STATUS}">{SCRIPT.read_text("utf8")}</script>'
+            script = f'<script data-build="{status["build"]}" data-status="{STATUS}">{SCRIPT.read_text("utf8")}</script>'
             is_built = path.is_file()
             status_code = 200 if is_built else 404
             page_bytes = path.read_bytes() if is_built else b"<!doctype html><p>This page is not built.</p>"

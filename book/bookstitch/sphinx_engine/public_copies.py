@@ -1,4 +1,4 @@
-"""Gives Sphinx the public version of an assignment where it would take the teacher's file, and tells the author so.
+"""Gives Sphinx the public version of a notebook where it would take the author's file, and says what assignments have lost.
 
 That covers `_downloads`, `_sources`, the folders that a book copies whole, and the pages that are left to MyST-NB.
 """
@@ -11,17 +11,16 @@ from pathlib import Path
 from typing import Any
 
 from docutils import nodes
-from sphinx import addnodes
 from sphinx.application import Sphinx
 from sphinx.util import logging
 
-from bookstitch.files import files
 from bookstitch.notebooks import public
 from bookstitch.notebooks.assignments import cells_from_first_gap, is_assignment
+from bookstitch.notebooks.discovery import Key
+from bookstitch.publishing import notebook_links
 from bookstitch.stitching.build_state import build_of, page_of
 
 log = logging.getLogger(__name__)
-FOLDERS_OF_COPIES = ("_downloads", "_images", "_sources")
 
 
 def on_source(app: Sphinx, docname: str, source: list[str]) -> None:
@@ -43,25 +42,41 @@ def on_source(app: Sphinx, docname: str, source: list[str]) -> None:
         source[0] = public.file_text(notebook, path.suffix)
 
 
-def on_read(app: Sphinx, doctree: nodes.document) -> None:
-    """Redirect a page's downloads, before Sphinx collects them."""
-    for link in doctree.findall(addnodes.download_reference):
-        _relative_name, absolute_name = app.env.relfn2path(link["reftarget"], app.env.docname)
-        path = Path(absolute_name)
-        public_path = download_for(app.env, path)
-        if public_path != path:
-            link["reftarget"] = "/" + build_of(app.env).settings.name(public_path)
+def on_read(app: Sphinx, _doctree: nodes.document) -> None:
+    """Choose the file that readers get as the page's source."""
+    page_of(app.env).public_source = download_for(app.env, Path(app.env.doc2path(app.env.docname)))
+
+
+def notebook_downloads(env: Any, key: Key) -> list[Path]:
+    """Return the files in which the page that is being read offers a notebook of the book. The first has the author's format."""
+    build = build_of(env)
+    page = page_of(env)
+    result = build.results[key]
+    if build.dry:
+        return [result.demo.path]
+    if key not in build.downloads:
+        build.downloads[key] = notebook_links.downloads(build.settings, result)
+    page.download_stamps[key] = result.stamp
+    for path in build.downloads[key]:
+        env.note_dependency(str(path))
+        page.originals[path] = [result.demo.path]
+    return build.downloads[key]
 
 
 def download_for(env: Any, path: Path) -> Path:
     """Return the file that readers get for a link on the page that is being read."""
-    settings = build_of(env).settings
-    demo = public.read_assignment(settings, path)
-    if demo is None:
-        return path
-    env.note_dependency(str(path))
-    page_of(env).assignments[str(demo.key)] = public.teacher_notice(settings, demo)
-    return public.public_copy(settings, demo)
+    build = build_of(env)
+    page = page_of(env)
+    if path in build.key_by_path:
+        return notebook_downloads(env, build.key_by_path[path])[0]
+    if demo := public.read_assignment(build.settings, path):
+        page.assignments[str(demo.key)] = public.teacher_notice(build.settings, demo)
+    public_path = public.public_file(build.settings, path)
+    if public_path != path:
+        env.note_dependency(str(path))
+        env.note_dependency(str(public_path))
+        page.originals[public_path] = [path]
+    return public_path
 
 
 def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
@@ -69,21 +84,12 @@ def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _do
     if not (context.get("sourcename") and app.builder.copysource):
         return
     path = Path(app.env.doc2path(docname))
-    public_path = public.public_file(build_of(app.env).settings, path)
+    public_path = app.env.bookstitch[docname].public_source
     if public_path != path:
         target = Path(app.outdir, "_sources", context["sourcename"])
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(public_path, target)
         context["sourcename"] = ""  # Sphinx then copies nothing
-
-
-def earlier_copies(app: Any) -> set[Path]:
-    """Return the downloads and pictures in a site with assignments. A fresh environment does not know which show solutions."""
-    has_assignments = any(page.assignments for page in app.env.bookstitch.values())
-    has_assignments |= any(is_assignment(result.demo.content) for result in build_of(app.env).results.values())
-    if not has_assignments or app.builder.name not in ("html", "dirhtml"):
-        return set()
-    return {path for folder_name in FOLDERS_OF_COPIES for path in files(Path(app.outdir, folder_name))}
 
 
 def forget_removed_words(app: Any) -> list[Any]:

@@ -33,7 +33,8 @@ from bookstitch.problems import BookError
 from bookstitch.publishing import notebook_links
 from bookstitch.sphinx_engine import mime_types
 from bookstitch.sphinx_engine.headings import rank_below_enclosing_section
-from bookstitch.sphinx_engine.links import Links, ancestors
+from bookstitch.sphinx_engine.links import MISSING_FILE, Links, ancestors
+from bookstitch.sphinx_engine.public_copies import notebook_downloads
 from bookstitch.stitching import outputs
 from bookstitch.stitching.build_state import LINES_PER_CELL, build_of
 from bookstitch.stitching.cell_selection import BadRequest, take_title
@@ -77,7 +78,7 @@ def download_and_launch_links(env: Any, demo: Demo) -> list[nodes.Node]:
     """Return the links that download a demo, and those that open it elsewhere."""
     build = build_of(env)
     links: list[nodes.Node] = []
-    download_paths = [demo.path] if build.dry else notebook_links.downloads(build.settings, demo)
+    download_paths = notebook_downloads(env, demo.key)
     for path in download_paths:
         link_text = nodes.literal("", path.name if path.name == demo.path.name else path.suffix)
         target = "/" + build.settings.name(path)
@@ -288,3 +289,5 @@ class Renderer(SphinxNbRenderer):  # type: ignore[misc]
             if path.suffix and not os.path.exists(path):
                 self.links.env.note_reread()  # the author may supply the file without touching the notebook
             super().render_link_unknown(token)
+            if token.children and self.links.is_private_elsewhere(path):
+                self.current_node[-1][MISSING_FILE] = str(path)

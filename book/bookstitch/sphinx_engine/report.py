@@ -38,6 +38,10 @@ class Report:
         self.phase_starts.append(time.monotonic())
         log.info("bookstitch: phase %d of %d: %s", len(self.phase_starts), len(PHASES), description)
 
+    def count_runs(self, run_count: int, failure_count: int, notebook_count: int) -> None:
+        failures = f", and {failure_count} of those failed" if failure_count else ""
+        log.info("bookstitch: %d of %d notebooks executed%s", run_count, notebook_count, failures)
+
     def begin_reading(self, page_count: int) -> None:
         self.page_count = page_count
         self.pages_read = multiprocessing.RawValue("i") if self.shows_reading_progress else None

@@ -12,7 +12,8 @@ from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks.discovery import Key
+from bookstitch.files import PAGE_SUFFIXES
+from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS, Key
 from bookstitch.notebooks.runner import Result
 
 LINES_PER_CELL = 10_000  # MyST-NB's convention: line 30002 of a notebook is in its third cell
@@ -44,6 +45,7 @@ class Program(NamedTuple):
     digest: str  # a hash of the cells and the files
     top: Path = Path()  # the folder from which the files' names count
     withheld: tuple[str, ...] = ()  # a sentence for each file that the cells use, and that must not be published
+    needed_files: tuple[Path, ...] = ()  # all the files that the cells use, private or not
 
 
 @dataclass
@@ -57,10 +59,31 @@ class Build:
     results: dict[Key, Result] = field(default_factory=dict)
     # The fingerprints of the files of each watched path, taken once.
     fingerprints_by_watched: dict[Watched, dict[str, str]] = field(default_factory=dict)
-    previous_site_files: set[Path] = field(default_factory=set)  # the files that the pages of the last build put into the site
+    stamps_before_reading: dict[Path, str] = field(default_factory=dict)  # the `file_stamp` of each page that is being read
     reading_order: list[str] = field(default_factory=list)  # the names of the pages, if the book has `bookstitch_chapters`
     handout_pages: dict[str, set[str]] = field(default_factory=dict)  # the names of each handout's pages, by its file
-    answer_files: set[Path] = field(default_factory=set)  # the files that solutions write, which stay out of the site
+    excluded_pages: dict[Path, str] = field(default_factory=dict)  # the private files that would be pages, with their reasons
+    private_by_rule: dict[Path, str] = field(default_factory=dict)  # the private pages that the table of contents names, likewise
+    written_files: set[Path] | None = None  # the files that the notebooks make, once somebody has asked
+    downloads: dict[Key, list[Path]] = field(default_factory=dict)  # the files of each notebook that this build has written
+    due_keys: set[Key] = field(default_factory=set)  # of the notebooks that a preview has yet to run
+    tool_folders: list[Path] = field(default_factory=list)  # those of the build and of installed packages
+
+    def is_generated(self, path: Path) -> bool:
+        """Whether a file is the build's or a tool's, and not the author's."""
+        return any(map(path.is_relative_to, self.tool_folders))
+
+    @cached_property
+    def held_pages(self) -> dict[str, Path]:
+        """The pages that are held back, by the names that Sphinx would give them."""
+        paths = [
+            path for path in (*self.settings.withheld, *self.excluded_pages) if path.suffix in (*PAGE_SUFFIXES, *NOTEBOOK_SIGNS)
+        ]
+        return {self.settings.name(path.with_suffix("")): path for path in sorted(paths)}
+
+    @cached_property
+    def key_by_path(self) -> dict[Path, Key]:
+        return {result.demo.path: key for key, result in self.results.items()}
 
     @cached_property
     def number_by_path(self) -> dict[Path, int]:
@@ -91,6 +114,15 @@ class Page:
     work: list[Work] = field(default_factory=list)
     anchors: dict[str, str] = field(default_factory=dict)  # the id for each spelling of a link to a place in the page
     doctree_time: int = 0  # the modification time of the tree that Sphinx saved for it
+    file_stamps: dict[Path, str] = field(default_factory=dict)  # the `file_stamp` of its source, and of each file that it used
+    download_stamps: dict[Key, str] = field(default_factory=dict)  # `Result.stamp` of each notebook that it offers for download
+    originals: dict[Path, list[Path]] = field(default_factory=dict)  # the author's files in each download that the build made
+    public_source: Path | None = None  # the file that readers get as its source
+    verdicts: dict[Path, str] = field(default_factory=dict)  # `linked_files.verdicts` on the files of its links and pictures
+    held_back: dict[Path, str] = field(default_factory=dict)  # why each of those files that became plain text is private
+    cell_files: dict[Path, bool] = field(default_factory=dict)  # whether each file that its editable cells need is private
+    link_targets: set[str] = field(default_factory=set)  # the labels that it refers to, and the pages whose headings it links to
+    lists_headings: bool = False  # whether it has a table of contents with the subheadings of other pages
 
 
 def source_location(settings: Settings, source_file: str, line: int) -> str:

@@ -10,6 +10,7 @@ NOT_RELATIVE = re.compile(r"$|/|[a-z][a-z0-9+.-]*:", re.IGNORECASE)
 TAG = re.compile(r"""(?P<tag><[a-z](?:"[^"]*"|'[^']*'|[^<>"'])*+>)|<!--.*?-->""", re.IGNORECASE | re.DOTALL)
 SRCSET = re.compile(r"""(?<=\ssrcset=["'])(?!data:)[^"']*""", re.IGNORECASE)
 ADDRESS = re.compile(r"""(\s(?:src|href|poster|data)\s*=\s*["']?)((?<=")[^"#?]*|(?<=')[^'#?]*|[^\s>#?]*)""", re.IGNORECASE)
+ATTRIBUTE = re.compile(r"""\s[\w:-]+\s*=\s*(?:"[^"]*"|'[^']*'|[^\s>]*)""")
 
 ATTRIBUTES = r"""(?:=\s*"[^"]*"?|=\s*'[^']*'?|[^>])*+"""
 MARKUP = re.compile(
@@ -65,6 +66,19 @@ def replace_addresses(text: str, replacement_for: Callable[[str], str | None]) -
         return SRCSET.sub(replace_in_srcset, tag)
 
     return TAG.sub(replace_in_tag, text)
+
+
+def without_attributes(text: str, word: str) -> str:
+    """Return HTML without the attributes whose value contains a word.
+
+    >>> without_attributes('<a href="gone#top" id=a>gone</a>', "gone")
+    '<a id=a>gone</a>'
+    """
+
+    def filter_tag(tag: re.Match[str]) -> str:
+        return ATTRIBUTE.sub(lambda attribute: "" if word in attribute[0] else attribute[0], tag[0])
+
+    return TAG.sub(filter_tag, text) if word in text else text
 
 
 def balance_tags(text: str) -> str:

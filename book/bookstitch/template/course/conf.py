@@ -15,3 +15,4 @@ bookstitch_results = "_results"  # commit this folder, and other checkouts execu
 # bookstitch_launch = ["jupyterlite"]
 # bookstitch_pdf = "primes.pdf"
 bookstitch_chapters = True  # a notebook may be a page too
+bookstitch_unlisted = "private"  # a link does not publish a notebook that is not a page

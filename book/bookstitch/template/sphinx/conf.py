@@ -8,3 +8,4 @@ myst_enable_extensions = ["amsmath", "colon_fence", "dollarmath"]
 myst_dmath_double_inline = True  # $$…$$ may stand inside a paragraph, as in Jupyter
 numfig = True
 bookstitch_chapters = True  # a notebook may be a page too
+bookstitch_unlisted = "private"  # a link does not publish a notebook that is not a page

@@ -1,0 +1,50 @@
+"""Guards a course's repository, which has what the site leaves out: students' work, grades and solutions."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+from bookstitch import git, privacy
+from bookstitch.config.settings import Settings
+from bookstitch.files import files
+from bookstitch.notebooks import public
+from bookstitch.publishing.github_pages import add_lines
+
+# nbgrader makes these beside `source`, once students hand in.
+NBGRADER_PRODUCTS = ("submitted", "autograded", "feedback", "gradebook.db")
+ADVICE = (
+    "GitHub's free plan has Pages only for public repositories: push only the built site to a second one, "
+    'as the manual\'s page "Keep things private" shows.'
+)
+
+
+def guard(settings: Settings) -> list[str]:
+    """Have git ignore the students' work, and return what the author must know before pushing."""
+    paths = list(files(settings.root))
+    assignments = filter(None, (public.read_assignment(settings, path) for path in paths))
+    solved_paths = [demo.path for demo in assignments if public.has_secrets(settings, demo)]
+    work_paths = students_work(settings.root, paths, solved_paths)
+    notes = []
+    if new_names := sorted(map(settings.name, work_paths - git.ignored(work_paths, settings.root))):
+        add_lines(settings.root / ".gitignore", list(map(ignore_rule, new_names)))
+        notes.append(f"Added students' work and grades to .gitignore: {', '.join(new_names)}.")
+    if tracked_names := sorted(map(settings.name, filter(git.is_tracked, work_paths))):
+        notes.append(f"Git already has {', '.join(tracked_names)}, so the repository must be private.")
+    if solved_paths:
+        notes.append(f"{settings.name(solved_paths[0])} has solutions, so the repository must be private. {ADVICE}")
+    return notes
+
+
+def students_work(root: Path, paths: list[Path], solved_paths: list[Path]) -> set[Path]:
+    """Return the files and folders of students' work and grades, with those that nbgrader has yet to make."""
+    entries = {entry for path in paths for entry in (path, *path.parents) if root in entry.parents}
+    source_folders = {path.parents[1] for path in solved_paths if path.parents[1].name == "source"} & entries
+    work_paths = {entry for entry in entries if entry.name.lower() in privacy.STUDENTS_WORK}
+    return work_paths | {folder.with_name(name) for folder in source_folders for name in NBGRADER_PRODUCTS}
+
+
+def ignore_rule(name: str) -> str:
+    rule = "/" + re.sub(r"[\\*?\[]", r"\\\g<0>", name)
+    return os.fsencode(rule).decode("latin-1")  # `add_lines` takes a character for each byte

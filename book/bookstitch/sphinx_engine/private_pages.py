@@ -1,0 +1,89 @@
+"""Keeps private files from becoming pages, and finds the pages that the author holds back.
+
+A page that the table of contents names is published on purpose. A pattern there, or Sphinx's habit of building every file, is not
+such a purpose.
+"""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from sphinx.project import EXCLUDE_PATHS
+from sphinx.util.matching import get_matching_files, patmatch
+
+from bookstitch import privacy
+from bookstitch.adoption import pages, toc_file
+from bookstitch.config.settings import Settings
+from bookstitch.files import PAGE_SUFFIXES
+from bookstitch.notebooks.discovery import is_numbered_notebook
+from bookstitch.problems import BookError
+from bookstitch.sphinx_engine.page_discovery import entries_of, exact_pattern
+from bookstitch.stitching.build_state import Build
+
+EXPORT_SUFFIXES = (".html", ".pdf")
+# With these extensions, a tool writes reStructuredText pages, which git usually ignores.
+GENERATING_EXTENSIONS = {"sphinx.ext.autodoc", "sphinx.ext.autosummary", "autoapi.extension", "sphinx_gallery.gen_gallery"}
+
+
+def hold_back(app: Any, config: Any, build: Build) -> None:
+    """Exclude the private pages from the book, and tell `privacy` which files the author has left out. Raises `BookError`."""
+    settings = build.settings
+    suffixes = (*config.source_suffix, *app.registry.source_suffix)
+    excluded_patterns = [*config.exclude_patterns, *config.templates_path, *EXCLUDE_PATHS]
+    names = get_matching_files(settings.root, config.include_patterns, excluded_patterns)
+    candidates = {settings.root / name for name in names if name.endswith(suffixes)}
+    site_map = getattr(config, "external_site_map", None)
+    candidates |= {settings.root / name for name in site_map or () if (settings.root / name).is_file()}
+    withdrawn_pages = toc_file.withdrawn_pages(settings.root) if site_map else set()
+    for pattern in site_map.globs() if site_map else ():
+        withdrawn_pages -= {path for path in withdrawn_pages if patmatch(settings.name(path.with_suffix("")), pattern)}
+
+    unlisted_settings = replace(settings, withheld=dict.fromkeys(withdrawn_pages, privacy.UNLISTED))
+    reason_by_page = privacy.why_private(unlisted_settings, candidates)
+    if GENERATING_EXTENSIONS.intersection(config.extensions):
+        reason_by_page = {
+            path: reason for path, reason in reason_by_page.items() if (path.suffix, reason) != (".rst", privacy.IGNORED)
+        }
+    for path in named_pages(settings, {config.root_doc, *(site_map or ())}, candidates, set(reason_by_page)):
+        reason = reason_by_page.pop(path)
+        if reason == privacy.CHOSEN:
+            raise BookError([f"{settings.name(path)}: is in the table of contents, but {reason}; take it out of one of them"])
+        if reason != privacy.UNLISTED:
+            build.private_by_rule[path] = reason
+    config.exclude_patterns = [*config.exclude_patterns, *(exact_pattern(settings, path) for path in sorted(reason_by_page))]
+    build.excluded_pages = reason_by_page
+
+    if settings.hides_unlisted:
+        withdrawn_pages |= {settings.root / path for path in pages.lessons(settings.root)}
+    held_files = in_all_formats(settings, withdrawn_pages, candidates - reason_by_page.keys())
+    build.settings = replace(settings, withheld=dict.fromkeys(held_files, privacy.UNLISTED))
+
+
+def named_pages(settings: Settings, toc_entries: set[str], candidates: set[Path], private_pages: set[Path]) -> set[Path]:
+    """Return the private pages that `_toc.yml` names, or the toctree of a published page."""
+    unnamed_pages = set(private_pages)
+    unread_pages = candidates - private_pages
+    while unnamed_pages:
+        toc_entries |= {entry for page in unread_pages if os.access(page, os.R_OK) for entry in entries_of(settings, page)}
+        unread_pages = {path for path in unnamed_pages if {settings.name(path), settings.name(path.with_suffix(""))} & toc_entries}
+        if not unread_pages:
+            break
+        unnamed_pages -= unread_pages
+    return private_pages - unnamed_pages
+
+
+def in_all_formats(settings: Settings, unlisted_pages: set[Path], published_pages: set[Path]) -> set[Path]:
+    """Return the unlisted pages with their Jupytext pairs and exports, unless the book shows them as a page or a demo."""
+    demos = filter(is_numbered_notebook, settings.notebooks.glob("*"))
+    published_stems = {privacy.real_path(settings, path).with_suffix("") for path in (*published_pages, *demos)}
+    held_files = set()
+    for page in unlisted_pages:
+        if privacy.real_path(settings, page).with_suffix("") in published_stems:
+            continue
+        held_files.add(page)
+        held_files.update(filter(Path.is_file, map(page.with_suffix, (*PAGE_SUFFIXES, *EXPORT_SUFFIXES))))
+        held_files.update(filter(pages.is_notebook, map(page.with_suffix, pages.TEXT_NOTEBOOK_SUFFIXES)))
+    return held_files

@@ -1,0 +1,292 @@
+"""A site holds only what its author meant to publish, and the author is told what that is."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from urllib.parse import unquote
+
+import nbformat
+import pytest
+from bookmaker import REPOSITORY, code, markdown, marker, printed, ran
+from bookstitch import privacy
+from bookstitch.adoption.course import adopt
+from bookstitch.config.settings import Settings
+from coursemaker import PICTURE, Course
+from sitefiles import files_with, site_files
+
+SECRET = "topsecret"
+MANUAL_PAGE = (REPOSITORY / "book/chapters/bookstitch/privacy.md").read_text("utf8")
+
+
+@pytest.fixture
+def course(tmp_path):
+    new_course = Course(tmp_path / "teaching" / "course")
+    new_course.page("README", "# Rivers\n")
+    new_course.chapter("lesson", markdown("# Lesson"))
+    return new_course
+
+
+def git(folder, *arguments):
+    return subprocess.run(["git", *arguments], cwd=folder, check=True, capture_output=True, text=True).stdout
+
+
+def append(course, name, line):
+    course.write(name, (course.root / name).read_text("utf8") + f"{line}\n")
+
+
+def unlist(course, name):
+    course.write("_toc.yml", re.sub(rf".*{name}.*\n", "", (course.root / "_toc.yml").read_text("utf8")))
+
+
+def reason_for(course, name, **options):
+    path = Path(os.path.normpath(course.root / name))
+    return privacy.why_private(Settings.make(course.root, course.root / "_build", options), [path]).get(path)
+
+
+# --- the rules
+
+
+@pytest.mark.parametrize("layout", ["no repository", "top", "subfolder", "linked", "nested", "damaged", "no git", "in a hook"])
+def test_an_ignored_file_is_private_in_every_layout(course, layout, monkeypatch, tmp_path):
+    course.write(".gitignore", "\ufeffstaff/\r\n*.key\r\n!open.key\r\n")
+    private_names = ["staff/deep/june.txt", "été 1.key", ":odd[1].key"]
+    for name in [*private_names, "open.key"]:
+        course.write(name, "")
+    if layout != "no repository":
+        git(course.root.parent if layout == "subfolder" else course.root, "init")
+    if layout == "linked":
+        (tmp_path / "link").symlink_to(course.root)
+        course = Course(tmp_path / "link")
+    elif layout == "nested":
+        git(course.root / "staff", "init")
+    elif layout == "damaged":
+        course.write(".git/index", "damaged")
+    elif layout == "no git":
+        monkeypatch.setenv("PATH", "")
+    elif layout == "in a hook":
+        git(tmp_path, "init", "other")
+        monkeypatch.setenv("GIT_WORK_TREE", str(tmp_path / "other"))
+    (course.root / "alias").symlink_to("staff/deep")
+    assert {reason_for(course, name) for name in [*private_names, "alias/june.txt"]} == {privacy.IGNORED}
+    assert reason_for(course, "open.key") is None
+
+
+def test_the_repository_is_the_boundary_of_a_book(course):
+    assert reason_for(course, "../examples/a.py") == privacy.OUTSIDE
+    git(course.root.parent, "init")
+    assert reason_for(course, "../examples/a.py") is None
+    assert reason_for(course, "../../grades.csv") == privacy.OUTSIDE
+
+
+@pytest.mark.parametrize(
+    ("name", "reason"),
+    [
+        ("Exams/2025.pdf", privacy.CHOSEN),
+        ("week1/sheet-key.pdf", privacy.CHOSEN),
+        ("exams/2024.pdf", None),
+        ("data/large.csv", None),
+        ("data/other.csv", privacy.IGNORED),
+        ("Submissions/a.txt", privacy.GRADING),
+        (".staff/notes.txt", privacy.HIDDEN),
+    ],
+)
+def test_the_manuals_options_overrule_the_rules(course, name, reason):
+    course.write(".gitignore", "data/")
+    options = {option: json.loads(value) for option, value in re.findall(r"(?m)^bookstitch_(\w+) = (.*)", MANUAL_PAGE)}
+    assert reason_for(course, name, **options) == reason
+
+
+def test_a_public_folder_keeps_its_hidden_files_private(course):
+    assert reason_for(course, "data/.env", public=["data"]) == privacy.HIDDEN
+    assert reason_for(course, "data/.env", public=["data/.env"]) is None
+
+
+# --- the routes
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_chapters", [True, False])
+def test_no_kind_of_link_or_picture_publishes_a_private_file(course, has_chapters):
+    course.configure("exclude_patterns = ['README.md', 'lesson*']", chapters=has_chapters)
+    course.write(".gitignore", "staff/")
+    for name in ("staff/exam.md", "staff/a b.csv", "staff/scan.svg", ".env", "../outside.txt"):
+        course.write(name, SECRET)
+    links = [
+        "[*one*]({0}staff/exam.md#part) [two]({0}staff/a%20b.csv) [three]({0}.env) [four]({0}../outside.txt)",
+        "{{doc}}`five </staff/exam>` [![six]({0}staff/scan.svg)]({0}staff/scan.svg) [seven](path:{0}.env)",
+        "```{{figure}} {0}staff/scan.*\nA caption.\n```",
+    ]
+    html = "<div><a href='../staff/exam.md#a'>eight</a><img srcset='../staff/scan.svg 2x'><iframe src=../.env></iframe></div>"
+    course.saved("01-links", markdown("\n\n".join(links).format("../")), markdown(html))
+    course.write("old.rst", "Old\n===\n\n.. image:: staff/scan.svg\n\n:doc:`staff/exam`\n")
+    course.toc("old", text="\n\n".join([*links, marker(1)]).format(""))
+    said = course.build("-W").text
+    assert files_with(course.root, SECRET) == []
+    assert course.body("index").get_text().count("one two three four") == 2
+    assert course.body("index").get_text().count("five six seven") == 2
+    assert not re.search("staff|bookstitch-held|bookstitch-linked", str(course.body("index")))
+    assert ".env (it is hidden; plain text in index.md)" in said
+
+
+@pytest.mark.slow
+def test_a_withdrawn_page_leaves_the_site_and_comes_back(course):
+    course.page("README", "# Rivers\n\n[Solutions](week1/solutions.ipynb)")
+    course.chapter("week1/solutions", markdown(f"# Solutions\n\n{SECRET}"))
+    adopt(course.root, run=False)
+    whole_toc = (course.root / "_toc.yml").read_text("utf8")
+    assert "joined the site:\n  ./: README.md, lesson.ipynb (a page)\n  week1/solutions.ipynb (a page)" in course.build().text
+    unlist(course, "solutions")
+    assert re.findall(r"(?s)```text\n(.*?)```", MANUAL_PAGE)[0] in course.build("-W").text
+    assert files_with(course.root, SECRET) == []
+    assert not (course.root / "_build/html/week1").exists()
+    assert "the site:" not in course.build().text
+    assert "  lesson.ipynb: a page\nNot published:\n  week1/solutions.ipynb: the table" in course.command("files").text
+    course.write("_toc.yml", whole_toc)
+    course.build()
+    assert course.body("README").select_one("p a")["href"] == "week1/solutions.html"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("unlisted", ["private", "download"])
+def test_a_page_listed_by_hand_is_held_back_and_the_option_decides_about_the_others(course, unlisted):
+    course.page("README", "# Rivers\n\n[a](exam.ipynb) [b](exam.pdf) [c](exam.html) [d](new.ipynb) [e](LICENSE.md)")
+    course.page("LICENSE", "licencetext")
+    adopt(course.root, run=False)
+    append(course, "conf.py", f"bookstitch_unlisted = {unlisted!r}")
+    course.chapter("exam", markdown(SECRET))
+    course.write("exam.pdf", SECRET)
+    course.chapter("new", markdown("neverlisted"))
+    append(course, "_toc.yml", "      - file: exam.ipynb")
+    course.build()
+    unlist(course, "exam")
+    course.build("-W")
+    assert files_with(course.root, SECRET) == []
+    assert bool(files_with(course.root, "neverlisted")) == (unlisted == "download")
+    assert files_with(course.root, "licencetext")
+
+
+@pytest.mark.slow
+def test_files_that_are_published_on_purpose_stay_and_a_clone_builds_without_the_ignored_ones(course):
+    course.configure("exclude_patterns = ['README.md']", public=["out/chosen.csv"])
+    course.write(".gitignore", "out/")
+    for name in ("out/role.csv", "out/chosen.csv", ".github/logo.svg", "out/listed.md"):
+        course.write(name, f"text of {name}")
+    git(course.root, "init")
+    git(course.root, "add", ".github")
+    links = "{download}`out/role.csv` [a](out/chosen.csv) ![](.github/logo.svg) [b](out/absent.csv) [c](out/plot.html)"
+    course.chapter("lesson", markdown(links), code("with open('out/plot' + '.html', 'w') as f: f.write('text of ' + f.name)"))
+    course.toc("lesson", "out/listed")
+    assert "out/listed.md (although git ignores it)" in course.build("-W").text
+    for name in ("out/role.csv", "out/chosen.csv", ".github/logo.svg", "out/listed.md", "out/plot.html"):
+        assert files_with(course.root, f"text of {name}"), name
+
+
+@pytest.mark.slow
+def test_code_in_the_browser_gets_no_private_file_and_loses_one_that_becomes_private(course):
+    pytest.importorskip("jupyterlite_pyodide_kernel")
+    for name in ("exam/paper.tex", "data/unread.csv", "kit/answers.py"):
+        course.write(name, SECRET)
+    course.write("kit/__init__.py", "")
+    course.write("data/rain.csv", "drizzlefigures")
+    course.chapter("solutions", markdown(SECRET))
+    source = "import kit, os\nweights = {'exam': 0.6, '*.ipynb': 0}\nlen(open(os.path.join('data', 'ra' + 'in.csv')).read())"
+    course.chapter("lesson", markdown("[a](solutions.ipynb)"), code(source, "editable"))
+    adopt(course.root)
+    unlist(course, "solutions")
+    append(course, "conf.py", "bookstitch_launch = ['jupyterlite']")
+    course.build("-W")
+    assert files_with(course.root, SECRET) == []
+    assert [Path(name).suffix for name in files_with(course.root, "drizzlefigures")] == [".zip", ".csv"]
+    assert "data/rain.csv: a file for lesson.ipynb; in JupyterLite, for lesson.ipynb" in course.command("files").text
+    append(course, "conf.py", "bookstitch_launch = []")
+    course.build()
+    assert not (course.root / "_build/html/lite").exists()
+    append(course, ".gitignore", "data/")
+    course.build()
+    assert files_with(course.root, "drizzlefigures") == []
+
+
+@pytest.mark.slow
+def test_a_download_is_the_notebook_that_the_page_shows(course):
+    colab = {"metadata": {"executionInfo": {"user": {"displayName": SECRET}}}}
+    warning = ran("import kit\nprint(6 * 7)", printed(SECRET)) | colab
+    hidden = code(f"print({SECRET[::-1]!r}[::-1])", "remove-output")
+    course.write("kit.py", "import warnings\nwarnings.warn('careful')")
+    course.chapter("lesson", markdown("{download}`_other.ipynb`"), warning, hidden, colab={"authorship_tag": SECRET})
+    course.chapter("_other", code("1") | colab)
+    adopt(course.root)
+    course.build("-W")
+    assert files_with(course.root, SECRET) == []
+    assert files_with(course.root, str(course.root)) == []
+    copies = [nbformat.reads(text, 4) for name, text in site_files(course.root).items() if name.endswith("lesson.ipynb")]
+    assert len(copies) == 2
+    for copy in copies:
+        nbformat.validate(copy)
+        assert "42\n" in [output.text for output in copy.cells[1].outputs]
+
+
+@pytest.mark.slow
+def test_files_dated_1970_keep_their_addresses_and_their_secrets(course):
+    course.write("img/a dot.svg", PICTURE)
+    pasted = markdown("![](attachment:Shot%20(1).svg)") | {"attachments": {"Shot (1).svg": {"image/svg+xml": PICTURE}}}
+    solution = code(f"### BEGIN SOLUTION\n{SECRET}\n### END SOLUTION")
+    course.chapter("lesson", markdown('<img src="img/a dot.svg">'), pasted, solution)
+    for path in course.root.rglob("*.*"):
+        os.utime(path, (0, 0))
+    adopt(course.root, run=False)
+    course.build("-W")
+    assert files_with(course.root, SECRET) == []
+    site = site_files(course.root)
+    assert [site[unquote(image["src"])] for image in course.body("lesson").select("img")] == [PICTURE.encode()] * 2
+
+
+# --- the record
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mishap", ["the build is killed", "the record is lost"])
+def test_a_withdrawn_page_leaves_after_a_mishap_and_the_authors_files_stay(course, mishap):
+    course.page("exam", f"# Exam\n\n{SECRET} ![](scan.svg) [a](scan.svg)")
+    course.write("scan.svg", SECRET)
+    adopt(course.root, run=False)
+    configuration = (course.root / "conf.py").read_text("utf8")
+    if mishap == "the build is killed":
+        append(course, "conf.py", "import os\ndef setup(app): app.connect('build-finished', lambda *_: os.kill(os.getpid(), 9))")
+        assert course.command("build").status == -9
+    else:
+        course.build()
+        shutil.rmtree(course.root / "_build/.bookstitch")
+    assert len(files_with(course.root, SECRET)) == 5
+    course.write("conf.py", configuration)
+    for name in ("CNAME", "_images/own.svg", "own.html"):
+        course.write(f"_build/html/{name}", "byhand")
+    unlist(course, "exam")
+    course.build()
+    assert files_with(course.root, SECRET) == []
+    assert files_with(course.root, "byhand") == ["CNAME", "_images/own.svg", "own.html"]
+
+
+@pytest.mark.slow
+def test_the_manuals_recipe_pushes_only_the_site_as_it_is_now(course, tmp_path, monkeypatch):
+    for role in ("AUTHOR", "COMMITTER"):
+        monkeypatch.setenv(f"GIT_{role}_NAME", "Test")
+        monkeypatch.setenv(f"GIT_{role}_EMAIL", "test@example.org")
+    monkeypatch.setenv("SITE", str(tmp_path / "site.git"))
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    git(tmp_path, "init", "--bare", "site.git")
+    git(course.root, "init")
+    course.page("exam", "# Exam")
+    adopt(course.root, run=False)
+    (recipe,) = re.findall(r"(?s)```sh\n(.*?)```", MANUAL_PAGE)
+    subprocess.run(["sh", "-c", recipe], cwd=course.root, check=True)
+    unlist(course, "exam")
+    subprocess.run(["sh", "-c", recipe], cwd=course.root, check=True)
+    pushed_names = git(tmp_path / "site.git", "log", "--name-only", "--format=", "gh-pages").split()
+    assert {"lesson.html", ".nojekyll"} <= set(pushed_names)
+    assert {"exam.html", "conf.py"}.isdisjoint(pushed_names)
