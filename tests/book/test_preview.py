@@ -1,0 +1,120 @@
+"""The preview shows prose while notebooks run, and no race between the two reaches the site."""
+
+from __future__ import annotations
+
+import json
+import socket
+import subprocess
+import sys
+import time
+import urllib.request
+from contextlib import contextmanager
+
+import pytest
+from bookmaker import code, markdown, marker, printed, ran
+from bookstitch.sphinx_engine import preview
+from coursemaker import Course
+from sitefiles import files_with
+from support.ports import free_port
+
+pytestmark = pytest.mark.slow
+
+WAIT_FOR_GO = "import os, time\nwhile not os.path.exists(os.environ['GO']): time.sleep(0.05)\n"
+PATIENCE_S = 180
+
+
+@pytest.fixture
+def course(tmp_path, monkeypatch):
+    monkeypatch.setenv("GO", str(tmp_path / "go"))
+    new_course = Course(tmp_path / "course")
+    new_course.configure(timeout=PATIENCE_S)
+    new_course.toc("*", text="Monday")
+    return new_course
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + PATIENCE_S
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+
+
+@contextmanager
+def serving(course):
+    """Yield a function that waits until an address of the preview has a text."""
+    command = [sys.executable, "-m", "bookstitch", "serve", "--port", "0"]
+    with subprocess.Popen(command, cwd=course.root, stdout=subprocess.PIPE, text=True) as process:
+        address = process.stdout.readline().split()[0]
+
+        def served(name):
+            try:
+                with urllib.request.urlopen(address + name.lstrip("/")) as answer:
+                    return answer.read().decode()
+            except OSError:
+                return ""
+
+        try:
+            yield lambda name, text: wait_until(lambda: text in served(name))
+        finally:
+            process.terminate()
+            process.communicate()
+
+
+def test_prose_is_shown_while_a_demo_runs_and_new_code_ends_the_run(course):
+    course.notebook("01-fit", ran(WAIT_FOR_GO, printed("savedtext")))
+    course.page("fit", f"# Fit\n\n{marker(1)}")
+    with serving(course) as wait_for:
+        wait_for(preview.STATUS, "Running demos/01-fit.ipynb")
+        wait_for("fit.html", "savedtext")
+        course.toc("*", text="Friday")
+        wait_for("index.html", "Friday")
+        course.notebook("01-fit", code("1 / 0"))
+        wait_for(preview.STATUS, "ZeroDivisionError")
+        course.notebook("01-fit", code("6 * 7007"))
+        wait_for("fit.html", "42042")
+        wait_for(preview.STATUS, json.dumps({"problems": "", "activity": ""})[1:])
+
+
+def test_a_file_that_a_chapter_overwrites_for_a_while_does_not_stay_in_a_page(course, tmp_path):
+    course.write("notes.txt", "originaltext")
+    course.chapter("fit", code("with open('notes.txt', 'w') as f: f.write('over' + 'written')"), code(WAIT_FOR_GO + "6 * 7007"))
+    with serving(course) as wait_for:
+        wait_until(lambda: (course.root / "notes.txt").read_text() == "overwritten")
+        course.toc("*", text="Friday [notes](notes.txt)\n```{literalinclude} notes.txt\n```")
+        wait_for("index.html", "Friday")
+        (tmp_path / "go").touch()
+        wait_for("fit.html", "42042")
+        wait_for(preview.STATUS, '"activity": ""')
+    assert "originaltext" in course.html()
+    assert files_with(course.root, "overwritten") == []
+
+
+def test_a_preview_that_is_stopped_early_leaves_the_site_and_the_authors_files_as_they_were(course):
+    course.write("notes.txt", "original")
+    course.chapter("fit", code("6 * 7"))
+    course.build()
+    course.chapter("fit", ran("open('notes.txt', 'w').close()\n" + WAIT_FOR_GO, printed("savedtext")))
+    with serving(course) as wait_for:
+        wait_for("fit.html", "savedtext")
+        wait_until(lambda: not (course.root / "notes.txt").read_text())
+    assert course.outputs("fit") == ["42"]
+    assert (course.root / "notes.txt").read_text() == "original"
+
+
+def test_a_draft_survives_a_run_that_deletes_its_result(course):
+    deleting = "lambda *_: [path.unlink() for path in Path(app.srcdir).glob('_build/.bookstitch/results/*/demo*.json')]"
+    course.configure(f"from pathlib import Path\ndef setup(app): app.connect('env-before-read-docs', {deleting})")
+    course.chapter("done", markdown("# Done"), code("6 * 7007"))
+    assert course.command("execute").status == 0
+    course.chapter("fit", code(WAIT_FOR_GO))
+    with serving(course) as wait_for:
+        wait_for("done.html", "42042")
+
+
+def test_the_preview_takes_the_first_free_one_of_its_usual_ports(course, monkeypatch):
+    book_preview = preview.Preview(course.root, verbose=False)
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        usual_ports = [taken.getsockname()[1], free_port()]
+        monkeypatch.setattr(preview, "USUAL_PORTS", usual_ports)
+        with preview.listen(book_preview, None) as server:
+            assert server.server_port == usual_ports[1]
