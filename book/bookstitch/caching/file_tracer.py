@@ -95,11 +95,12 @@ class Tracer:
             elif event in COMMAND_EVENTS:
                 self.note_fact(COMMAND)
             elif event == "sqlite3.connect":
-                self.note_database(os.fsdecode(arguments[0]))
+                if module_of(caller) != "IPython.core.history":
+                    self.note_database(os.fsdecode(arguments[0]))
             elif event in FILE_EVENTS:
                 for kind, path in file_uses(event, arguments):
                     self.note_use(kind, path)
-            elif not is_importer(caller):
+            elif not module_of(caller).startswith(IMPORTERS):
                 self.note_use(LIST, arguments[0] or os.curdir)
         except Exception:  # for example, not a usable path; an error here would fail the author's program
             pass
@@ -109,7 +110,7 @@ class Tracer:
     def find_spec(self, name: str, path: Any = None, target: object = None) -> None:
         """Note where a module would be that the author's code has failed to import. Python asks this finder last."""
         caller = sys._getframe().f_back
-        while caller and is_importer(caller):
+        while caller and module_of(caller).startswith(IMPORTERS):
             caller = caller.f_back
         if caller is None or self.is_installed(caller.f_code.co_filename):
             return
@@ -123,7 +124,8 @@ class Tracer:
 
     def note_libraries(self, code: CodeType) -> None:
         modules = sys.modules.keys()
-        if "IPython.core.interactiveshell" in modules:
+        if (KERNEL, "") not in self.logged_uses and "IPython.core.interactiveshell" in modules:
+            note_packages(self.log_path)
             self.note_fact(KERNEL)
         if not self.code_names_pyarrow and not self.is_installed(code.co_filename):
             self.code_names_pyarrow = names_pyarrow(code)
@@ -139,8 +141,7 @@ class Tracer:
             from urllib.parse import unquote, urlsplit
 
             database = unquote(urlsplit(database).path)
-        # The work folder has IPython's history, or the copy in which a terminal session runs.
-        if not database.startswith(self.work_folder) and not os.getcwd().startswith(self.work_folder):
+        if not os.getcwd().startswith(self.work_folder):  # a terminal session runs there, in a copy of a watched folder
             self.note_fact(GROUP, DATA_FILES)  # SQL can attach further databases
         if database not in ("", ":memory:"):
             self.note_use(READ, database)
@@ -179,8 +180,14 @@ class Tracer:
             back_up(path, backup_folder, is_at_risk=True)
 
 
-def is_importer(frame: FrameType | None) -> bool:
-    return frame is not None and str(frame.f_globals.get("__name__")).startswith(IMPORTERS)
+def note_packages(log_path: str) -> None:
+    for folder in sys.path:
+        if str(folder).endswith(("site-packages", "dist-packages")):
+            append_to_log(log_path, (PACKAGES, str(folder), None, 0))
+
+
+def module_of(frame: FrameType | None) -> str:
+    return str(frame.f_globals.get("__name__")) if frame else ""
 
 
 def names_pyarrow(code: CodeType) -> bool:

@@ -4,9 +4,9 @@
 `scheduler` runs the stale notebooks side by side, and `reasons` says why. `runner` runs one of them in a `kernel`, which
 `kernel_launcher` starts in the course's `environment`. `output_limit`, `tracebacks` and `leaks` deal with what it prints.
 
-`run_watch` works out what a run did to files, and other packages ask its `record`. Where the tracer is blind, `named_files` and
-`writing_code` read the code instead. `originals` guards the author's files with `backups`, and `products` tells them from the
-files of earlier runs. `ordering` keeps the writes of chapters in the book's order.
+`run_watch` finds the files that a run changes, `run_record` sorts them, and other packages ask `record` about them. Where the
+tracer is blind, `named_files` and `writing_code` read the code instead. `originals` guards the author's files with `backups`, and
+`products` tells them from the files of earlier runs. `ordering` keeps the writes of chapters in the book's order.
 
 `endless` finds the cells that must not run, `failures` remembers why a notebook could not run, and `notices` mentions lesser
 faults on the `console`.

@@ -27,7 +27,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files, write_atomically
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Demo, is_numbered_notebook
-from bookstitch.notebooks.run_watch import RunWatch
+from bookstitch.notebooks.run_record import RunRecord
 
 LEFT_BY_EDITORS = re.compile(r"\.(?!env$).*|.*~|#.*#")
 # These names count from the book's folder.
@@ -84,14 +84,21 @@ def ignoring_writes_to_neighbours(settings: Settings) -> Iterator[None]:
         write_atomically(path_of_write_record(settings), json.dumps(changes, sort_keys=True) + "\n")
 
 
-def input_marks(settings: Settings, demo: Demo, watch: RunWatch) -> dict[Path, str]:
+def input_marks(settings: Settings, demo: Demo, record: RunRecord) -> dict[Path, str]:
     """Return the inputs of a notebook that has just run, each with its mark for the `store`."""
+    watch = record.watch
     written_files = {*watch.changes, *watch.trace.first_writes}
-    marks = watch.trace.marks({path: change.before for path, change in watch.changes.items()})
+    # An unseen change that stays in a file of the author's may be an edit, which has to overtake the result.
+    own_changes = [
+        change
+        for path, change in watch.changes.items()
+        if change.is_undone or not change.original or path in watch.trace.first_writes
+    ]
+    marks = watch.trace.marks({change.path: change.before for change in own_changes})
     for group in untraceable_groups(demo, is_traced=watch.is_traced):
         marks[settings.root / group] = store.group_mark(settings, group, watch.began_ns, written_files)
     for path, change in watch.changes.items():
-        if change.is_undone and path not in watch.made_files and marks.get(path) != store.OVERTAKEN:
+        if change.is_undone and path not in record.made_files and marks.get(path) != store.OVERTAKEN:
             marks[path] = fingerprint(settings, path)  # `ordering.refresh_records` puts the original's fingerprint here
         elif change.after and not change.before:
             marks.setdefault(path, store.WRITTEN)

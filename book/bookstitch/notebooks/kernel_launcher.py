@@ -73,9 +73,7 @@ def main() -> None:
         del sys.path[0]  # this folder, whose modules would hide the author's
     tracer = runpy.run_path(str(GENERATOR / "caching" / "file_tracer.py"))
     trace_log = os.environ[tracer["VARIABLE"]]
-    for folder in sys.path:  # first of all, because the missing package may be ipykernel
-        if folder.endswith(("site-packages", "dist-packages")):
-            tracer["append_to_log"](trace_log, (tracer["PACKAGES"], folder, None, 0))
+    tracer["note_packages"](trace_log)  # first of all, because the missing package may be ipykernel
     import_kernel()
     close_input_of_commands()
     from ipykernel.kernelapp import IPKernelApp

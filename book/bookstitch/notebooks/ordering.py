@@ -22,7 +22,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.files import write_atomically
 from bookstitch.notebooks import failures, named_files, products
 from bookstitch.notebooks.discovery import Key
-from bookstitch.notebooks.run_watch import OVERWRITES, WRITTEN
+from bookstitch.notebooks.run_record import OVERWRITES, WRITTEN
 from bookstitch.notebooks.runner import Result
 from bookstitch.notebooks.writing_code import may_write
 

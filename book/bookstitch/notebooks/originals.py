@@ -116,6 +116,7 @@ class Originals:
                     with suppress(OSError):
                         put_back(self.settings, backup)
                         del first_changes[path]
+            # The changes that remain are now like those of another notebook.
             self.changes_by_notebook[f"{notebook} (run {len(self.changes_by_notebook)})"] = first_changes
 
     def unedited_files_by_notebook(self) -> dict[Key, set[Path]]:

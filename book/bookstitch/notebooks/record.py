@@ -1,4 +1,4 @@
-"""What the run of a notebook was seen to read and write. `run_watch` makes that record."""
+"""What the run of a notebook was seen to read and write. `run_record` makes that record."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 from bookstitch.caching import store
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks import writing_code
-from bookstitch.notebooks.run_watch import OVERWRITES, READ, WRITTEN
+from bookstitch.notebooks.run_record import OVERWRITES, READ, WRITTEN
 from bookstitch.notebooks.runner import Result
 
 
@@ -29,7 +29,8 @@ def files_written(settings: Settings, result: Result) -> set[Path]:
     paths = paths_of(settings, record.get(WRITTEN, ()))
     if WRITTEN in record and not result.fallback_cause:
         return paths
-    targets = writing_code.target_files(result.demo.path.parent, writing_code.sources_with_modules(result.demo))
+    writes = writing_code.writes_in(writing_code.sources_with_modules(result.demo))
+    targets = writing_code.target_files(result.demo, writes.fresh_targets)
     return paths | (targets - paths_of(settings, record.get(OVERWRITES, ())))
 
 

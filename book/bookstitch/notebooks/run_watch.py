@@ -1,4 +1,4 @@
-"""Works out what one run of a notebook did to files, for its record and for `originals`.
+"""Works out which files one run of a notebook has changed, for `originals` and for its `run_record`.
 
 The tracer sees each write of Python code, and copies the file first. It is blind to native code, commands and other languages.
 Their writes are found by comparing the book's files before and after the run. But the author may save a file meanwhile, so an
@@ -18,10 +18,9 @@ import time
 from collections.abc import Iterable
 from functools import cached_property
 from pathlib import Path
-from typing import Any
 
 from bookstitch import git
-from bookstitch.caching import file_groups, file_tracer, store
+from bookstitch.caching import file_tracer, store
 from bookstitch.caching.file_tracer import version_of
 from bookstitch.caching.traces import Trace, Version
 from bookstitch.files import GENERATED, files
@@ -29,14 +28,6 @@ from bookstitch.notebooks import backups, named_files, writing_code
 from bookstitch.notebooks.assignments import is_assignment, read_marks
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.originals import Change, Originals, is_page, versions_in_book
-from bookstitch.notebooks.products import Product
-
-# The keys that a run adds to its result or failure. All but the last are lists of names.
-READ = "read"  # the files that it opened and the folders that it listed; missing if the kernel was not traced
-WRITTEN = "written"  # the files that it made
-OVERWRITES = "overwrites"  # the author's files that it changes; they are put back, so later chapters depend on its running
-ANSWERS = "answers"  # the files that an assignment wrote from its first solution on
-PUBLIC_CELLS = "public_cells"  # how many cells with code came before that solution
 
 SUSPECT_BYTES_MAX = 500_000_000  # of the copies before one run
 SPARE_BYTES_MAX = 10_000_000  # of those that are not of suspects
@@ -54,13 +45,8 @@ def first_solution_number(demo: Demo) -> int:
     return len(cells) + 1
 
 
-def public_code_count(demo: Demo) -> int:
-    public_cells = demo.content["cells"][: first_solution_number(demo) - 1]
-    return sum(1 for cell in public_cells if cell["cell_type"] == "code" and cell["source"].strip())
-
-
 class RunWatch:
-    """One run, from before its kernel starts. `changes` and `made_files` are complete after `finish`."""
+    """One run, from before its kernel starts. `changes` is complete after `finish`."""
 
     def __init__(self, originals: Originals, demo: Demo, trace_log: Path, *, is_python: bool) -> None:
         self.originals = originals
@@ -71,17 +57,19 @@ class RunWatch:
         self.first_solution_number = first_solution_number(demo)
         self.trace = Trace(self.settings, trace_log)
         self.changes: dict[Path, Change] = {}
-        self.made_files: set[Path] = set()
-        self.answer_files: set[Path] = set()
-        self.overwritten_files: set[Path] = set()  # the author's, which now differ from their originals and are to be put back
-        self.public_versions: dict[Path, Version] | None = None  # of the run's files, when the first solution began
+        self.unexplained_files: set[Path] = set()  # they changed during the run, and may be the author's work
+        self.public_versions: dict[Path, Version] | None = None  # of the changed files, when the first solution began
         originals.prepare_second_run(demo.key)
         self.sources = writing_code.sources_with_modules(demo)
         self.writes = writing_code.writes_in(self.sources)
         self.relatively_named_files = set(named_files.in_code(demo.path.parent, self.sources))
         self.may_write_anywhere = bool(self.writes.hidden) or not is_python
         self.compares_book = self.writes.exist or self.is_assignment or not is_python
+        self.targets: set[Path] = set()  # the files that writes spell out
+        self.command_files: set[Path] = set()  # the files that commands mention
+        self.named_files: set[Path] = set()  # both kinds, and all others that the code names
         self.versions_before = self.look_at_files()
+        self.suspects = set(filter(self.could_be_suspect, self.named_files))
         self.copy_in_advance()
         self.began_ns = time.time_ns()
 
@@ -103,6 +91,10 @@ class RunWatch:
         """Whether the run has done anything that the tracer cannot follow."""
         return not self.is_traced or not self.trace.kinds.isdisjoint([file_tracer.GROUP, file_tracer.COMMAND])
 
+    @property
+    def may_have_missed_writes(self) -> bool:
+        return self.is_blind or self.may_write_anywhere
+
     @cached_property
     def repository(self) -> Path:
         return git.repository_top(self.settings.root)
@@ -110,10 +102,10 @@ class RunWatch:
     def look_at_files(self) -> dict[Path, Version]:
         """Find the files that the code names, and return the versions of all the files that are compared."""
         versions = versions_in_book(self.settings) if self.compares_book else {}
-        self.targets = self.files_called(self.writes.targets, versions)
-        self.command_files = self.files_called(WORD.findall("\n".join(self.writes.hidden)), versions)
+        self.targets |= self.files_called(self.writes.targets, versions)
+        self.command_files |= self.files_called(WORD.findall("\n".join(self.writes.hidden)), versions)
         names = {name for source in self.sources for name in named_files.names_in(source)}
-        self.named_files = self.targets | self.command_files | self.files_called(names, versions)
+        self.named_files |= self.targets | self.command_files | self.files_called(names, versions)
         return versions | {path: version_of(path) for path in self.named_files}
 
     def files_called(self, names: Iterable[str], book_files: Iterable[Path]) -> set[Path]:
@@ -132,11 +124,9 @@ class RunWatch:
         return {path for path in paths if path != self.demo.path and store.is_authors_path(self.settings, path, foreign_prefixes)}
 
     def copy_in_advance(self) -> None:
-        suspects = {path for path in self.named_files if self.could_be_suspect(path)}
-        self.suspects = suspects
         spare_files = self.versions_before.keys() if self.may_write_anywhere else self.named_files
-        self.originals.copy_in_advance(self.smallest(suspects, SUSPECT_BYTES_MAX), are_at_risk=True)
-        self.originals.copy_in_advance(self.smallest(spare_files - suspects, SPARE_BYTES_MAX), are_at_risk=False)
+        self.originals.copy_in_advance(self.smallest(self.suspects, SUSPECT_BYTES_MAX), are_at_risk=True)
+        self.originals.copy_in_advance(self.smallest(spare_files - self.suspects, SPARE_BYTES_MAX), are_at_risk=False)
 
     def could_be_suspect(self, path: Path) -> bool:
         if path in self.targets:
@@ -187,14 +177,12 @@ class RunWatch:
 
     def is_put_back(self, path: Path) -> bool:
         """Demos rewrite files on purpose. Hidden folders and those outside the project hold the state of other programs."""
-        if not self.demo.is_chapter:
+        folder_names = [name for name in self.settings.name(path).split("/")[:-1] if name != os.pardir]
+        if not self.demo.is_chapter or any(name.startswith(".") or name in GENERATED for name in folder_names):
             return False
-        if path in self.relatively_named_files:
-            return True
-        top = self.settings.root if path.is_relative_to(self.settings.root) else self.repository
-        if not path.is_relative_to(top):
-            return False
-        return not any(name.startswith(".") or name in GENERATED for name in path.relative_to(top).parent.parts)
+        return (
+            path.is_relative_to(self.settings.root) or path in self.relatively_named_files or path.is_relative_to(self.repository)
+        )
 
     def find_changes(self, compared_paths: Iterable[Path]) -> None:
         self.trace.catch_up()
@@ -212,88 +200,21 @@ class RunWatch:
         self.originals.note_changes(self.demo.key, self.changes)
 
     def find_all_changes(self) -> None:
-        self.find_changes(self.versions_before | self.look_at_files())
+        versions = dict.fromkeys(self.versions_before) | self.look_at_files()
+        changed_files = {path for path, version in versions.items() if version != self.versions_before.get(path)}
+        self.find_changes(changed_files)
+        self.unexplained_files = changed_files - self.changes.keys()
 
     def before_cell(self, cell_number: int) -> None:
         """Note the changes so far, in case the build is killed."""
         if cell_number >= self.first_solution_number and self.public_versions is None:
             self.find_all_changes()
-            self.public_versions = {path: change.after for path, change in self.changes.items()}
+            self.public_versions = {path: version_of(path) for path in (*self.changes, *self.unexplained_files)}
         else:
             self.find_changes(self.targets | self.command_files)
 
     def finish(self) -> None:
-        """Sort the run's files, once its kernel has gone."""
+        """Note all the changes, once the kernel has gone."""
         self.find_all_changes()
-        if self.is_blind or self.may_write_anywhere:
+        if self.may_have_missed_writes:
             self.originals.may_have_missed_writes = True
-        backup_by_version = backups.pending(self.settings) if self.changes else {}
-        new_products = {}
-        for path, change in self.changes.items():
-            backup = backup_by_version.get((path, change.original))
-            is_as_original = backup is not None and backup.matches_file()
-            if change.is_undone and not is_as_original:
-                self.overwritten_files.add(path)
-            if change.after is None:
-                continue
-            if self.is_made(change, is_as_original=is_as_original):
-                self.made_files.add(path)
-            if self.is_answer(change):
-                self.answer_files.add(path)
-            if not change.is_undone:
-                new_products[path] = Product(change.after[1], self.demo.key, path in self.made_files, path in self.answer_files)
-        self.originals.note_products(new_products)
-
-    def builds_on_file(self, path: Path) -> bool:
-        """Whether the run was seen to read a file as it found it, or to keep a part of it."""
-        if path in self.trace.first_writes:
-            return not self.trace.first_writes[path].replaces_unread
-        return path in self.trace.first_reads and self.trace.first_reads[path] == self.versions_before.get(path)
-
-    def is_made(self, change: Change, *, is_as_original: bool) -> bool:
-        """Whether the file that the build leaves behind is the work of the notebook's code, here or in the author's Jupyter."""
-        path = change.path
-        if change.original is None:
-            product = self.originals.product_at(path, change.before)
-            return product is None or product.is_made
-        if self.builds_on_file(path):
-            return False
-        is_figure = file_groups.is_picture(path) or path.suffix == ".html"  # dates and random ids make each version differ
-        stays_replaced = not change.is_undone and path in self.trace.first_writes
-        return is_as_original or is_figure or stays_replaced
-
-    def is_answer(self, change: Change) -> bool:
-        if self.public_versions is None or self.public_versions.get(change.path) == change.after:
-            return False
-        is_students_data = change.is_undone and bool(self.trace.first_reads.get(change.path)) and self.builds_on_file(change.path)
-        return not is_students_data
-
-    def record(self) -> dict[str, Any]:
-        """Return the keys for the run's result or failure."""
-        # Code may skip a download, or any other write, if it finds the file from its last run.
-        reused_products = {
-            path: product
-            for path in (*self.named_files, *self.trace.first_reads)
-            if (product := self.originals.product_at(path, version_of(path))) and product.notebook == self.demo.key
-        }
-        made_files = self.made_files | {path for path, product in reused_products.items() if product.is_made}
-        record: dict[str, Any] = {WRITTEN: self.names(made_files)}
-        if self.is_traced:
-            opened_files = [path for path, version in self.trace.first_reads.items() if version]
-            record[READ] = self.names([*opened_files, *filter(os.path.isdir, self.trace.listed_folders)])
-        if self.overwritten_files:
-            record[OVERWRITES] = self.names(self.overwritten_files)
-        if self.is_assignment:
-            record[ANSWERS] = self.names(
-                self.answer_files | {path for path, product in reused_products.items() if product.is_answer}
-            )
-            record[PUBLIC_CELLS] = public_code_count(self.demo)
-        return record
-
-    def names(self, paths: Iterable[Path]) -> list[str]:
-        """Return the names for a record. A committed one says nothing about the rest of this machine."""
-        paths = {path for path in paths if not path.is_relative_to(store.GENERATOR)}
-        if self.settings.committed_folder:
-            paths_in_book = {path for path in paths if path.is_relative_to(self.settings.root)}
-            paths = paths_in_book.union(store.paths_in_checkout(self.settings, paths - paths_in_book))
-        return sorted(map(self.settings.name, paths))

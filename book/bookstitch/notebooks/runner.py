@@ -31,6 +31,7 @@ from bookstitch.notebooks import failures, inputs, kernel, nbgrader_marks, trace
 from bookstitch.notebooks.discovery import Demo, is_output, join_lines
 from bookstitch.notebooks.leaks import notebook_leaks
 from bookstitch.notebooks.originals import Originals
+from bookstitch.notebooks.run_record import RunRecord
 from bookstitch.notebooks.run_watch import RunWatch
 
 START_TIMEOUT_S = 60  # a kernel on two busy cores, first import of everything
@@ -170,7 +171,7 @@ def run(settings: Settings, result: Result, originals: Originals) -> Outcome:
     failed_copy.unlink(missing_ok=True)
     copy_note = f" (partial run saved in {settings.name(failed_copy)})"
     notebook = prepare_notebook(settings, demo)
-    kernel_problems, watch = run_watched(settings, result, notebook, originals)
+    kernel_problems, record = run_watched(settings, result, notebook, originals)
     if CANCELLED.is_set():
         raise CancelledError
     tracebacks.remove_folder(notebook, settings.root)
@@ -179,12 +180,12 @@ def run(settings: Settings, result: Result, originals: Originals) -> Outcome:
         or exception_problems(notebook, copy_note)
         or damaged_output_problems(notebook.cells, "correct what the cell displays")
     )
-    marks = inputs.input_marks(settings, demo, watch)
+    marks = inputs.input_marks(settings, demo, record)
     if problems:
         cause, _, _ = problems[0].partition(copy_note)
         line = next((tracebacks.failing_line(cell) for cell in notebook.cells if cause.startswith(f"{cell_name(cell)}:")), "")
         outputs = partial_outputs(settings, notebook)
-        failures.record(settings, demo, result.path, outputs, marks, cause=cause, line=line, **watch.record())
+        failures.record(settings, demo, result.path, outputs, marks, cause=cause, line=line, **record.details())
         if remedy := failures.specific_remedy(settings, demo, result.kernel_spec, cause):
             problems[0] = f"{cause}{copy_note}; {remedy}"
         problems[0] += f"; the line is `{line}`" if line else ""
@@ -196,19 +197,22 @@ def run(settings: Settings, result: Result, originals: Originals) -> Outcome:
         failed_copy.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(failed_copy, json.dumps(notebook, indent=1, default=str))
     else:
-        store.save(settings, result.path, stored_parts(notebook), marks, **watch.record())
-    return Outcome([f"{settings.name(demo.path)}: {problem}" for problem in problems], set(watch.changes))
+        store.save(settings, result.path, stored_parts(notebook), marks, **record.details())
+    return Outcome([f"{settings.name(demo.path)}: {problem}" for problem in problems], set(record.watch.changes))
 
 
-def run_watched(settings: Settings, result: Result, notebook: Any, originals: Originals) -> tuple[list[str], RunWatch]:
+def run_watched(settings: Settings, result: Result, notebook: Any, originals: Originals) -> tuple[list[str], RunRecord]:
     """Return the problems of `run_cells`, and what the cells did to files."""
     (settings.cache / "running").mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=settings.cache / "running", ignore_cleanup_errors=True) as work_folder:
         watch = RunWatch(originals, result.demo, Path(work_folder) / "trace", is_python=kernel.runs_python(result.kernel_spec))
         try:
-            return run_cells(settings, result, notebook, Path(work_folder), watch), watch
+            problems = run_cells(settings, result, notebook, Path(work_folder), watch)
         finally:
             watch.finish()
+    record = RunRecord(watch)
+    originals.note_products(record.products())
+    return problems, record
 
 
 def partial_outputs(settings: Settings, failed_notebook: Any) -> dict[str, Any] | None:

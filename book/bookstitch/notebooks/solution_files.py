@@ -12,7 +12,7 @@ from bookstitch.notebooks import named_files, products, record, writing_code
 from bookstitch.notebooks.assignments import cells_from_first_gap, is_assignment, public_version
 from bookstitch.notebooks.discovery import Demo
 from bookstitch.notebooks.public import assignment_mode
-from bookstitch.notebooks.run_watch import ANSWERS, PUBLIC_CELLS, WRITTEN, public_code_count
+from bookstitch.notebooks.run_record import ANSWERS, PUBLIC_CELLS, WRITTEN, public_code_count
 from bookstitch.notebooks.runner import Result
 
 
@@ -41,14 +41,14 @@ def answer_files(settings: Settings, results: Iterable[Result]) -> set[Path]:
         answer_paths |= recorded_answers(settings, result)
         answer_paths.update(path for path, product in products.made_by(settings, demo).items() if product.is_answer)
         # Even a good run may skip a write, if it finds the file from the teacher's own run.
-        answer_paths |= writing_code.target_files(demo.path.parent, solution_sources)
+        answer_paths |= writing_code.target_files(demo, writing_code.writes_in(solution_sources).targets)
     return answer_paths
 
 
 def recorded_answers(settings: Settings, result: Result) -> set[Path]:
-    run_record = record.record_of(result)
-    names = run_record.get(ANSWERS, [])
+    details = record.record_of(result)
+    names = details.get(ANSWERS, [])
     # A mark in a cell's metadata makes it a solution, and does not run the notebook again.
-    if run_record.get(PUBLIC_CELLS, math.inf) > public_code_count(result.demo):
-        names = [*names, *run_record.get(WRITTEN, ())]
+    if details.get(PUBLIC_CELLS, math.inf) > public_code_count(result.demo):
+        names = [*names, *details.get(WRITTEN, ())]
     return record.paths_of(settings, names)

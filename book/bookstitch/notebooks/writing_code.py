@@ -29,21 +29,22 @@ WRITING_CODE = re.compile(
     # Writes that the tracer sees, and commands that leave the book's files alone.
     | \b(?:dump|tofile|touch|mkdir|makedirs|unlink|urlretrieve|extractall|write_text|write_bytes)\(
     | \bopen\((?:[^()\n]*,)?\ *(?:mode\ ?=\ ?)?["'](?:[wax][bt]?\+?|rb?\+)["']
-    | \b(?:os\.(?:remove|rename|replace)|shutil)\b
+    | \b(?:os\.(?:remove|rename|replace)|shutil|sqlite3)\b
     | ^[ \t]*(?:%(?:run|store|mkdir)\b|!\ *(?:cat|head|tail|ls|wc|grep|echo|sleep|pip)\b[^;&|>\n]*$)
 
     | (?P<hidden>
           ^[ \t]*(?:(?:\w+\ *=\ *)?!(?!=)|%(?:rm|cp|mv|sx|system)\b).*
         | ^[ \t]*%%(?:bash|sh|script)(?s:.*)
         | \b(?:os\.system|subprocess)\b.*
-        | (?:,|mode\ ?=)\ *["'](?:[wax][bt]?\+?|rb?\+)["']\ *(?:\)|,\ *(?:encoding|newline))
-        | (?:save|write|export|download|sink_)[\w.]{0,20}\(
+        | (?:,|mode\ ?=)\ *["'](?:[wax][bt]?\+?|rb?\+)["']\ *(?:\)|,\ *\w+=)
+        | (?:[Ss]ave|[Ww]rite|export|download|sink_)[\w.]{0,20}\(
         | \.to_(?:csv|json|pickle|parquet|feather|excel|hdf|sql|netcdf|zarr|file)\(
-        | \b(?:sqlite3|shelve|duckdb)\b
+        | \b(?:shelve|duckdb|attach|ATTACH)\b
       )
     """,
     re.VERBOSE | re.MULTILINE,
 )
+COMMENT_LINE = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 
 
 class Writes(NamedTuple):
@@ -51,13 +52,30 @@ class Writes(NamedTuple):
 
     exist: bool
     targets: set[str]  # the names of the files that they spell out
+    fresh_targets: set[str]  # those that the code neither appends to, nor mentions before it writes them
     hidden: list[str]  # the text of each write that may hit any file, unseen
 
 
 def writes_in(sources: Iterable[str]) -> Writes:
-    matches = [match for source in sources for match in WRITING_CODE.finditer(source)]
-    targets = {match[match.lastindex].strip() for match in matches if match.lastindex and not match["hidden"]}
-    return Writes(bool(matches), targets, [match["hidden"] for match in matches if match["hidden"]])
+    has_writes = False
+    targets = set()
+    fresh_targets = set()
+    hidden_writes = []
+    earlier_code = ""
+    for source in sources:
+        code = COMMENT_LINE.sub("", source)
+        for match in WRITING_CODE.finditer(code):
+            has_writes = True
+            if match["hidden"]:
+                hidden_writes.append(match["hidden"])
+            elif match.lastindex:
+                target = match[match.lastindex].strip()
+                targets.add(target)
+                appends = match[0].endswith(("'a", '"a')) or " -a " in match[0] or ">>" in match[0]
+                if not appends and target not in earlier_code + code[: match.start(match.lastindex)]:
+                    fresh_targets.add(target)
+        earlier_code += code
+    return Writes(has_writes, targets, fresh_targets, hidden_writes)
 
 
 def sources_with_modules(demo: Demo) -> list[str]:
@@ -71,6 +89,6 @@ def may_write(demo: Demo) -> bool:
     return writes_in(sources_with_modules(demo)).exist
 
 
-def target_files(folder: Path, sources: Iterable[str]) -> set[Path]:
-    """Return the existing files that code in a folder spells out in its writes."""
-    return {path for name in writes_in(sources).targets for path in named_files.matches(folder, name) if os.path.isfile(path)}
+def target_files(demo: Demo, targets: Iterable[str]) -> set[Path]:
+    """Return the existing files that the targets of a notebook's writes stand for."""
+    return {path for name in targets for path in named_files.matches(demo.path.parent, name) if os.path.isfile(path)}
