@@ -120,18 +120,19 @@ def execute(
     force: bool = False,
     only: Collection[Key] = (),
     on_start: Callable[[Result], None] = lambda _result: None,
+    on_end: Callable[[Result], None] = lambda _result: None,
 ) -> dict[Key, float]:
     """Execute the notebooks that are out of date, and return the seconds of each by its key. Raises `BookError`.
 
-    With ``only``, the other notebooks run only if those need the files that they write. ``on_start`` is called as each
-    notebook starts, on that notebook's thread, and never for two at once.
+    With ``only``, the other notebooks run only if those need the files that they write. ``on_start`` and ``on_end`` are called
+    around each run, on that notebook's thread, and never for two at once.
     """
     all_results = list(all_results)
     results = [result for result in all_results if not result.demo.saved]
     with lock(settings):
         shutil.rmtree(settings.cache / "running", ignore_errors=True)  # left by a killed build; no other build is running
         originals.recover(settings)
-        execution = Execution(settings, force=force, only=only, on_start=on_start)
+        execution = Execution(settings, force=force, only=only, on_start=on_start, on_end=on_end)
         execution.waiting_keys.update(result.demo.key for result in results if execution.why_due(result))
         execution.run_demos([result for result in results if not result.demo.is_chapter])
         execution.run_chapters([result for result in results if result.demo.is_chapter])
@@ -223,11 +224,20 @@ class Run(NamedTuple):
 class Execution:
     """One pass over the notebooks of a book."""
 
-    def __init__(self, settings: Settings, *, force: bool, only: Collection[Key], on_start: Callable[[Result], None]) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        force: bool,
+        only: Collection[Key],
+        on_start: Callable[[Result], None],
+        on_end: Callable[[Result], None],
+    ) -> None:
         self.settings = settings
         self.force = force
         self.selected_keys = only
         self.on_start = on_start
+        self.on_end = on_end
         self.originals = originals.Originals(settings)
         # Many results share an input, so each is looked at only once between two runs.
         self.is_input_unchanged = cache(partial(store.is_input_unchanged, settings))
@@ -326,6 +336,8 @@ class Execution:
         with reasons.noting_run(self.settings, result):
             problems, written_files = run(self.settings, result, self.originals)
         self.seconds_by_key[demo_key] = time.monotonic() - start_time
+        with self.start_lock:
+            self.on_end(result)
         self.run_counts[demo_key] += 1
         self.is_input_unchanged.cache_clear()
         # A notebook that had to run again may have changed its own inputs, unseen.
