@@ -246,6 +246,20 @@ def test_files_dated_1970_keep_their_addresses_and_their_secrets(course):
     assert [site[unquote(image["src"])] for image in course.body("lesson").select("img")] == [PICTURE.encode()] * 2
 
 
+@pytest.mark.slow
+def test_an_address_has_no_backslash_where_sphinx_names_a_download_by_a_windows_path(course):
+    imitation = """
+import pathlib, sphinx.environment
+add_file = sphinx.environment.DownloadFiles.add_file
+sphinx.environment.DownloadFiles.add_file = lambda *arguments: pathlib.PureWindowsPath(add_file(*arguments))
+"""
+    course.configure(imitation)
+    course.write("dot.svg", PICTURE)
+    course.toc("*", text='<img src="dot.svg">')
+    course.build()
+    assert unquote(course.body("index").img["src"]) in site_files(course.root)
+
+
 # --- the record
 
 

@@ -12,6 +12,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -67,6 +68,7 @@ def install_wheels(folder: Path, extras: list[str]) -> None:
     (folder / "python" / "durable.bat").write_text("@python -m durable %*\n")
     target = ["--target", packages, "--python-platform", "windows", "--python-version", VERSION]
     wanted = ["--requirements", ROOT / "pyproject.toml", *(f"--extra={extra}" for extra in extras), *FOR_TESTS, "ipykernel"]
+    wanted += tomllib.loads((ROOT / "book/pyproject.toml").read_text("utf8"))["project"]["dependencies"]
     subprocess.run(["uv", "pip", "install", "--quiet", "--python", sys.executable, *target, *wanted], check=True)
 
 

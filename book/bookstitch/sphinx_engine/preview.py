@@ -117,7 +117,7 @@ class Preview:
         drafted_data: set[Path] = set()  # each starts only one draft, since a notebook may keep writing it
         with contextlib.closing(Job(run_notebooks, self.root)) as job:
             while not job.wait(POLL_S):
-                self.status.update(activity=f"Running {job.progress or 'the notebooks'}… Pages may show saved outputs until then.")
+                self.status.update(activity=f"Running {job.progress or 'the notebooks'}… Pages may show saved outputs meanwhile.")
                 changed_files = changed_paths(self.mtimes, modification_times(self.watched_paths))
                 edited_paths = changed_files - drafted_data - originals.in_flux(settings)
                 if not edited_paths and time.monotonic() < first_draft_time:
