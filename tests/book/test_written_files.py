@@ -81,6 +81,30 @@ def test_deleted_and_moved_files_come_back_and_still_count_as_inputs(course: Les
     assert scheduler.is_due(course.settings, course.result("tidy"))
 
 
+@needs_posix
+def test_file_behind_a_link_is_put_back(course: Lessons) -> None:
+    course.write("../drive/flow.csv", "by hand")
+    course.chapter("lab", code("import pathlib\npathlib.Path('data/flow.csv').resolve().write_text('')"))
+    (course.root / "data").symlink_to("../drive")
+    course.execute()
+    assert course.read("data/flow.csv") == "by hand"
+    assert course.execute() == []
+
+
+def test_kernel_of_another_language_is_guarded_without_a_tracer(course: Lessons, monkeypatch: pytest.MonkeyPatch) -> None:
+    spec = {"argv": [sys.executable, "-m", "ipykernel", "-f", "{connection_file}"], "display_name": "Odd", "language": "odd"}
+    course.write("../kernels/odd/kernel.json", json.dumps(spec))
+    monkeypatch.setenv("JUPYTER_PATH", str(course.root.parent))
+    course.write("flow.csv", "by hand")
+    source = "for name in ('flow.csv', 'o' + 'ut.csv'): open(name, 'w').close()"
+    course.chapter("lab", code(source), kernelspec={"name": "odd", "language": "odd"})
+    course.execute()
+    assert course.read("flow.csv") == "by hand"
+    assert record.paths_read(course.settings, course.result("lab")) is None
+    assert course.names(record.files_written(course.settings, course.result("lab"))) == {"out.csv"}
+    assert course.execute() == []
+
+
 def test_database_is_put_back_and_a_leftover_is_named(course: Lessons) -> None:
     course.options = {"on_error": "saved"}
     source = "import sqlite3\nfor name in ('own', 'new'): sqlite3.connect(name + '.db').execute('create table days (mm)')"

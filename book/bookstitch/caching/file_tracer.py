@@ -112,9 +112,11 @@ class Tracer:
         caller = sys._getframe().f_back
         while caller and module_of(caller).startswith(IMPORTERS):
             caller = caller.f_back
-        if caller is None or self.is_installed(caller.f_code.co_filename):
+        if caller is None or self.is_installed(caller.f_code.co_filename) or name == "sitecustomize":
             return
         for folder in path or sys.path:
+            if str(folder).startswith("__editable__"):  # not a folder, but pip's sign of an editable package
+                continue
             package_path = os.path.join(str(folder), name.rpartition(".")[2])
             for missing_path in (package_path, f"{package_path}.py"):
                 self.on_event("open", (missing_path, "r", os.O_RDONLY), caller)

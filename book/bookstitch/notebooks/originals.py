@@ -51,7 +51,7 @@ class Originals:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.lock = threading.Lock()  # notebooks run on several threads
-        self.restored_names: list[str] = []  # of the files whose content the end of the block has changed
+        self.restored_names: list[str] = []  # of the files that the end of the block has put back
 
     def __enter__(self) -> None:
         self.first_versions = versions_in_book(self.settings)
@@ -61,8 +61,12 @@ class Originals:
         self.may_have_missed_writes = False
 
     def __exit__(self, *_error: object) -> None:
-        watched_versions = self.first_versions if self.may_have_missed_writes else {}
-        self.restored_names = settle(self.settings, self.changes(), watched_versions)
+        changed_versions = {path: version for path, version in self.first_versions.items() if version_of(path) != version}
+        self.restored_names = settle(self.settings, self.changes(), changed_versions if self.may_have_missed_writes else {})
+        # Links may give a restored file further names.
+        self.restored_names += [
+            self.settings.name(path) for path, version in changed_versions.items() if version_of(path) == version
+        ]
 
     def changes(self) -> list[Change]:
         return [change for changes in list(self.changes_by_notebook.values()) for change in changes.values()]

@@ -12,6 +12,7 @@ from bookstitch.notebooks.kernel import kill_process_group
 
 DEFAULT_LIMIT_MB = 20  # of the text that one cell prints
 RICH_OUTPUT_FACTOR = 10  # pictures, videos and HTML may be this many times larger
+LINE_CHARS_MIN = 40  # a shorter line counts as this much, or a loop that prints numbers would take a minute to be stopped
 OUTPUT_CHARS_MIN = 200  # a shorter output counts as this much, for the memory of its structure
 
 
@@ -31,7 +32,8 @@ class LimitedClient(PapermillNotebookClient):  # type: ignore[misc]
             self.char_count = 0
         content = msg["content"]
         rich_chars = sum(len(str(value)) for value in content.get("data", {}).values())
-        self.char_count += max(len(content.get("text", "")), rich_chars // RICH_OUTPUT_FACTOR, OUTPUT_CHARS_MIN)
+        text = content.get("text", "")
+        self.char_count += max(len(text), text.count("\n") * LINE_CHARS_MIN, rich_chars // RICH_OUTPUT_FACTOR, OUTPUT_CHARS_MIN)
         if self.char_count <= self.limit_mb * 1_000_000:
             return super().output(outs, msg, display_id, cell_index)
         self.is_over_limit = True
@@ -52,4 +54,9 @@ class LimitedEngine(Engine):  # type: ignore[misc]
             client.execute()
         finally:
             if client.is_over_limit:  # in place of the error about the dead kernel
-                raise TooMuchOutput(f"printed more than {client.limit_mb:g} MB, and was stopped (output_limit)")
+                raise TooMuchOutput(f"printed more than {describe_limit(client.limit_mb)}, and was stopped (output_limit)")
+
+
+def describe_limit(limit_mb: float) -> str:
+    limit_chars = int(limit_mb * 1_000_000)
+    return f"{limit_mb:g} MB, {limit_chars // LINE_CHARS_MIN:,} lines or {limit_chars // OUTPUT_CHARS_MIN:,} pieces of output"

@@ -99,6 +99,11 @@ class RunWatch:
     def repository(self) -> Path:
         return git.repository_top(self.settings.root)
 
+    @cached_property
+    def real_book_files(self) -> set[Path]:
+        """Links may lead out of the book, and code may resolve them."""
+        return {Path(os.path.realpath(path)) for path in files(self.settings.root)}
+
     def look_at_files(self) -> dict[Path, Version]:
         """Find the files that the code names, and return the versions of all the files that are compared."""
         versions = versions_in_book(self.settings) if self.compares_book else {}
@@ -180,9 +185,9 @@ class RunWatch:
         folder_names = [name for name in self.settings.name(path).split("/")[:-1] if name != os.pardir]
         if not self.demo.is_chapter or any(name.startswith(".") or name in GENERATED for name in folder_names):
             return False
-        return (
-            path.is_relative_to(self.settings.root) or path in self.relatively_named_files or path.is_relative_to(self.repository)
-        )
+        if path.is_relative_to(self.settings.root) or path in self.relatively_named_files:
+            return True
+        return path.is_relative_to(self.repository) or path in self.real_book_files
 
     def find_changes(self, compared_paths: Iterable[Path]) -> None:
         self.trace.catch_up()
