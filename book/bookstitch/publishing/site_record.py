@@ -19,6 +19,8 @@ from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import write_atomically
 
+PAGE = "a page"  # the reason of a file that is a page
+REASONS_LISTED = 4  # for one folder, in a build's report
 NAMES_LISTED = 8  # of one folder, in a build's report
 
 
@@ -60,7 +62,7 @@ class SiteRecord:
     def reasons_by_source(self) -> dict[str, list[str]]:
         reasons: dict[str, list[str]] = defaultdict(list)
         for source, reason in sorted({origin for origins in self.origins.values() for origin in origins}):
-            reasons[source].append(reason)
+            reasons[source].insert(0 if reason == PAGE else len(reasons[source]), reason)
         return dict(reasons)
 
 
@@ -102,7 +104,14 @@ def changes(record: SiteRecord) -> list[str]:
     """Return the lines that say which of the author's files have joined or left the site since the author was last told."""
     reasons_by_source = record.reasons_by_source()
     announced_sources = set(record.announced)
-    joined_files = {source: reasons[0] for source, reasons in reasons_by_source.items() if source not in announced_sources}
+    reason_by_new_file = {source: reasons[0] for source, reasons in reasons_by_source.items() if source not in announced_sources}
+    reasons_by_folder: dict[str, set[str]] = defaultdict(set)
+    for source, reason in reason_by_new_file.items():
+        reasons_by_folder[posixpath.dirname(source)].add(reason)
+    joined_files = {}
+    for source, reason in reason_by_new_file.items():
+        is_shared_folder = len(reasons_by_folder[posixpath.dirname(source)]) > REASONS_LISTED  # such as that of all pictures
+        joined_files[source] = "for several pages" if is_shared_folder and reason != PAGE else reason
     departed_files = dict.fromkeys(announced_sources - reasons_by_source.keys(), "")
     return summary("bookstitch: joined the site:", joined_files) + summary("bookstitch: left the site:", departed_files)
 

@@ -10,7 +10,7 @@ from typing import Any
 from sphinx.util.matching import get_matching_files
 
 from bookstitch.browser import bundle
-from bookstitch.publishing.site_record import Origin, Origins
+from bookstitch.publishing.site_record import PAGE, Origin, Origins
 from bookstitch.stitching.build_state import Build, build_of
 
 
@@ -40,7 +40,7 @@ def files_of_pages(app: Any) -> Origins:
         included_files = {path for path in page.file_stamps if settings.name(path) not in copied_sources and os.path.isfile(path)}
         parts = origins_of(build, sorted((notebooks | included_files) - {page_path}), f"used in {page_name}")
         html_name = Path(app.builder.get_outfilename(docname)).relative_to(app.outdir).as_posix()
-        origins[html_name] = [Origin(page_name, "a page"), *parts]
+        origins[html_name] = [Origin(page_name, PAGE), *parts]
     return origins
 
 
