@@ -48,11 +48,10 @@ def writers_of_missing_file(cause: str, earlier_chapters: list[Result]) -> list[
     missing_stems = {Path(name).stem for name in named_files.names_in(cause)}
 
     def is_writer(result: Result) -> bool:
-        written_names = store.read(result.path).get(WRITTEN)
-        if written_names:
-            return any(
-                Path(name).name in cause or missing_stems & {Path(name).stem, Path(name).parent.name} for name in written_names
-            )
+        for path in map(Path, store.read(result.path).get(WRITTEN, ())):
+            if path.name in cause or path.stem in missing_stems:
+                return True
+        # No record lists the folders that a run made, and the results of version 0.5 and earlier list nothing.
         return any(map(result.demo.code_contains, missing_stems)) and may_write(result.demo)
 
     return list(filter(is_writer, earlier_chapters))

@@ -177,6 +177,7 @@ class RunWatch:
             return write.version
         if self.versions_before.get(path):
             return self.versions_before[path] if self.is_blind and self.has_written_unseen(path) else write.version
+        # The file is new since the run began. It is the author's only if the run cannot have made it unseen.
         is_temporary = self.is_blind or not path.is_relative_to(self.settings.root) or not os.path.exists(path)
         return None if is_temporary and path not in self.originals.first_versions else write.version
 

@@ -35,7 +35,7 @@ WRITING_CODE = re.compile(
     | (?P<hidden>
           ^[ \t]*(?:(?:\w+\ *=\ *)?!(?!=)|%(?:rm|cp|mv|sx|system)\b).*
         | ^[ \t]*%%(?:bash|sh|script)(?s:.*)
-        | \b(?:os\.system|subprocess)\b.*
+        | \b(?:system\((?!\))|popen\(|subprocess\b).*
         | (?:,|mode\ ?=)\ *["'](?:[wax][bt]?\+?|rb?\+)["']\ *(?:\)|,\ *\w+=)
         | (?:[Ss]ave|[Ww]rite|export|download|sink_)[\w.]{0,20}\(
         | \.to_(?:csv|json|pickle|parquet|feather|excel|hdf|sql|netcdf|zarr|file)\(
