@@ -1,8 +1,9 @@
 """The book generator beside Jupyter Book 1 and Quarto: `nox -s bench -- generator`.
 
-Each builds the same made-up course three times: cold, unchanged, and after an edit to the code of one notebook. Each has its cache
-turned on, and a build counts only if the site shows what every notebook printed. The notebooks are tiny, so the figures are the
-generators' own costs. Quarto takes part if it is on the PATH, and only in the small course.
+Each builds the same made-up courses four times: cold, unchanged, after an edit to the code of one notebook, and after a week is
+added. Each has its cache turned on, and a build counts only if the site shows what every notebook printed. The tiny courses give
+the generators' own costs, and the course on rivers is like a real one. Quarto takes part if it is on the PATH, and only in courses
+of up to 20 notebooks. With `--page`, each row that was measured replaces its row in the manual.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ from typing import NamedTuple
 
 import psutil
 
-NOTEBOOKS_PER_WEEK = 10
+from bench.courses import Course, RiverCourse, TinyCourse
+
+PAGE = Path(__file__).resolve().parents[2] / "book/chapters/bookstitch/results.md"
+TITLES = {"bookstitch": "bookstitch", "jupyter-book": "Jupyter Book", "quarto": "Quarto"}
 QUARTO_NOTEBOOKS_MAX = 20
 BUILD_SECONDS_MAX = 3600
 SAMPLE_SECONDS = 0.25
@@ -36,21 +40,6 @@ class Cost(NamedTuple):
     cpu_s: float  # user and system time of the build and its kernels
     memory_mb: float  # the highest sampled sum of their resident sets
     load: float  # the machine's, in the last minute; if others add to it, only `cpu_s` can be compared
-
-
-def write_notebook(path: Path, number: int) -> None:
-    """Write a lesson without outputs. Only running it gives the words `result-NUMBER-end`."""
-    cells = []
-    for prose, code in [
-        (f"# {path.stem}\n\nThe sum of the first $n$ squares grows like $n^3$.", "squares = [n * n for n in range(10)]"),
-        ("## The sum\n\n- Add them up.\n- Compare with the *formula*.", "sum(squares)"),
-        ("## The result\n\nPrint it.", f"print('result', {number}, 'end', sep='-')"),
-    ]:
-        cells.append({"cell_type": "markdown", "metadata": {}, "source": [prose]})
-        cells.append({"cell_type": "code", "metadata": {}, "source": [code], "outputs": [], "execution_count": None})
-    metadata = {"kernelspec": {"name": "python3", "display_name": "Python 3", "language": "python"}}
-    path.parent.mkdir(exist_ok=True)
-    path.write_text(json.dumps({"cells": cells, "metadata": metadata, "nbformat": 4, "nbformat_minor": 4}))
 
 
 def set_up_bookstitch(root: Path) -> list[str]:
@@ -74,7 +63,7 @@ def set_up_quarto(root: Path) -> list[str]:
     return ["quarto", "render"]
 
 
-GENERATORS: dict[str, Callable[[Path], list[str]]] = {  # each configures a course, and returns the command that builds it
+GENERATORS: dict[str, Callable[[Path], list[str]]] = {  # each lists a course's pages, and returns the command to build it
     "bookstitch": set_up_bookstitch,
     "jupyter-book": set_up_jupyter_book,
     "quarto": set_up_quarto,
@@ -116,34 +105,40 @@ def measure(command: list[str], root: Path) -> Cost:
     return Cost(time.monotonic() - start, children_cpu_s() - start_cpu_s, peak_bytes / 1e6, os.getloadavg()[0])
 
 
-def builds(generator: str, size: int) -> Iterator[tuple[str, Cost]]:
-    """Yield the name and the cost of each of the three builds."""
-    numbers = {Path(f"week{number // NOTEBOOKS_PER_WEEK:02}/lesson{number:03}.ipynb"): number for number in range(size)}
+def builds(generator: str, course: Course) -> Iterator[tuple[str, Cost]]:
+    """Yield the name and the cost of each of the four builds."""
+    steps = {"cold": course.write, "unchanged": None, "one edit": course.edit, "new week": course.add_week}
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder)
-        (root / "index.md").write_text("# A course\n\nIt is made up.\n")
-        for path, number in numbers.items():
-            write_notebook(root / path, number)
-        command = GENERATORS[generator](root)
-        for name in ("cold", "unchanged", "one edit"):
-            if name == "one edit":
-                edited_path = min(numbers)
-                numbers[edited_path] = size
-                write_notebook(root / edited_path, size)
+        for name, change in steps.items():
+            if change:
+                change(root)
+            if name in ("cold", "new week"):
+                command = GENERATORS[generator](root)
             cost = measure(command, root)
-            for path, number in numbers.items():
+            for path, number in course.numbers.items():
                 if f"result-{number}-end" not in (root / "_build/html" / path.with_suffix(".html")).read_text("utf8"):
                     raise RuntimeError(f"{generator}, {name}: the site lacks the output of {path}")
             yield name, cost
 
 
+def rewrite_row(course: Course, generator: str, costs: list[Cost]) -> None:
+    start = f"| {course.title} | {TITLES[generator]} |"
+    times = " | ".join(f"{cost.cpu_s:.1f} ({cost.wall_s:.0f})" for cost in costs)
+    row = f"{start} {times} | {costs[0].memory_mb:.0f} | {max(cost.load for cost in costs):.1f} |"
+    lines = [row if line.startswith(start) else line for line in PAGE.read_text("utf8").splitlines()]
+    PAGE.write_text("\n".join(lines) + "\n", "utf8")
+
+
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m bench generator", description=__doc__)
-    parser.add_argument("--sizes", type=int, nargs="+", default=[20, 200], help="the numbers of notebooks")
+    parser.add_argument("--sizes", type=int, nargs="*", default=[20, 200], help="the numbers of notebooks in the tiny courses")
+    parser.add_argument("--rivers", action=argparse.BooleanOptionalAction, default=True, help="build the course on rivers")
+    parser.add_argument("--page", action="store_true", help="write the figures into the manual")
     parser.add_argument("--peers", nargs="+", choices=GENERATORS, default=list(GENERATORS))
     parser.add_argument("--out", type=Path, default=Path(".bench/generator.json"))
     options = parser.parse_args(arguments)
-    if min(options.sizes) < 1:
+    if min(options.sizes, default=1) < 1:
         parser.error("--sizes: a course needs at least one notebook")
     if "quarto" in options.peers and not shutil.which("quarto"):
         print("quarto is left out: it is not on the PATH (conda-forge has it)")
@@ -151,15 +146,25 @@ def main(arguments: Sequence[str]) -> int:
     options.out.parent.mkdir(parents=True, exist_ok=True)
     machine = {"python": platform.python_version(), "system": platform.system(), "processors": os.cpu_count()}
     for generator in options.peers:
-        next(builds(generator, 1))  # not counted: a fresh installation compiles its modules first
+        next(
+            builds(generator, RiverCourse(6) if options.rivers else TinyCourse(1))
+        )  # not counted: a fresh installation compiles its modules first
     runs = []
-    print(f"{'notebooks':10}{'generator':14}{'build':10}", *(f"{field:>10}" for field in Cost._fields))
-    for size in options.sizes:
+    courses: list[Course] = [RiverCourse(20)] if options.rivers else []
+    courses += map(TinyCourse, options.sizes)
+    print(f"{'course':12}{'generator':14}{'build':10}", *(f"{field:>10}" for field in Cost._fields))
+    for course in courses:
         for generator in options.peers:
-            if generator == "quarto" and size > QUARTO_NOTEBOOKS_MAX:
+            if generator == "quarto" and course.size > QUARTO_NOTEBOOKS_MAX:
                 continue
-            for name, cost in builds(generator, size):
-                print(f"{size:<10}{generator:14}{name:10}", *(f"{value:10.1f}" for value in cost), flush=True)
-                runs.append({"notebooks": size, "generator": generator, "build": name, **cost._asdict()})
+            costs = []
+            for name, cost in builds(generator, course):
+                costs.append(cost)
+                print(f"{course.title:12}{generator:14}{name:10}", *(f"{value:10.1f}" for value in cost), flush=True)
+                runs.append(
+                    {"course": course.kind, "notebooks": course.size, "generator": generator, "build": name, **cost._asdict()}
+                )
                 options.out.write_text(json.dumps({"machine": machine, "runs": runs}, indent=1) + "\n")
+            if options.page:
+                rewrite_row(course, generator, costs)
     return 0
