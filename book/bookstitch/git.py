@@ -143,12 +143,17 @@ def ignored_by_rules(work_tree: Path, paths: Iterable[Path], outer_rule_files: l
 
 def read_rules(rule_file: Path) -> Any:
     """Return the rules of a file, which may be missing. Raises `GitError` if it cannot be read."""
-    from pathspec import GitIgnoreSpec  # here, so that a template needs nothing but Python
-
     try:
         text = rule_file.read_text("utf-8-sig", "surrogateescape") if os.path.isfile(rule_file) else ""
     except OSError as error:
         raise GitError([f"{rule_file}: cannot be read ({error.strerror}), so bookstitch cannot tell what is private"]) from error
+    return parse_rules(text)
+
+
+@cache
+def parse_rules(text: str) -> Any:
+    from pathspec import GitIgnoreSpec  # here, so that a template needs nothing but Python
+
     valid_lines = []
     for line in text.splitlines():
         with suppress(ValueError, re.error):  # git skips a malformed line too

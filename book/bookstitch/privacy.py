@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections import defaultdict
 from collections.abc import Iterable
-from fnmatch import fnmatchcase
 from pathlib import Path
 
 from bookstitch import git
@@ -83,19 +82,24 @@ def serves_grading(path: Path) -> bool:
 
 def is_public_by_choice(settings: Settings, path: Path) -> bool:
     """Whether `bookstitch_public` names a file, and more exactly than `bookstitch_private` does."""
-    entries = settings.public
-    if path.name.startswith("."):  # as in a shell, `data/*` does not mean `data/.env`
-        entries = tuple(entry for entry in entries if Path(entry).name.startswith("."))
+    if not settings.public:
+        return False
+    # `data/` does not mean `data/.env` or `data/submitted`: an entry has to spell those out.
+    steps = [step for step in (path, *path.parents) if not settings.root.is_relative_to(step)]
+    guarded_names = {step.name for step in steps if step.name.startswith(".") or serves_grading(step)}
+    entries = [entry for entry in settings.public if all(name in entry for name in guarded_names)]
     return longest_match(settings, entries, path) > longest_match(settings, settings.private, path)
 
 
 def longest_match(settings: Settings, entries: Iterable[str], path: Path) -> int:
     """Return the length of the longest entry of an option that names a file or one of its folders, or 0."""
-    longest_length = 0
-    for entry in entries:
-        pattern = settings.name(settings.root / entry.replace("\\", "/")).casefold()
-        name = Path(settings.name(path).casefold())
-        names = [step.as_posix() for step in (name, *name.parents)]
-        if pattern in names or any(fnmatchcase(step_name, pattern) for step_name in names[:-1]):
-            longest_length = max(longest_length, len(pattern))
-    return longest_length
+    return max((len(entry) for entry in entries if is_named_by(entry, settings.name(path))), default=0)
+
+
+def is_named_by(entry: str, name: str) -> bool:
+    """Whether an entry matches a file's name as a line of `.gitignore` would, but in any case, and with literal brackets too."""
+    pattern = entry.strip().replace("\\", "/").casefold()
+    if pattern.startswith("./"):
+        pattern = pattern.removeprefix(".")
+    is_literal_match = f"{name.casefold()}/".startswith(pattern.strip("/") + "/")
+    return is_literal_match or bool(git.parse_rules(pattern).match_file(name.casefold()))

@@ -102,8 +102,15 @@ def test_the_manuals_options_overrule_the_rules(course, name, reason):
     assert reason_for(course, name, **options) == reason
 
 
+@pytest.mark.parametrize("entry", ["/w1/", "w1", "./w1", "**/*.csv", "a*.csv", "w1\\a[1].csv", "W1/*"])
+def test_an_entry_may_be_written_as_in_gitignore(course, entry):
+    assert reason_for(course, "w1/a[1].csv", private=[entry]) == privacy.CHOSEN
+    assert reason_for(course, "w10/b.txt", private=[entry]) is None
+
+
 def test_a_public_folder_keeps_its_hidden_files_private(course):
     assert reason_for(course, "data/.env", public=["data"]) == privacy.HIDDEN
+    assert reason_for(course, "data/submitted/a.txt", public=["data"]) == privacy.GRADING
     assert reason_for(course, "data/.env", public=["data/.env"]) is None
 
 
@@ -195,7 +202,8 @@ def test_code_in_the_browser_gets_no_private_file_and_loses_one_that_becomes_pri
     course.write("kit/__init__.py", "")
     course.write("data/rain.csv", "drizzlefigures")
     course.chapter("solutions", markdown(SECRET))
-    source = "import kit, os\nweights = {'exam': 0.6, '*.ipynb': 0}\nlen(open(os.path.join('data', 'ra' + 'in.csv')).read())"
+    source = "import kit, os\nweights = {'exam': 0.6, '*.ipynb': 0}  # 'data/unread.csv'\n"
+    source += "len(open(os.path.join('data', 'ra' + 'in.csv')).read())"
     course.chapter("lesson", markdown("[a](solutions.ipynb)"), code(source, "editable"))
     adopt(course.root)
     unlist(course, "solutions")
@@ -260,7 +268,50 @@ sphinx.environment.DownloadFiles.add_file = lambda *arguments: pathlib.PureWindo
     assert unquote(course.body("index").img["src"]) in site_files(course.root)
 
 
+@pytest.mark.slow
+def test_a_jupyter_book_holds_back_an_unlisted_page_with_its_labels_exports_and_answers(course):
+    names = ["exam.slides.html", "exam.py", "exam_files/plot.svg", "answer.csv"]
+    for name in names:
+        course.write(name, f"# In[1]: {SECRET}")
+    course.chapter("exam", markdown(f"(task)=\n# {SECRET}"), code("### BEGIN SOLUTION\nx.to_csv('answer.csv')\n### END SOLUTION"))
+    course.page("README", "# Rivers\n\n{ref}`task` [it](#task) " + " ".join(f"[a]({name})" for name in names))
+    course.page("imprint", "---\norphan: true\n---\n# Imprint")
+    course.write("_config.yml", "title: Rivers")
+    course.write("_toc.yml", "format: jb-book\nroot: README\nchapters:\n- file: lesson")
+    adopt(course.root, run=False)
+    course.build("-W")
+    assert files_with(course.root, SECRET) == []
+    assert course.texts("README", "p") == ["task it a a a a"]
+    assert "imprint.html" in site_files(course.root)
+
+
+@pytest.mark.slow
+def test_code_that_has_not_run_keeps_its_ignored_plot_and_publishes_no_ignored_data(course):
+    course.write(".gitignore", "*.svg\n*.csv\n")
+    course.write("plot.svg", "plottext")
+    course.write("grades.csv", SECRET)
+    course.chapter("lesson", markdown("![](plot.svg) [a](grades.csv)"), code("p = 'plot.svg'\nsavefig(p)\nx.to_csv('grades.csv')"))
+    adopt(course.root, run=False)
+    course.build("-W")
+    assert files_with(course.root, "plottext") == ["_images/plot.svg"]
+    assert files_with(course.root, SECRET) == []
+
+
 # --- the record
+
+
+@pytest.mark.slow
+def test_a_failed_pages_traceback_leaves_with_it_and_a_file_added_during_a_build_stays(course):
+    adding = "def setup(app): app.connect('build-finished', lambda *_: (app.outdir / 'CNAME').touch())"
+    course.configure(adding, chapters=False)
+    course.chapter("lesson", markdown("# Lesson"), code(SECRET))
+    course.toc("*")
+    course.build()
+    assert "reports/lesson.err.log" in files_with(course.root, SECRET)
+    course.configure(chapters=False, private=["lesson.ipynb"])
+    course.build()
+    assert files_with(course.root, SECRET) == []
+    assert "CNAME" in site_files(course.root)
 
 
 @pytest.mark.slow

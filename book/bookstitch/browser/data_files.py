@@ -20,6 +20,7 @@ from bookstitch.notebooks import named_files, record
 from bookstitch.notebooks.runner import Result
 
 IMPORT_STATEMENT = re.compile(r"(?:\bfrom +[\w.]+ +)?\bimport +(?:\([^)]*\)|(?:[\w., ]|\\\n)+)")
+STRING_OR_COMMENT = re.compile(r""""[^"\n]*"|'[^'\n]*'|#.*""")
 BEFORE_A_PATH = r"(?:\b(?:Path|path\.join|listdir|scandir|walk)\(|/)\s*"
 
 
@@ -57,7 +58,7 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
     cell_sources = list(sources)
     paths: set[Path] = set()
     while True:
-        all_sources = cell_sources + module_sources(paths)
+        all_sources = list(map(without_comments, cell_sources + module_sources(paths)))
         code = "\n".join(all_sources)
         matches_by_name = {
             name: named_files.matches(folder, name) for source in all_sources for name in named_files.names_in(source)
@@ -75,9 +76,13 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
         paths |= found_paths
 
 
+def without_comments(source: str) -> str:
+    return STRING_OR_COMMENT.sub(lambda match: "" if match[0].startswith("#") else match[0], source)
+
+
 def imported_files(import_folders: list[Path], code: str, read_paths: Collection[Path]) -> set[Path]:
     """Return the modules that code imports from these folders, and the files of its packages that it names or has read."""
-    imports = "\n".join(IMPORT_STATEMENT.findall(re.sub(r"#.*", "", code)))
+    imports = "\n".join(IMPORT_STATEMENT.findall(code))
     module_names = {"__init__", *re.findall(r"\w+", imports)}
     file_names = set(map(posixpath.basename, named_files.names_in(code)))
     paths = set()

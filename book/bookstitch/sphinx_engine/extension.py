@@ -36,7 +36,6 @@ from sphinx.environment import CONFIG_OK
 from sphinx.util import logging
 from sphinx.util.docutils import is_directive_registered
 
-from bookstitch import privacy
 from bookstitch.browser import bundle, trial
 from bookstitch.browser.downloads import fetch
 from bookstitch.caching import store
@@ -51,7 +50,7 @@ from bookstitch.directives.live import on_page as on_live_page
 from bookstitch.directives.quiz import CollectKeys, Quiz
 from bookstitch.directives.terminal import Terminal
 from bookstitch.files import PAGE_SUFFIXES, files
-from bookstitch.notebooks import failures, solution_files
+from bookstitch.notebooks import failures
 from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.notebooks.scheduler import execute, locate_results, with_fallback
 from bookstitch.problems import BookError, BuildStopped
@@ -80,7 +79,7 @@ from bookstitch.sphinx_engine.line_wrapping import on_page
 from bookstitch.sphinx_engine.mime_types import PLOTLY_JS, plotly_script
 from bookstitch.sphinx_engine.page_parser import PageParser
 from bookstitch.sphinx_engine.report import Report, name_cells_in_warnings
-from bookstitch.sphinx_engine.site_update import SiteUpdate
+from bookstitch.sphinx_engine.site_update import SiteUpdate, mention_held_back
 from bookstitch.sphinx_engine.stitch import StitchDemos
 from bookstitch.stitching.build_state import BUILDS, DRY, Build, Work, book_problems, build_of, page_of
 
@@ -118,6 +117,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.setup_extension("myst_nb")
     app.add_transform(StitchDemos)
     app.add_transform(CollectKeys)
+    app.add_post_transform(linked_files.UnlinkHeldLabels)
     app.add_directive("edition", Edition)
     app.add_directive("terminal", Terminal)
     app.add_directive("drawn", Drawn)
@@ -240,8 +240,9 @@ def on_builder(app: Sphinx) -> None:
             drafts.use_what_is_there(build)
         else:
             run_notebooks(build, report)
-    answers = dict.fromkeys(solution_files.answer_files(build.settings, build.results.values()), privacy.ANSWER)
-    build.settings = replace(build.settings, withheld={**build.settings.withheld, **answers})
+    private_pages.withhold_answers(build)
+    # Now, since -W may stop at a pattern that has lost its pages.
+    mention_held_back(app, {build.settings.name(path): reason for path, reason in build.excluded_pages.items()})
     if build.settings.live:
         report.work_outside_pages.append(packing_future.result() if packing_future else pack_for_the_browser(app, build))
 

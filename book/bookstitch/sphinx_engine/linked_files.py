@@ -18,11 +18,13 @@ from urllib.parse import unquote
 
 from docutils import nodes
 from sphinx import addnodes
+from sphinx.transforms.post_transforms import SphinxPostTransform
 from sphinx.util import docname_join
 from sphinx.util.i18n import search_image_for_language
 
 from bookstitch import git, privacy
-from bookstitch.notebooks import record
+from bookstitch.config.settings import Settings
+from bookstitch.notebooks import named_files, record, writing_code
 from bookstitch.notebooks.discovery import is_notebook, read_notebook
 from bookstitch.notebooks.runner import Result
 from bookstitch.sphinx_engine.links import LINKED_FILE, MISSING_FILE, PENDING, download_name, is_embedded, is_page
@@ -31,6 +33,7 @@ from bookstitch.stitching.build_state import build_of, page_of
 from bookstitch.stitching.raw_html import without_attributes
 
 PAGE = "page"  # the verdict on a file that is a page of the book
+LABEL = re.compile(r"\(([^()\n]+)\)=|(?:name|label): *([\w:.-]+)|\.\. _([^:\n]+):")  # as MyST and reStructuredText define one
 HELD_BACK = "bookstitch-held-back"  # stands for an address until its attribute is removed
 
 
@@ -47,7 +50,7 @@ def on_read(app: Any, doctree: nodes.document) -> None:
         if isinstance(node, nodes.raw):
             publish_files_of_html(env, node, reason_by_path)
         elif reason_by_path:
-            node.parent.replace(node, plain_text(node, paths[0]))
+            node.parent.replace(node, plain_text(node, paths[0].name))
         elif isinstance(node, addnodes.download_reference):
             node["reftarget"] = "/" + build_of(env).settings.name(download_for(env, paths[0]))
 
@@ -123,17 +126,31 @@ def files_written_by_cells(env: Any) -> set[Path]:
             if name not in build.results and is_notebook(path):  # MyST-NB runs it, and keeps no record
                 with suppress(ValueError):
                     results.append(Result(replace(read_notebook(build.settings, path, name), saved=True), path))
-        build.written_files = {path for result in results for path in record.files_written(build.settings, result)}
+        build.written_files = {path for result in results for path in files_made_by(build.settings, result)}
     return build.written_files
 
 
-def plain_text(node: nodes.Element, path: Path) -> nodes.Element:
+def files_made_by(settings: Settings, result: Result) -> set[Path]:
+    """Return the files that a run has written, and the figures that the code seems to write. A guess never publishes data."""
+    demo = result.demo
+    written_files = record.files_written(settings, result)
+    guessed_files = set(written_files)
+    sources = writing_code.sources_with_modules(demo)
+    if writing_code.writes_in(sources).exist:  # code may skip a plot that is there already
+        names = {name for source in sources for name in named_files.names_in(source)}
+        named_paths = {Path(os.path.normpath(demo.path.parent / name)) for name in names}
+        guessed_files |= named_paths - (record.paths_read(settings, result) or set())
+    figures = {path for path in guessed_files if is_embedded(path) or (path in written_files and path.suffix in (".html", ".pdf"))}
+    return figures if demo.saved else figures | written_files
+
+
+def plain_text(node: nodes.Element, default_text: str) -> nodes.Element:
     """Return a link's text, or a picture's description."""
     if isinstance(node, nodes.image):
         text_class = nodes.inline if isinstance(node.parent, nodes.TextElement) else nodes.paragraph
         return text_class("", node.get("alt", ""), ids=node["ids"])
     content = node[0].children if node.children else []
-    return nodes.inline("", "", *(content or [nodes.Text(path.name)]), ids=node["ids"])
+    return nodes.inline("", "", *(content or [nodes.Text(default_text)]), ids=node["ids"])
 
 
 def publish_files_of_html(env: Any, node: nodes.raw, reason_by_path: dict[Path, str]) -> None:
@@ -149,3 +166,21 @@ def publish_files_of_html(env: Any, node: nodes.raw, reason_by_path: dict[Path, 
 
     html = LINKED_FILE.sub(address_of_copy, node.astext())
     node[:] = [nodes.Text(without_attributes(html, HELD_BACK))]
+
+
+class UnlinkHeldLabels(SphinxPostTransform):
+    """Makes plain text of a reference to a label that only a held-back page defines."""
+
+    default_priority = 8  # before the resolvers, which would warn of it
+
+    def run(self, **_: Any) -> None:
+        known_labels = self.env.domaindata["std"]["anonlabels"]
+        links = [link for link in self.document.findall(addnodes.pending_xref) if link["reftype"] in ("myst", "ref", "numref")]
+        open_links = [link for link in links if link.get("refdomain") != "doc" and link["reftarget"].lower() not in known_labels]
+        if not open_links:
+            return
+        held_pages = [path for path in build_of(self.env).held_pages.values() if os.access(path, os.R_OK)]
+        held_labels = {"".join(match).lower() for path in held_pages for match in LABEL.findall(path.read_text("utf8", "replace"))}
+        for link in open_links:
+            if link["reftarget"].lower() in held_labels and link["reftarget"] not in self.env.found_docs:
+                link.parent.replace(link, plain_text(link, link["reftarget"]))

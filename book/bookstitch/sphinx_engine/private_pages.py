@@ -7,6 +7,7 @@ such a purpose.
 from __future__ import annotations
 
 import os
+import re
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -17,13 +18,18 @@ from sphinx.util.matching import get_matching_files, patmatch
 from bookstitch import privacy
 from bookstitch.adoption import pages, toc_file
 from bookstitch.config.settings import Settings
-from bookstitch.files import PAGE_SUFFIXES
+from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks.discovery import is_numbered_notebook
+from bookstitch.notebooks.public import read_assignment
+from bookstitch.notebooks.runner import Result
+from bookstitch.notebooks.solution_files import answer_files
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine.page_discovery import entries_of, exact_pattern
 from bookstitch.stitching.build_state import Build
 
-EXPORT_SUFFIXES = (".html", ".pdf")
+EXPORT_SUFFIXES = (".html", ".slides.html", ".pdf", ".tex", ".docx", ".ipynb.bak")
+EXPORTED_SCRIPT = re.compile(rb"^# In\[", re.MULTILINE)  # nbconvert's mark of a cell
+ORPHAN = re.compile(rb"""^\s*(:orphan:|"?orphan"?: *true)""", re.MULTILINE | re.IGNORECASE)  # a page that is unlisted on purpose
 # With these extensions, a tool writes reStructuredText pages, which git usually ignores.
 GENERATING_EXTENSIONS = {"sphinx.ext.autodoc", "sphinx.ext.autosummary", "autoapi.extension", "sphinx_gallery.gen_gallery"}
 
@@ -38,8 +44,15 @@ def hold_back(app: Any, config: Any, build: Build) -> None:
     site_map = getattr(config, "external_site_map", None)
     candidates |= {settings.root / name for name in site_map or () if (settings.root / name).is_file()}
     withdrawn_pages = toc_file.withdrawn_pages(settings.root) if site_map else set()
-    for pattern in site_map.globs() if site_map else ():
-        withdrawn_pages -= {path for path in withdrawn_pages if patmatch(settings.name(path.with_suffix("")), pattern)}
+    lessons = {settings.root / path for path in pages.lessons(settings.root)} if settings.hides_unlisted else set()
+    if site_map:
+        # Jupyter Book builds unlisted files too, unless it has `only_build_toc_files`.
+        unlisted_pages = {path for path in lessons & candidates if names_of(settings, path).isdisjoint(site_map)}
+        withdrawn_pages |= {path for path in unlisted_pages if path.suffix != ".rst" and not ORPHAN.search(path.read_bytes())}
+        for pattern in site_map.globs():
+            withdrawn_pages -= {
+                path for path in withdrawn_pages if any(patmatch(name, pattern) for name in names_of(settings, path))
+            }
 
     unlisted_settings = replace(settings, withheld=dict.fromkeys(withdrawn_pages, privacy.UNLISTED))
     reason_by_page = privacy.why_private(unlisted_settings, candidates)
@@ -56,10 +69,13 @@ def hold_back(app: Any, config: Any, build: Build) -> None:
     config.exclude_patterns = [*config.exclude_patterns, *(exact_pattern(settings, path) for path in sorted(reason_by_page))]
     build.excluded_pages = reason_by_page
 
-    if settings.hides_unlisted:
-        withdrawn_pages |= {settings.root / path for path in pages.lessons(settings.root)}
-    held_files = in_all_formats(settings, withdrawn_pages, candidates - reason_by_page.keys())
+    held_files = in_all_formats(settings, withdrawn_pages | lessons, candidates - reason_by_page.keys())
     build.settings = replace(settings, withheld=dict.fromkeys(held_files, privacy.UNLISTED))
+
+
+def names_of(settings: Settings, page: Path) -> set[str]:
+    """Return the names by which a table of contents may list a page."""
+    return {settings.name(page), settings.name(page.with_suffix(""))}
 
 
 def named_pages(settings: Settings, toc_entries: set[str], candidates: set[Path], private_pages: set[Path]) -> set[Path]:
@@ -68,7 +84,7 @@ def named_pages(settings: Settings, toc_entries: set[str], candidates: set[Path]
     unread_pages = candidates - private_pages
     while unnamed_pages:
         toc_entries |= {entry for page in unread_pages if os.access(page, os.R_OK) for entry in entries_of(settings, page)}
-        unread_pages = {path for path in unnamed_pages if {settings.name(path), settings.name(path.with_suffix(""))} & toc_entries}
+        unread_pages = {path for path in unnamed_pages if names_of(settings, path) & toc_entries}
         if not unread_pages:
             break
         unnamed_pages -= unread_pages
@@ -86,4 +102,17 @@ def in_all_formats(settings: Settings, unlisted_pages: set[Path], published_page
         held_files.add(page)
         held_files.update(filter(Path.is_file, map(page.with_suffix, (*PAGE_SUFFIXES, *EXPORT_SUFFIXES))))
         held_files.update(filter(pages.is_notebook, map(page.with_suffix, pages.TEXT_NOTEBOOK_SUFFIXES)))
+        held_files.update(files(page.with_name(f"{page.stem}_files")))
+        script = page.with_suffix(".py")
+        if script.is_file() and EXPORTED_SCRIPT.search(script.read_bytes()):
+            held_files.add(script)
     return held_files
+
+
+def withhold_answers(build: Build) -> None:
+    """Tell `privacy` which files solutions write, once the notebooks have run. Assignments that are held back count too."""
+    settings = build.settings
+    held_assignments = filter(None, (read_assignment(settings, path) for path in {*settings.withheld, *build.excluded_pages}))
+    held_results = [Result(replace(demo, saved=True, assignments="student"), demo.path) for demo in held_assignments]
+    answers = dict.fromkeys(answer_files(settings, [*build.results.values(), *held_results]), privacy.ANSWER)
+    build.settings = replace(settings, withheld={**settings.withheld, **answers})

@@ -41,6 +41,8 @@ def files_of_pages(app: Any) -> Origins:
         parts = origins_of(build, sorted((notebooks | included_files) - {page_path}), f"used in {page_name}")
         html_name = Path(app.builder.get_outfilename(docname)).relative_to(app.outdir).as_posix()
         origins[html_name] = [Origin(page_name, PAGE), *parts]
+        if (env.nb_metadata.get(docname, {}).get("exec_data") or {}).get("succeeded") is False:
+            origins[f"reports/{docname}.err.log"] = []  # MyST-NB has written the traceback there
     return origins
 
 

@@ -34,6 +34,19 @@ from bookstitch.stitching.build_state import PREVIEW, build_of
 
 log = logging.getLogger(__name__)
 HELD_BACK_LINES_MAX = 10
+SPHINX_STEMS = {"index", "search", "genindex", "py-modindex", "searchindex", "objects"}
+
+
+def tell(app: Any, lines: list[str]) -> None:
+    if lines and not app.tags.has(DRAFT):
+        log.info("%s", "\n".join(lines))
+
+
+def mention_held_back(app: Any, reason_by_name: dict[str, str]) -> None:
+    lines = site_record.summary("bookstitch: not published, unless you list it in bookstitch_public:", reason_by_name)
+    if len(lines) > HELD_BACK_LINES_MAX:
+        lines[HELD_BACK_LINES_MAX:] = [f"  and more, which `{advice.command_for(Path(app.srcdir), 'files')}` lists"]
+    tell(app, lines)
 
 
 class SiteUpdate:
@@ -104,32 +117,36 @@ class SiteUpdate:
         if self.is_site:
             stamps = self.file_stamps()
             written_files = {name for name, stamp in stamps.items() if self.stamps_before.get(name) != stamp}
+            written_files = set(filter(self.could_be_the_builds, written_files))
             record.origins = {name: origins for name, origins in record.origins.items() if os.path.exists(self.site / name)}
-            record.other_files = sorted((written_files | stamps.keys() & record.other_files) - record.origins.keys())
-            record.held_back = self.held_back()
-            if not self.app.tags.has(DRAFT):
-                for line in [*site_record.changes(record), *self.notes_on_private_files()]:
-                    log.info("%s", line)
+            record.other_files = sorted((written_files | (stamps.keys() & record.other_files)) - record.origins.keys())
+            held_links = self.held_links()
+            record.held_back = {self.settings.name(path): reason for path, reason in self.build.excluded_pages.items()} | held_links
+            listed_pages = {self.settings.name(path): f"although {reason}" for path, reason in self.build.private_by_rule.items()}
+            tell(self.app, site_record.changes(record))
+            mention_held_back(self.app, held_links)
+            tell(self.app, site_record.summary("bookstitch: published, because the table of contents names it:", listed_pages))
             record.announced = list(record.reasons_by_source())
         record.layout = self.layout
         record.page_stamps = self.page_stamps
         record.save(self.settings, self.site)
 
-    def held_back(self) -> dict[str, str]:
+    def held_links(self) -> dict[str, str]:
+        """Return the files whose links and pictures have become plain text, each with the reason."""
         name = self.settings.name
-        reason_by_name = {name(path): reason for path, reason in self.build.excluded_pages.items()}
+        reason_by_name: dict[str, str] = {}
         for docname, page in sorted(self.app.env.bookstitch.items(), reverse=True):
             page_name = name(Path(self.app.env.doc2path(docname)))
             reason_by_name |= {name(path): f"{reason}; plain text in {page_name}" for path, reason in page.held_back.items()}
         published_sources = self.record.reasons_by_source()  # another link may be a `download`
         return {source: reason for source, reason in reason_by_name.items() if source not in published_sources}
 
-    def notes_on_private_files(self) -> list[str]:
-        lines = site_record.summary("bookstitch: not published, unless you list it in bookstitch_public:", self.record.held_back)
-        if len(lines) > HELD_BACK_LINES_MAX:
-            lines[HELD_BACK_LINES_MAX:] = [f"  and more, which `{advice.command_for(self.settings.root, 'files')}` lists"]
-        listed_pages = {self.settings.name(path): f"although {reason}" for path, reason in self.build.private_by_rule.items()}
-        return lines + site_record.summary("bookstitch: published, because the table of contents names it:", listed_pages)
+    def could_be_the_builds(self, name: str) -> bool:
+        """Whether Sphinx or an extension names its files so. Any other file may be one that the author has added meanwhile."""
+        folder, slash, _ = name.partition("/")
+        stem = name.removesuffix("/index.html") if name.endswith("/index.html") else name.rpartition(".")[0]
+        is_of_page = stem in self.app.env.all_docs or stem in self.app.config.html_additional_pages
+        return is_of_page or stem in SPHINX_STEMS or bool(slash and folder.startswith("_"))
 
     def file_stamps(self) -> dict[str, str]:
         """Return a stamp of each file in the site, without caches, the author's `.git`, and the folders that are recorded whole."""

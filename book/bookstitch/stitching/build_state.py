@@ -79,7 +79,8 @@ class Build:
         paths = [
             path for path in (*self.settings.withheld, *self.excluded_pages) if path.suffix in (*PAGE_SUFFIXES, *NOTEBOOK_SIGNS)
         ]
-        return {self.settings.name(path.with_suffix("")): path for path in sorted(paths)}
+        paths.sort(key=lambda path: (path.suffix in PAGE_SUFFIXES, path))  # of several formats, the last one counts
+        return {self.settings.name(path.with_suffix("")): path for path in paths}
 
     @cached_property
     def key_by_path(self) -> dict[Path, Key]:
