@@ -66,7 +66,7 @@ def run_once(
     body = _bodies[key] = _Body(call, digests)
     try:
         result = work()
-        if call.cancelled and is_closed() and not call._is_known_to_body:
+        if call._is_cancelled and is_closed() and not call._is_known_to_body:
             body.result = result
             body.has_result = True
         return result

@@ -122,7 +122,7 @@ class Assignment:
             self._leave_by_s = monotonic_s() + engine.config.drain
         executions = [each for each in engine.live.values() if each.partition in leaving]
         may_stay = self._is_stopping or monotonic_s() < self._leave_by_s
-        staying = {each.partition for each in executions if each.running_calls and may_stay}
+        staying = {each.partition for each in executions if (each.running_calls or each.has_held_event) and may_stay}
         for execution in executions:
             if execution.partition not in staying:
                 engine.calls.hand_over(execution)

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import logging
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 from zlib import crc32
 
@@ -128,14 +129,17 @@ def deliver(execution: Execution, mail: Mail, batch: PartitionBatch, now_ms: int
             first_misfit = first_misfit or (sequence_number, error)
             continue
         waiting_numbers.remove(sequence_number)
-        batch.writes.append(execution.open_mailbox().remove(mail.channel))
-        if mail.key is not None:
-            _write_receipt(execution, mail.key, RECEIVED + keys.number(execution.run), batch)
-        execution.step(Answer(sequence_number, value_json), batch, now_ms)
+        execution.step(Answer(sequence_number, value_json), batch, now_ms, partial(_take_mail, execution, mail, batch))
         return
     assert first_misfit is not None
     misfit_number, misfit_error = first_misfit
     _set_aside(execution, mail, misfit_number, misfit_error, batch, now_ms)
+
+
+def _take_mail(execution: Execution, mail: Mail, batch: PartitionBatch) -> None:
+    batch.writes.append(execution.open_mailbox().remove(mail.channel))
+    if mail.key is not None:
+        _write_receipt(execution, mail.key, RECEIVED + keys.number(execution.run), batch)
 
 
 def _set_aside(

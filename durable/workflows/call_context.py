@@ -40,8 +40,7 @@ class Call(msgspec.Struct, eq=False):
     _beat: Callable[[Call, Any], None]
     epoch: int = 0
     """Grows whenever the execution's partition gets a new owner. A service can use it to reject a former owner."""
-    cancelled: bool = False
-    """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
+    _is_cancelled: bool = False
     _emit: Callable[[Call, Any], Awaitable[None]] | None = None
     _encoding: int = 1
     """The encoding of its result, heartbeats and emitted values: that of its run, but at least 1."""
@@ -55,6 +54,20 @@ class Call(msgspec.Struct, eq=False):
     """Whether the body has read the heartbeat of an earlier attempt."""
     _is_known_to_body: bool = False
     """Whether the body has called `current_call`, and so may have seen `cancelled`."""
+    _has_seen_cancel: bool = False
+    """Whether the body has found `cancelled` set. It may have stopped halfway then, so its result proves nothing."""
+
+    @property
+    def cancelled(self) -> bool:
+        """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
+        if self._is_cancelled:
+            self._has_seen_cancel = True
+            return True
+        return False
+
+    @cancelled.setter
+    def cancelled(self, is_cancelled: bool) -> None:
+        self._is_cancelled = is_cancelled
 
     @property
     def last_heartbeat(self) -> Any:

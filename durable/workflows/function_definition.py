@@ -48,6 +48,9 @@ class Function(Generic[P, R_co]):
 
     direct: Callable[..., Any] | None = None
     """Replaces ``body`` in a direct call. For a transaction, it is the author's function, which takes a connection."""
+    look_up_commit: Callable[..., bytes | None] | None = None
+    """Only for a transaction. Given an engine and a `Call`, it blocks until it knows whether that call has committed, and returns
+    the JSON of its result, or None."""
 
     def __init__(
         self,

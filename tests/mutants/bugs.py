@@ -374,7 +374,7 @@ BUGS = [
         "limits",
         "a place is free while a child's body works on",
         "runtime/engine.py",
-        "self.runner.stragglers.inherit(execution.workflow_id, child_id)",
+        "self.runner.stragglers.inherit(execution.workflow_id, child_id, operation)",
         "pass",
         "unit/runtime/test_id_reuse.py::test_permit_and_next_run_wait_for_the_bodies_of_children",
     ),

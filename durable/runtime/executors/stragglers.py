@@ -2,20 +2,24 @@
 
 A cancel or a timeout cannot stop a thread, and an async body may take its time to clean up. The execution goes on without them,
 and may finish. But its places in limits, the next run under its id, and its schedule wait until they have ended. A parent inherits
-the stragglers of an attached child on the same node.
+the stragglers of an attached child on the same node. A saga waits for the stragglers of its own steps.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+
+from durable.workflows.machine import Pending
 
 
 class Stragglers:
     """The stragglers of one node."""
 
     def __init__(self) -> None:
-        self._bodies_by_id: dict[str, set[object]] = {}
-        """By workflow id."""
+        self._bodies_by_id: dict[str, dict[object, Pending]] = {}
+        """By workflow id. Each body has the operation that it belongs to: its call, or the child from which it is inherited."""
+        self.on_end: Callable[[str], None] = lambda workflow_id: None
+        """Called whenever a straggler of an id has ended."""
         self._ancestor_ids_by_body: dict[object, set[str]] = {}
         """The ids that have inherited each body."""
         self._callback_by_id: dict[str, Callable[[], None]] = {}
@@ -24,12 +28,15 @@ class Stragglers:
     def __contains__(self, workflow_id: str) -> bool:
         return workflow_id in self._bodies_by_id
 
-    def add(self, workflow_id: str, body: object) -> None:
-        self._bodies_by_id.setdefault(workflow_id, set()).add(body)
+    def operations_of(self, workflow_id: str) -> Iterable[Pending]:
+        return self._bodies_by_id.get(workflow_id, {}).values()
 
-    def inherit(self, parent_id: str, child_id: str) -> None:
+    def add(self, workflow_id: str, body: object, operation: Pending) -> None:
+        self._bodies_by_id.setdefault(workflow_id, {})[body] = operation
+
+    def inherit(self, parent_id: str, child_id: str, child: Pending) -> None:
         for body in self._bodies_by_id.get(child_id, ()):
-            self.add(parent_id, body)
+            self.add(parent_id, body, child)
             self._ancestor_ids_by_body.setdefault(body, set()).add(parent_id)
 
     def discard(self, workflow_id: str, body: object) -> None:
@@ -39,7 +46,8 @@ class Stragglers:
 
     def _remove(self, workflow_id: str, body: object) -> None:
         if (bodies := self._bodies_by_id.get(workflow_id)) is not None:
-            bodies.discard(body)
+            bodies.pop(body, None)
+            self.on_end(workflow_id)
             if not bodies:
                 del self._bodies_by_id[workflow_id]
                 if (callback := self._callback_by_id.pop(workflow_id, None)) is not None:

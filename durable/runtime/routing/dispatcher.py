@@ -298,7 +298,7 @@ class Dispatcher:
         execution = queue_entry.execution
         self._mark_unserved(queue_entry, is_unserved=False)
         # The attempt becomes a straggler if its run ends before the server reports the body's end.
-        self._runner.stragglers.add(execution.workflow_id, token)
+        self._runner.stragglers.add(execution.workflow_id, token, operation)
 
         def on_end() -> None:
             self._calls.end_loan(execution)
@@ -331,6 +331,8 @@ class Dispatcher:
                     self._lost_leases.forget_claims(attempt.order.address)
                 if report.reply is not None:
                     attempt.reply.set_result(report.reply)
+            if report.reply is not None:
+                attempt.running_call.reply = report.reply
             if report.is_over:
                 self._close_claim(report.token, attempt)
         return call is not None
@@ -377,6 +379,9 @@ class Dispatcher:
     def _forget_claim(self, token: str) -> None:
         if (attempt := self._claims.pop(token, None)) is not None:
             attempt.watchdog.cancel()
+            running_call = attempt.running_call
+            if running_call.on_late_result is not None and running_call.reply is not None and running_call.reply.error is None:
+                self._runner.report_late_result(running_call, running_call.reply.result_json(), attempt.order.encoding)
             if attempt.permit is not None:
                 attempt.permit.on_end()
             self._runner.stragglers.discard(attempt.order.address.workflow_id, token)

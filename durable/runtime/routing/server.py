@@ -8,6 +8,7 @@ import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import Any, TypeVar, cast
 
 from durable.client.desk import Desk
@@ -238,6 +239,7 @@ class CallServer:
 
     def _stop_job(self, job: _Job) -> None:
         for running_call in list(job.running_calls.values()):
+            running_call.on_late_result = partial(self._on_answer, running_call)  # a saga may still wait for it
             self._runner.drop(running_call)
 
     # --- what the runner reports

@@ -1,0 +1,380 @@
+"""Makes a saga wait for its own steps: nothing is undone while it is still being done.
+
+**A compensation waits** while a step of its saga still works: a body, even one that was cancelled or has timed out, or an attached
+child. No further step of that saga begins until the rollback is over, unless it cleans up.
+
+**An event waits** if it would lose the result of a step, because the code needs that result to register the compensation. Only the
+code knows what an event does, so the event is applied before it is recorded. In three cases it is then *held*:
+
+======================================================================== ==========================================
+the event                                                                is held until
+======================================================================== ==========================================
+abandons a transaction that may have begun, or is its timeout            the database says whether it has committed
+is a cancel or a failure, and abandons a step in a thread                the thread has ended
+begins a rollback and leaves a step running, as a failure in ``gather``  that attempt has ended
+======================================================================== ==========================================
+
+A held event is not recorded, and the machine that has seen it is dropped. The abandoned bodies are cancelled at once. When the wait
+is over, the execution is replayed, and gets the results of the steps before the event. So its journal is that of a run in which the
+event came a little later.
+
+Both waits share one bound for each step: see `_patience_s`. None of this is stored, except for a held cancel.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from contextvars import Context
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from durable.errors import FunctionTimeout
+from durable.journal.entries import CANCEL, Completion, EntryType
+from durable.runtime import cancellation
+from durable.runtime.execution import Execution
+from durable.runtime.executors.runner import CLEAN_UP_S
+from durable.runtime.operations import Answer
+from durable.runtime.state import NodeState
+from durable.workflows.call_context import Call
+from durable.workflows.machine import Pending, WorkflowMachine, is_attached_child
+from durable.workflows.operation import CallOperation, CallState, CallWork
+
+if TYPE_CHECKING:
+    from durable.workflows.saga import SagaScope
+
+log = logging.getLogger("durable")
+
+
+def _keep_for_code(answer: Answer) -> None:
+    """Let only running code record a function's answer. A pause or a close would record it without asking whether to hold it."""
+    answer.on_recorded = answer.on_recorded or (lambda: None)
+
+
+def _is_timeout_of_transaction(step: Pending, answer: Answer) -> bool:
+    return _is_transaction(step) and answer.error is not None and answer.error.qualname == FunctionTimeout.__name__
+
+
+def _is_transaction(step: Pending) -> bool:
+    return isinstance(step.payload, CallWork) and step.payload.function.look_up_commit is not None
+
+
+def _is_cancel_or_failure(event: Answer) -> bool:
+    return event.sequence_number == CANCEL or event.error is not None
+
+
+class SagaWaits:
+    """The waits of one run. Steps are keyed by their sequence numbers, which outlast a replay."""
+
+    def __init__(self, engine: NodeState, execution: Execution) -> None:
+        self._engine = engine
+        self._execution = execution
+        self.held_event: Answer | None = None
+        """While this is set, the execution has no machine."""
+        self.hold_ended = asyncio.Event()
+        """Set when the latest held event has been released."""
+        self._awaited_steps: dict[int, Pending] = {}
+        """The steps for which that event is held."""
+        self._settled_numbers: set[int] = set()
+        """The steps for whose latest attempt an event has been held. That happens once, or two results could hold each other."""
+        self._look_ups: dict[int, Call] = {}
+        """The transactions that the database is being asked about."""
+        self._postponed_calls: dict[int, CallOperation] = {}
+        """The READY calls that `postpones` has kept from beginning."""
+        self._deadlines_s: dict[int, float] = {}
+        """When the wait for each step ends, by the event loop's clock."""
+        self._overdue_numbers: set[int] = set()
+        """The steps that have outlasted their wait."""
+        self._deadline_timer: asyncio.TimerHandle | None = None
+        self._scheduled_check: asyncio.Handle | None = None
+        self._has_lent_slot = False
+
+    # --- an event waits
+
+    def on_answer(self, call: CallOperation, answer: Answer) -> None:
+        """A function has ended, and its answer is about to enter the inbox."""
+        if answer.error is not None and call.sequence_number in call.machine.sagas_by_step:
+            has_siblings = self._execution.running_calls or self._execution.inbox
+            if has_siblings or _is_timeout_of_transaction(call, answer):
+                _keep_for_code(answer)
+            self._settled_numbers.discard(call.sequence_number)  # a timeout needs a look-up, even after a wait for its attempt
+        self.check_soon()
+
+    def apply_or_hold(self, machine: WorkflowMachine, event: Answer, completion: Completion) -> bool:
+        """Give the code an event that is not recorded yet. Returns False if it is held, and must not be recorded."""
+        answered_operation = machine.pending_operations.get(event.sequence_number)
+        command_count = machine.cursor.commands_made
+        machine.newly_failed_sagas = []
+        log_records: list[logging.LogRecord] = []
+        machine.held_log_records = log_records
+        try:
+            machine.apply(completion)
+        except BaseException:  # Ctrl-C: the engine replays the execution
+            self._put_back(event, answered_operation)
+            raise
+        finally:
+            machine.held_log_records = None
+        abandoned_calls = {
+            operation.sequence_number: operation
+            for operation in machine.abandoned_operations
+            if isinstance(operation, CallOperation) and operation.sequence_number < command_count
+        }
+        calls_at_risk = self._calls_at_risk(machine, event, abandoned_calls)
+        if isinstance(answered_operation, CallOperation) and _is_timeout_of_transaction(answered_operation, event):
+            calls_at_risk[event.sequence_number] = answered_operation
+        steps = {
+            number: call
+            for number, call in calls_at_risk.items()
+            if number in machine.sagas_by_step and number not in self._settled_numbers
+        }
+        if not steps or machine.divergence is not None:
+            for record in log_records:
+                logging.getLogger(record.name).handle(record)
+            self.check_soon()
+            return True
+        _keep_for_code(event)
+        self._put_back(event, answered_operation)
+        self._hold(machine, event, steps, abandoned_calls)
+        return False
+
+    def _put_back(self, event: Answer, answered_operation: Pending | None) -> None:
+        """Return an event to the inbox. A replay finds a timer or a message again by itself."""
+        if answered_operation is None or answered_operation.entry_type not in (EntryType.SLEEP, EntryType.RECEIVE):
+            self._execution.inbox.appendleft(event)
+        if event.sequence_number == CANCEL:
+            self._execution.has_pending_cancel = True
+
+    def _calls_at_risk(
+        self, machine: WorkflowMachine, event: Answer, abandoned_calls: dict[int, CallOperation]
+    ) -> dict[int, CallOperation]:
+        """Return the calls that may have a result which the code, after this event, would no longer act on."""
+        if not abandoned_calls and not machine.newly_failed_sagas:
+            return {}
+        running_calls = self._execution.running_calls
+        returned_numbers = self._returned_numbers()
+        if event.sequence_number == CANCEL:  # it may have ended a pause, and so jumped ahead of the results of an earlier wait
+            self._settled_numbers -= returned_numbers
+        calls = {}
+        for number, call in abandoned_calls.items():
+            is_in_thread = number in running_calls and running_calls[number].is_in_thread
+            cannot_be_stopped = is_in_thread or number in returned_numbers
+            if (_is_cancel_or_failure(event) and cannot_be_stopped) or self._may_have_committed(call):
+                calls[number] = call
+        for saga in machine.newly_failed_sagas:
+            for number in sorted(machine.pending_operations.keys() & saga.step_numbers):
+                operation = machine.pending_operations[number]
+                if not isinstance(operation, CallOperation):
+                    continue
+                if number in running_calls or number in returned_numbers or self._may_have_committed(operation):
+                    calls[number] = operation
+        return calls
+
+    def _returned_numbers(self) -> set[int]:
+        """Return the operations whose results wait in the inbox."""
+        return {answer.sequence_number for answer in self._execution.inbox if answer.output_json is not None}
+
+    def _may_have_committed(self, step: CallOperation) -> bool:
+        if not _is_transaction(step):
+            return False
+        is_replayed = step.sequence_number < len(step.machine.cursor.recorded_commands)  # it may have run before a crash
+        state = getattr(step, "state", CallState.READY)  # a call that is not recorded yet has none
+        return is_replayed or state is not CallState.READY or step.sequence_number in self._execution.attempts
+
+    def _hold(
+        self, machine: WorkflowMachine, event: Answer, steps: dict[int, CallOperation], abandoned_calls: dict[int, CallOperation]
+    ) -> None:
+        execution = self._execution
+        calls = self._engine.calls
+        self.held_event = event
+        self.hold_ended.clear()
+        self._awaited_steps = {**steps}
+        self._settled_numbers.update(steps)
+        self._postponed_calls.clear()
+        machine.pending_operations.update(abandoned_calls)  # in the journal they are still open, and `pause` must see them
+        calls.pause(execution, "the function had to wait for the steps of a saga")
+        # The loser of a race may be wanted after all, once the transaction has won.
+        unwanted_numbers = abandoned_calls.keys() if _is_cancel_or_failure(event) else abandoned_calls.keys() & steps.keys()
+        self._engine.unload(execution).effects.append((self.check_soon,))
+        for number in sorted(unwanted_numbers & execution.running_calls.keys()):
+            if number in steps and not _is_transaction(steps[number]):
+                execution.running_calls[number].on_late_result = partial(self._add_result, event, number)
+            calls.drop(execution, number)
+        known_numbers = execution.running_calls.keys() | self._returned_numbers()
+        for number, step in steps.items():
+            if _is_transaction(step) and number not in known_numbers:
+                self._look_up(event, step)
+        self.go_on_holding()
+
+    def go_on_holding(self) -> None:
+        """Do what cannot wait until the held event is released: acknowledge the cancels, and free a slot that nothing uses."""
+        cancellation.store_requested_cancels(self._engine, self._execution)
+        if not self._execution.running_calls or self._execution.slot_loans:
+            self._engine.scheduler.release(self._execution)
+
+    def _look_up(self, event: Answer, step: CallOperation) -> None:
+        execution = self._execution
+        number = step.sequence_number
+        call = Call(execution.workflow_id, execution.incarnation, execution.run, number, 0, None, lambda *_: None)
+        self._look_ups[number] = call
+
+        def on_done(output_json: Any, error: BaseException | None) -> None:
+            if call.cancelled:
+                return
+            del self._look_ups[number]
+            if output_json is not None:
+                self._add_result(event, number, output_json)
+            elif error is not None:
+                self._warn(step, f"cannot be looked up ({error})")
+            self.check_soon()
+
+        assert step.function.look_up_commit is not None
+        self._engine.calls.runner.look_up_threads.submit(
+            partial(step.function.look_up_commit, self._engine, call), Context(), on_done
+        )
+
+    def _add_result(self, event: Answer, number: int, output_json: bytes) -> None:
+        if self.held_event is event:
+            self._execution.inbox.append(Answer(number, output_json))
+
+    def _release_event(self) -> None:
+        """End the hold. The results of the steps go before the event, and failures that came after it stay behind it."""
+        execution = self._execution
+        results = []
+        other_answers = []
+        for answer in execution.inbox:
+            if answer.sequence_number in self._awaited_steps and answer.error is None:
+                results.append(answer)
+                continue
+            if answer.error is not None and answer is not self.held_event:
+                answer.at_ms = answer.at_ms or execution.now_ms() + 1
+            other_answers.append(answer)
+        execution.inbox = deque(results + other_answers)
+        self._end_hold()
+        self._engine.scheduler.wake(execution)
+
+    def _end_hold(self) -> None:
+        self.held_event = None
+        self.hold_ended.set()
+        self._awaited_steps = {}
+        for call in self._look_ups.values():
+            call.cancelled = True
+        self._look_ups.clear()
+
+    # --- a call waits
+
+    def postpones(self, call: CallOperation) -> bool:
+        """Whether a READY call must wait. If so, `Calls.continue_postponed` is called when it may begin."""
+        number = call.sequence_number
+        if self._must_wait(call):
+            self._postponed_calls[number] = call
+            return True
+        self._postponed_calls.pop(number, None)
+        self._settled_numbers.discard(number)
+        self._overdue_numbers.discard(number)
+        self._deadlines_s.pop(number, None)
+        return False
+
+    def _must_wait(self, call: CallOperation) -> bool:
+        machine = call.machine
+        number = call.sequence_number
+        if (saga := machine.sagas_by_compensation.get(number)) is not None:
+            return self._wait_for(self._working_steps(machine, saga))
+        return any(saga.is_rolling_back and number not in saga.clean_up_numbers for saga in machine.sagas_by_step.get(number, ()))
+
+    def _working_steps(self, machine: WorkflowMachine, saga: SagaScope) -> list[Pending]:
+        execution = self._execution
+        steps = [step for step in self._straggling_steps() if step.sequence_number in saga.step_numbers]
+        for number in sorted(execution.working_calls.keys() & saga.step_numbers):
+            if execution.working_calls[number].state in (CallState.RUNNING, CallState.OFFERED):
+                steps.append(execution.working_calls[number])
+        for number in sorted(machine.pending_operations.keys() & saga.step_numbers):
+            if is_attached_child(machine.pending_operations[number]):
+                steps.append(machine.pending_operations[number])
+        return steps
+
+    def _straggling_steps(self) -> list[Pending]:
+        execution = self._execution
+        steps = self._engine.calls.runner.stragglers.operations_of(execution.workflow_id)
+        return [step for step in steps if step.machine.start.run == execution.run]
+
+    # --- the end of a wait
+
+    def _wait_for(self, working_steps: list[Pending]) -> bool:
+        """Begin or continue the wait for these steps. Returns False if none of them is within its bound."""
+        loop = self._engine.loop
+        is_waiting = False
+        for step in working_steps:
+            number = step.sequence_number
+            if number in self._overdue_numbers:
+                continue
+            deadline_s = self._deadlines_s.setdefault(number, loop.time() + self._patience_s(step))
+            if deadline_s <= loop.time():
+                self._overdue_numbers.add(number)
+                self._warn(step, f"is still under way after a wait of {self._patience_s(step):g} s")
+                continue
+            is_waiting = True
+            self._check_by(deadline_s + 0.001)  # a timer may fire a little early
+            if is_attached_child(step):
+                self._lend_slot()  # the child may need it to clean up
+        return is_waiting
+
+    def _patience_s(self, step: Pending) -> float:
+        timeout_s = step.payload.timeout_s if isinstance(step.payload, CallWork) else None
+        return max(timeout_s or 0, self._engine.config.drain, CLEAN_UP_S)
+
+    def _warn(self, step: Pending, problem: str) -> None:
+        log.warning(
+            "%s %r (entry %d) of execution %r %s. Its saga goes on without it, so this step may not be undone.",
+            step.entry_type.value, step.name, step.sequence_number, self._execution.workflow_id, problem,
+        )  # fmt: skip
+
+    def _lend_slot(self) -> None:
+        if not self._has_lent_slot:
+            self._has_lent_slot = True
+            self._execution.slot_loans += 1
+            self._engine.scheduler.settle(self._execution)
+
+    def _check_by(self, deadline_s: float) -> None:
+        if self._deadline_timer is not None:
+            if self._deadline_timer.when() <= deadline_s:
+                return
+            self._deadline_timer.cancel()
+        self._deadline_timer = self._engine.loop.call_at(deadline_s, self._check)
+
+    def check_soon(self) -> None:
+        """A step may have ended. Many may end in one turn of the event loop, and they share one check."""
+        if self._scheduled_check is None and (self.held_event is not None or self._postponed_calls):
+            self._scheduled_check = self._engine.loop.call_soon(self._check, context=Context())
+
+    def _check(self) -> None:
+        execution = self._execution
+        self._stop_waiting()
+        if self.held_event is not None:
+            # The thread of a transaction does not count, because the look-up has the last word.
+            straggling_numbers = {step.sequence_number for step in self._straggling_steps() if not _is_transaction(step)}
+            working_numbers = straggling_numbers | execution.running_calls.keys() | self._look_ups.keys()
+            if not self._wait_for([step for number, step in self._awaited_steps.items() if number in working_numbers]):
+                self._release_event()
+        for number, call in list(self._postponed_calls.items()):
+            is_wanted = call.machine is execution.machine and number in call.machine.pending_operations
+            if not (is_wanted and self._must_wait(call)):
+                del self._postponed_calls[number]
+                self._engine.calls.continue_postponed(execution, call)
+
+    def _stop_waiting(self) -> None:
+        """Take back what `_wait_for` and `check_soon` have set up."""
+        for callback in self._deadline_timer, self._scheduled_check:
+            if callback is not None:
+                callback.cancel()
+        self._deadline_timer = None
+        self._scheduled_check = None
+        if self._has_lent_slot:
+            self._has_lent_slot = False
+            self._engine.calls.end_loan(self._execution)
+
+    def close(self) -> None:
+        """The run has ended, or leaves this node."""
+        self._stop_waiting()
+        self._end_hold()
+        self._postponed_calls.clear()
