@@ -5,6 +5,8 @@ later versions by its names. A set deep inside a model may be recorded in any or
 
 So a model whose bytes differ is read from both spellings, and the outcomes are compared. Reading may drop a field, fill in a
 default or convert a value, so both spellings must also consist of the same texts and numbers.
+
+A field that only one side has does not count, if that side has not set it: see `durable.journal.values.optional_fields`.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ import msgspec
 
 from durable.journal.codec import value_type
 from durable.journal.entries import ENCODING
-from durable.journal.values import digests, marks, pydantic_values, round_trips
+from durable.journal.values import digests, marks, optional_fields, pydantic_values, round_trips, unset_fields
 from durable.journal.values.type_introspection import is_model, is_of_pydantic
 
 _NO_PRECISION = b'"dtype":["Decimal",null,'
@@ -71,7 +73,11 @@ def _are_equivalent(recorded_json: bytes, attempted_json: bytes, models_by_json:
     if isinstance(model, msgspec.Raw):  # release 0.3.0 has read and copied it with its marks
         return attempted_json == marks.escape_marks(recorded_json)
     if model is not None:
-        return _is_same_model(recorded_json, attempted_json, model)
+        # Encoding 1 writes no notes.
+        noted_json = attempted_json if marks.has_marks(attempted_json) else unset_fields.add_note(attempted_json, model)
+        return optional_fields.are_same_but_for_unset(recorded_json, noted_json) or _is_same_model(
+            recorded_json, attempted_json, model
+        )
     recorded_parts = _json_parts(recorded_json)
     attempted_parts = _json_parts(attempted_json)
     if not recorded_parts or list(recorded_parts) != list(attempted_parts):
@@ -87,6 +93,7 @@ def _earlier_spellings(attempted_json: bytes, models_by_json: dict[bytes, Any]) 
         return
     for writer in _EARLIER_WRITERS:
         yield _respell(marks.without_notes(attempted_json), models_by_json, writer)
+    yield from optional_fields.earlier_forms(attempted_json)
 
 
 def _respell(value_json: bytes, models_by_json: dict[bytes, Any], writer: _Writer) -> bytes:

@@ -46,8 +46,8 @@ the name of a zone. So `datetimes.tag_zones` tags each zone before the JSON is d
 pydantic gets Python objects (`pydantic_values.from_python`).
 
 Beside the path: `bounds` (depth, names and NaN), `untyped_keys` (a warning), `type_introspection` (what declared types say),
-`digests` (what is recorded of a large argument), `summaries` (what people are shown), `first_encoding` (encoding 0), and
-`value_diffs` (what a side effect changed inside a value).
+`digests` (what is recorded of a large argument), `summaries` (what people are shown), `first_encoding` (encoding 0),
+`optional_fields` (a model that has gained or lost one), and `value_diffs` (what a side effect changed inside a value).
 
 **Encodings.** Replay compares bytes, so a run keeps the encoding that it began with, faults included. Only writing needs that
 number: one reader understands them all. Encoding 2 adds `marks` to encoding 1, and is stricter about what has come back.

@@ -15,6 +15,7 @@ msgspec does the reading. Begin at `decoder`, which builds msgspec's decoder onc
 from __future__ import annotations
 
 import collections
+import copy
 import dataclasses
 import enum
 import functools
@@ -28,7 +29,7 @@ from typing import Any
 
 import msgspec
 
-from durable.journal.values import datetimes, marks, pydantic_values, registered_types, subclasses, unset_fields
+from durable.journal.values import datetimes, marks, optional_fields, pydantic_values, registered_types, subclasses, unset_fields
 from durable.journal.values.marks import CLASSES, FLOATS, MISSING_TIMES, MODELS, NOTES, TYPES, ZONES
 from durable.journal.values.plain_values import is_always_plain
 from durable.journal.values.type_introspection import (
@@ -557,7 +558,7 @@ def read_pydantic(cls: Any, marks_present: int, json_value: Any) -> Any:
     if marks_present & MODELS:
         json_value, unset_paths = marks.take_note(json_value, marks.UNSET)
         if unset_paths is not None:
-            return unset_fields.restore(read_pydantic(cls, marks_present, json_value), unset_paths)
+            return _read_with_unset_fields(cls, marks_present, json_value, unset_paths)
         json_value, fields_note = marks.take_note(json_value, marks.FIELDS)
         if fields_note is not None and is_model(cls):
             field_values = _read_model_fields(cls, marks_present, json_value)
@@ -584,6 +585,17 @@ def read_pydantic(cls: Any, marks_present: int, json_value: Any) -> Any:
     if marks_present & ZONES and datetimes.has_tags(data):
         return pydantic_values.from_python(cls, datetimes.read_tagged(json_value))
     return pydantic_values.from_json(cls, data)
+
+
+def _read_with_unset_fields(cls: Any, marks_present: int, json_value: Any, unset_paths: list[str]) -> Any:
+    try:
+        model = read_pydantic(cls, marks_present, json_value)
+    except ValueError as error:
+        json_value = copy.deepcopy(json_value)  # another member of a union may have the fields
+        if not optional_fields.drop_forbidden(json_value, unset_paths, error):
+            raise
+        model = read_pydantic(cls, marks_present, json_value)
+    return unset_fields.restore(model, unset_paths)
 
 
 def _read_model_fields(model_class: Any, marks_present: int, json_object: Any) -> dict[str, Any]:

@@ -134,6 +134,12 @@ def is_settled(data: bytes) -> bool:
     return True
 
 
+def noted_classes(data: bytes) -> list[type]:
+    """Return the classes that the notes in some stored JSON name, as far as they are attributes of loaded modules."""
+    classes = (_find_in_module(ClassNote.parse(words)) for words in sorted(marks.class_notes(data)))
+    return [cls for cls in classes if cls is not None]
+
+
 def settle(data: bytes, classes_by_note: dict[ClassNote, type]) -> bytes:
     """Return stored JSON that names only classes of this process. The classes were found while it was read."""
 
