@@ -19,10 +19,10 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
-from functools import cache
+from functools import cache, partial
 from io import FileIO, TextIOWrapper
 from pathlib import Path
 from queue import SimpleQueue
@@ -496,6 +496,62 @@ def children_ended() -> int:
     return resource.getrusage(resource.RUSAGE_CHILDREN).ru_minflt
 
 
+def kill_group(leader: Process) -> None:
+    """Kill a process that leads a session, with the programs that it has started. On Windows, those go on."""
+    with suppress(ProcessLookupError, PermissionError):  # macOS raises the latter if only zombies are left
+        if sys.platform == "win32":
+            leader.kill()
+        else:
+            os.killpg(leader.pid, signal.SIGKILL)
+
+
+@contextmanager
+def group_dies_with_us(leader: Process) -> Iterator[None]:
+    """If this process dies inside the block, have Linux kill the group of ``leader``. Elsewhere, `die_with_parent` does that.
+
+    When one end of a pipe closes, the kernel signals the owner of the other end. Both are armed, because either may close first.
+    """
+    if sys.platform == "linux":
+        import fcntl
+
+        pipe_ends = os.pipe()
+        try:
+            with suppress(OSError):  # the group has ended already, or a sandbox lacks these calls
+                for pipe_end in pipe_ends:
+                    fcntl.fcntl(pipe_end, fcntl.F_SETOWN, -leader.pid)
+                    fcntl.fcntl(pipe_end, fcntl.F_SETSIG, signal.SIGKILL)
+                    fcntl.fcntl(pipe_end, fcntl.F_SETFL, os.O_ASYNC)
+            yield
+        finally:
+            for pipe_end in pipe_ends:
+                fcntl.fcntl(pipe_end, fcntl.F_SETFL, 0)
+            for pipe_end in pipe_ends:
+                os.close(pipe_end)
+    else:
+        yield
+
+
+def ignore_stop_signals() -> None:
+    """Let this process ignore `STOP_SIGNALS`. Its forks still obey SIGTERM, with which a pool ends its workers."""
+
+    def ignore(signal_number: int, frame: Any) -> None:
+        """Unlike SIG_IGN, a handler is not inherited by the programs that this process starts."""
+
+    for signal_number in STOP_SIGNALS:
+        signal.signal(signal_number, ignore)
+    if sys.platform != "win32":
+        # The signal is blocked during a fork. Otherwise one that came before the child had dropped the handler would be lost.
+        block = partial(signal.pthread_sigmask, signal.SIG_BLOCK, [signal.SIGTERM])
+        unblock = partial(signal.pthread_sigmask, signal.SIG_UNBLOCK, [signal.SIGTERM])
+
+        def obey_sigterm() -> None:
+            if signal.getsignal(signal.SIGTERM) is ignore:
+                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+            unblock()
+
+        os.register_at_fork(before=block, after_in_parent=unblock, after_in_child=obey_sigterm)
+
+
 def die_with_parent(parent_id: int) -> None:
     """Have this process end when its parent does, for any reason. The parent may have ended already."""
     if sys.platform == "linux":
@@ -516,4 +572,6 @@ def _follow_parent(parent_id: int) -> None:
     else:
         while os.getppid() == parent_id:
             time.sleep(0.1)
+        if os.getsid(0) == os.getpid():  # its group holds only what it has started
+            os.killpg(0, signal.SIGKILL)
     os._exit(1)

@@ -2,7 +2,8 @@
 
 The child imports the function's module and finds the function by its registered name. A function from a notebook or a
 script's ``__main__`` is sent by cloudpickle, if that is installed. Arguments and result travel as JSON, as in the journal.
-If the call is cancelled or times out, its process is killed, so the body never sees ``current_call().cancelled``.
+If the call is cancelled or times out, its process is killed, so the body never sees ``current_call().cancelled``. Whenever a
+process ends without a reply, the programs that it has started are killed too.
 
 The child writes frames to a dedicated pipe: any number of heartbeats and emitted values, which the node records as they
 arrive, and then one reply. Without a reply the call has failed, and its next attempt finds the last heartbeat.
@@ -19,7 +20,6 @@ import importlib
 import inspect
 import io
 import os
-import signal
 import sys
 from collections.abc import Awaitable, Callable, Generator
 from functools import partial
@@ -32,8 +32,17 @@ import msgspec
 from durable.errors import EncodingError, FunctionFailed, NotAllowedHere, OutcomeUnknown, ValueTooLarge
 from durable.journal.codec import ANY, encode_value
 from durable.journal.retry import NO_RETRY, RetryPolicy
-from durable.journal.values import registered_types
-from durable.os_compat import STOP_SIGNALS, Process, die_with_parent, inherited_pipe, read_pipe, start_python
+from durable.journal.values import registered_types, subclasses
+from durable.os_compat import (
+    Process,
+    die_with_parent,
+    group_dies_with_us,
+    ignore_stop_signals,
+    inherited_pipe,
+    kill_group,
+    read_pipe,
+    start_python,
+)
 from durable.workflows.call_context import CURRENT_CALL, Call
 from durable.workflows.call_messages import CallOrder, CallReply, Progress
 from durable.workflows.definition import function as register
@@ -58,6 +67,8 @@ class _Order(msgspec.Struct):
     path: list[str]
     """The parent's ``sys.path``."""
     value_bytes_max: int
+    classes: list[bytes] = []
+    """The pickled subclasses that the arguments hold, if a notebook or script defines them."""
 
 
 async def run_in_process(
@@ -75,7 +86,8 @@ async def run_in_process(
     source_file = function.body.__code__.co_filename if isinstance(function.body, FunctionType) else ""
     pickled_function = _pickle_function(function)
     import_path = [folder or str(Path.cwd()) for folder in sys.path]  # an empty entry means the current folder
-    order = _Order(call_order, pickled_function, source_file, import_path, value_bytes_max)
+    pickled_classes = _pickle_subclasses(function, call_order.arguments_json)
+    order = _Order(call_order, pickled_function, source_file, import_path, value_bytes_max, pickled_classes)
     read_fd, write_fd = os.pipe()
     try:
         process = await start_python(
@@ -89,13 +101,17 @@ async def run_in_process(
         raise
     finally:
         os.close(write_fd)
+    reply = None
     try:
-        reply = await _exchange_frames(process, msgspec.msgpack.encode(order), read_fd, on_progress)
+        with group_dies_with_us(process):
+            reply = await _exchange_frames(process, msgspec.msgpack.encode(order), read_fd, on_progress)
         if reply is not None:
             on_reply()
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(process.wait(), EXIT_GRACE_S if reply is not None else None)
     finally:
+        if reply is None:
+            kill_group(process)
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 process.kill()
@@ -175,6 +191,20 @@ def _pickle_function(function: Function[..., Any]) -> bytes | None:
     if function.__module__ not in MAIN:
         REGISTRY.check_found(function)
         return None
+    return _pickle_for(function, (function.body, function.retry.retry_if, pickled_types()))
+
+
+def _pickle_subclasses(function: Function[..., Any], arguments_json: bytes) -> list[bytes]:
+    """A class that cannot be carried is left out: the child may not need it, and otherwise refuses its values."""
+    pickled_classes = []
+    for cls in subclasses.noted_classes(arguments_json):
+        if cls.__module__ in MAIN:
+            with contextlib.suppress(Exception):
+                pickled_classes.append(_pickle_for(function, cls))
+    return pickled_classes
+
+
+def _pickle_for(function: Function[..., Any], contents: Any) -> bytes:
     try:
         import cloudpickle
     except ImportError:
@@ -196,18 +226,18 @@ def _pickle_function(function: Function[..., Any]) -> bytes | None:
             return super().reducer_override(value)
 
     buffer = io.BytesIO()
-    Pickler(buffer).dump((function.body, function.retry.retry_if, pickled_types()))
+    Pickler(buffer).dump(contents)
     return buffer.getvalue()
 
 
 def pickled_types() -> list[bytes]:
     """Return what a child needs to register the types of a notebook or script, which it cannot import. A type that cannot be
     carried is left out: the child may not need it, and otherwise refuses its values."""
-    import cloudpickle
-
     pickled_hooks = []
     for hook in registered_types.user_hooks():
         with contextlib.suppress(Exception):
+            import cloudpickle
+
             pickled_hooks.append(cloudpickle.dumps(hook))
     return pickled_hooks
 
@@ -223,8 +253,7 @@ def register_pickled_types(pickled_hooks: list[bytes]) -> None:
 def main(parent_pid: int) -> None:
     """Run in the child: read one order from standard input, and write its progress and one reply to its pipe."""
     die_with_parent(parent_pid)
-    for signal_number in STOP_SIGNALS:
-        signal.signal(signal_number, _ignore_signal)  # not SIG_IGN, which the programs that the body starts would inherit
+    ignore_stop_signals()  # they are meant for the node, which decides when this process ends
     write_fd = inherited_pipe()
     with contextlib.suppress(OSError):  # there may be no standard error
         os.dup2(2, 1)  # keep the body's output out of the node's standard output
@@ -235,6 +264,7 @@ def main(parent_pid: int) -> None:
         send_frame = partial(_write_frame, pipe)
         retry_policy = NO_RETRY
         try:
+            _carried_classes = _load_classes(order)  # a base refers to its subclasses only weakly
             function = _load_function(order)
             retry_policy = function.retry
             reply = CallReply(_run_function(function, order.call, order.value_bytes_max, send_frame))
@@ -243,14 +273,18 @@ def main(parent_pid: int) -> None:
         send_frame(reply)
 
 
-def _ignore_signal(signal_number: int, frame: Any) -> None:
-    """Ignore a signal. It was meant for the node, which decides when this process ends."""
-
-
 def _write_frame(pipe: BinaryIO, frame: Progress | CallReply) -> None:
     packed_frame = msgspec.msgpack.encode(frame)
     pipe.write(len(packed_frame).to_bytes(LENGTH_BYTES) + packed_frame)  # one write, because several threads may report progress
     pipe.flush()
+
+
+def _load_classes(order: _Order) -> list[type]:
+    if not order.classes:
+        return []
+    import cloudpickle
+
+    return [cloudpickle.loads(pickled_class) for pickled_class in order.classes]
 
 
 def _load_function(order: _Order) -> Function[..., Any]:
