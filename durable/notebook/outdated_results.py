@@ -7,7 +7,7 @@ from typing import Any
 
 from durable.client.blocking import BlockingHandle
 from durable.client.handle import WorkflowHandle
-from durable.errors import NotAllowedHere
+from durable.errors import NotAllowedHere, WorkflowNotFound
 from durable.journal.entries import Status
 from durable.notices.code_history import run_key
 from durable.notices.watcher import Watcher
@@ -17,7 +17,8 @@ async def outdated(handles: Iterable[WorkflowHandle[Any] | BlockingHandle[Any]])
     """Return the ids of the completed executions whose results come from code that has been edited since.
 
     Submit those with ``again=True`` to compute them afresh. Only code that ran in a notebook's kernel is known, so an execution
-    that ran on a cluster or in another program is never returned. Raises `NotAllowedHere` outside a notebook.
+    that ran on a cluster or in another program is never returned, and neither is an id that has never run.
+    Raises `NotAllowedHere` outside a notebook.
 
     Args:
         handles: the executions to check, from a runtime that is open.
@@ -33,6 +34,9 @@ async def _is_outdated(handle: WorkflowHandle[Any]) -> bool:
     watcher = handle._client._desk
     if not isinstance(watcher, Watcher):
         raise NotAllowedHere("outdated() needs handles from durable.open or durable.connect in a notebook")
-    execution = await handle.metadata()
+    try:
+        execution = await handle.metadata()
+    except WorkflowNotFound:
+        return False
     run = run_key(bytes.fromhex(execution.incarnation), execution.run)
     return execution.status is Status.COMPLETED and any(watcher.outdated_steps(run))

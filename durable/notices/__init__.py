@@ -5,7 +5,7 @@ line that names the cure. A notice never changes what runs, and a cell with noth
 
 `durable.opening` imports this package only under IPython, so other programs pay nothing for it.
 
-Read in this order: `cell` (what is said, and when), `code_digests` (what counts as a change of code), `code_history` (which code
-made each result), `recorder` (which writes that down), `watcher` (what one runtime sees),
+Read in this order: `cell` (what is said, and when), `code_digests` and `class_shapes` (what counts as a change of code),
+`code_history` (which code made each result), `recorder` (which writes that down), `watcher` (what one runtime sees),
 `leftover_threads` (functions that outlive their runtime).
 """

@@ -11,8 +11,10 @@ from __future__ import annotations
 import ast
 import dis
 import hashlib
+import inspect
 import linecache
 import re
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property, lru_cache, partial
@@ -20,14 +22,13 @@ from types import CodeType, FunctionType, MethodType
 from typing import Any, NamedTuple, TypeAlias
 
 from durable.journal.values import marks
+from durable.notices.class_shapes import NOTEBOOK, classes_in, current_version, shape_of, values_of
 from durable.workflows.function_definition import Function
 from durable.workflows.workflow_definition import Workflow
 
 Digests: TypeAlias = dict[str, str]
 """The digest of each function and variable, by its name."""
 Definition: TypeAlias = Function[..., Any] | Workflow[Any, Any]
-NOTEBOOK = "__main__"
-"""The module in which cells run."""
 VALUES_MAX = 1_000
 """A variable with more values than this is taken for data, and its contents are ignored. Every call would have to read them."""
 _ACCESS_NAME = re.compile(
@@ -49,7 +50,8 @@ _DEFINITIONS = ast.FunctionDef, ast.AsyncFunctionDef
 class _CodeFacts(NamedTuple):
     digest: str
     globals_read: frozenset[str]
-    globals_written: frozenset[str]
+    names_written: frozenset[str]
+    """The globals that it changes, and the attributes, which begin with a dot."""
 
 
 def is_from_notebook(definition: Definition) -> bool:
@@ -63,21 +65,49 @@ def digests_of(definition: Definition) -> Digests:
     """
     if not is_from_notebook(definition):
         return {}
+    declared_classes = [(cls.__qualname__, current_version(cls)) for cls in _declared_classes(definition)]
+    return _digests_from(
+        [(definition.name, definition.body), *declared_classes], follows_functions=isinstance(definition, Function)
+    )
+
+
+def replaced_classes(definition: Definition) -> list[str]:
+    """Return the names of the classes that a definition declares in a form which has been edited since."""
+    names = []
+    for cls in _declared_classes(definition):
+        current_class = current_version(cls)
+        if current_class is not cls and changed_names(_digests_from([("", cls)]), _digests_from([("", current_class)])):
+            names.append(cls.__qualname__)
+    return names
+
+
+def _declared_classes(definition: Definition) -> list[type]:
+    with suppress(Exception):  # resolving a type runs the author's code
+        return classes_in(definition._signature.resolve_all().values())
+    return []
+
+
+def _digests_from(uses: list[tuple[str, object]], *, follows_functions: bool = True) -> Digests:
+    """Return the digests of these named values, and of all that they lead to."""
     digests: Digests = {}
     aliases: Digests = {}  # which function or class each name stands for
     globals_read: set[str] = set()
-    globals_written: set[str] = set()
+    names_written: set[str] = set()
+    variable_names: set[str] = set()
     seen: set[int] = set()
-    uses: list[tuple[str, object]] = [(definition.name, definition.body)]
     for name, value in uses:  # the list grows meanwhile
         if isinstance(value, FunctionType | type) and value.__module__ == NOTEBOOK and name != value.__qualname__:
             aliases.setdefault(name, _digest_of_text(value.__qualname__))
-        if _is_simple(value) or (type(value) in _CONTAINERS and name in globals_read):  # any other list is usually a cache
+        is_variable = name in globals_read or "." in name
+        if _is_simple(value) or (type(value) in _CONTAINERS and is_variable):  # a list as a default argument is usually a cache
             if not _ACCESS_NAME.search(name):
                 digests.setdefault(name, _digest_of_value(value))
-        elif id(value) in seen or (isinstance(value, Function) and isinstance(definition, Workflow)):
+                variable_names.add(name)
+        elif id(value) in seen or (isinstance(value, Function) and not follows_functions):
             continue
         elif not isinstance(value, FunctionType):
+            if isinstance(value, type) and value.__module__ == NOTEBOOK:
+                digests.setdefault(f"class {value.__qualname__}", _digest_of_text(shape_of(value)))
             uses += _parts_of(name, value)
         elif value.__globals__.get("__name__") != NOTEBOOK:
             uses += _wrapped_by(name, value)
@@ -86,10 +116,11 @@ def digests_of(definition: Definition) -> Digests:
             own_name = value.__code__.co_qualname
             digests.setdefault(name if "<lambda>" in own_name else own_name, facts.digest)
             globals_read |= facts.globals_read
-            globals_written |= facts.globals_written
+            names_written |= facts.names_written
             uses += _used_by(value, facts)
         seen.add(id(value))
-    return {name: digest for name, digest in (aliases | digests).items() if name not in globals_written}
+    names_written |= {name for name in variable_names if "." in name and name[name.rindex(".") :] in names_written}  # attributes
+    return {name: digest for name, digest in (aliases | digests).items() if name not in names_written}
 
 
 def changed_names(earlier: Digests, now: Digests) -> list[str]:
@@ -139,9 +170,18 @@ def _parts_of(name: str, value: object) -> list[tuple[str, object]]:
         return [(name, type(value)), *_wrapped_by(name, value)]
     if value.__module__ != NOTEBOOK:
         return []
-    attributes = vars(value).items()
-    members = [(f"{value.__name__}.{key}", member) for key, member in attributes if key.isupper() or not _is_simple(member)]
-    return [*members, *((name, base) for base in value.__bases__)]
+    members = [(f"{value.__name__}.{key}", member) for key, member in values_of(value).items() if not _is_bookkeeping(key, member)]
+    field_classes = [(cls.__qualname__, cls) for cls in classes_in([value])]
+    return [*members, *((name, base) for base in value.__bases__), *field_classes]
+
+
+def _is_bookkeeping(key: str, member: object) -> bool:
+    """Whether a class's attribute is a method that `dataclasses` has written, or private data such as a docstring or a cache."""
+    if isinstance(member, FunctionType):
+        code = getattr(inspect.unwrap(member), "__code__", member.__code__)
+        return code.co_qualname.startswith("__create_fn__")
+    is_data = _is_simple(member) or type(member) in _CONTAINERS
+    return is_data and key.startswith("_") and not key.isupper()
 
 
 def _wrapped_by(name: str, value: object) -> list[tuple[str, object]]:
@@ -156,7 +196,12 @@ def _wrapped_by(name: str, value: object) -> list[tuple[str, object]]:
 
 
 def _is_simple(value: object) -> bool:
-    return type(value) in _SIMPLE_TYPES or type(value) is tuple
+    return type(value) in _SIMPLE_TYPES or type(value) is tuple or _is_numpy_scalar(value)
+
+
+def _is_numpy_scalar(value: object) -> bool:
+    numpy = sys.modules.get("numpy")
+    return type(value).__module__ == "numpy" and numpy is not None and isinstance(value, numpy.number | numpy.bool_ | numpy.str_)
 
 
 def _digest_of_value(value: object) -> str:
@@ -188,7 +233,9 @@ def _is_access_key(key: object) -> bool:
     return type(key) is str and _ACCESS_NAME.search(key) is not None
 
 
-def _word_for(value: object) -> str:
+def _word_for(value: Any) -> str:
+    if _is_numpy_scalar(value):
+        value = value.item()
     if type(value) is str or type(value) is bytes:
         return _digest_of_text(value) if len(value) > _LONG_TEXT else repr(value)
     if type(value) is int:
@@ -217,17 +264,19 @@ def _cached_facts(code: CodeType, filename: str) -> _CodeFacts:
     return _CodeFacts(
         digest=digest_of((_plain_source(code) or _plain_bytecode(instructions)).encode(errors="backslashreplace")),
         globals_read=frozenset(each.argval for each in instructions if each.opname in ("LOAD_GLOBAL", "LOAD_NAME")),
-        globals_written=frozenset(_globals_written(instructions)),
+        names_written=frozenset(_names_written(instructions)),
     )
 
 
-def _globals_written(instructions: list[dis.Instruction]) -> Iterator[str]:
-    """Yield the globals that are assigned, or changed in place. In ``seen[row] = 1`` and in ``seen[row].append(1)``, the
+def _names_written(instructions: list[dis.Instruction]) -> Iterator[str]:
+    """Yield the names that are assigned, or changed in place. In ``seen[row] = 1`` and in ``seen[row].append(1)``, the
     instruction that makes the change begins at the same place in the source as the one that loads the name."""
     changed_places = {_place_of(each) for each in instructions if _changes_in_place(each)}
     for each in instructions:
         if each.opname == "STORE_GLOBAL" or (each.opname == "LOAD_GLOBAL" and _place_of(each) in changed_places):
             yield each.argval
+        elif each.opname == "STORE_ATTR" or (each.opname == "LOAD_ATTR" and _place_of(each) in changed_places):
+            yield f".{each.argval}"
 
 
 def _changes_in_place(instruction: dis.Instruction) -> bool:

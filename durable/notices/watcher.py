@@ -20,7 +20,16 @@ from durable.client.requests import A, Cancel, OutcomeOf, Pause, Request, Resume
 from durable.journal.entries import Status, StatusRow
 from durable.notices import leftover_threads
 from durable.notices.cell import OldResults, Standing, notebook_of, now_ms, resuming
-from durable.notices.code_digests import Digests, changed_names, digest_of, digests_of, input_digest, is_from_notebook
+from durable.notices.code_digests import (
+    Definition,
+    Digests,
+    changed_names,
+    digest_of,
+    digests_of,
+    input_digest,
+    is_from_notebook,
+    replaced_classes,
+)
 from durable.notices.code_history import FILE_NAME, PREVIOUS_RUN_STEP, WORKFLOW_STEP, CodeHistory, Note, run_key
 from durable.notices.recorder import CodeRecorder
 from durable.runtime.config import NodeConfig
@@ -157,6 +166,7 @@ class Watcher(EngineObserver):
 
     def _submitted(self, request: Submit) -> None:
         self._tell_if_elsewhere(request.workflow, request.workflow_id)
+        self._tell_of_replaced_classes(REGISTRY.workflows.get(request.workflow))
         with self.notebook.lock:
             self.notebook.cell.inputs[request.workflow_id] = input_digest(request.input_json)
 
@@ -215,6 +225,8 @@ class Watcher(EngineObserver):
         definition = REGISTRY.workflows.get(workflow)
         if definition is None or not is_from_notebook(definition) or definition in self._remote_workflows:
             return False
+        if self._engine is not None and self._engine.closed:  # the work ran here, and its answer came after the close
+            return False
         if self._store is None or any(engine.owned.runs(workflow_id) for engine in self._engines_here().values()):
             return False
         if self._is_client:
@@ -229,12 +241,21 @@ class Watcher(EngineObserver):
         self.notebook.tell(f"{workflow} runs in {process}, with the code and variables that it has there. {cure}")
         return True
 
+    def _tell_of_replaced_classes(self, definition: Definition | None) -> None:
+        """Values are read as the class that existed when their function was defined, so they would silently lose a new field."""
+        if definition is not None and is_from_notebook(definition) and (names := replaced_classes(definition)):
+            self.notebook.tell(
+                f"{definition.name} still reads its values as the earlier {', '.join(names)}. Run the cells of the classes that "
+                f"use it again, then that of {definition.name}, and submit with again=True."
+            )
+
     # --- what runs in this kernel
 
     def began(self, call: ObservedCall) -> None:
         """An execution that was asleep at the opening is not in memory then, so it is named when it calls a function."""
         assert self._engine is not None
         execution = self._engine.live[call.workflow_id]
+        self._tell_of_replaced_classes(REGISTRY.functions.get(call.function))
         if call.workflow_id not in self._known_ids and execution.created_at < self._opened_ms and _is_at_work(execution):
             self._known_ids.add(call.workflow_id)
             with self.notebook.lock:
@@ -242,6 +263,7 @@ class Watcher(EngineObserver):
 
     def finished(self, execution: ObservedEnd) -> None:
         self._stopped(execution.workflow_id)
+        self._tell_of_replaced_classes(REGISTRY.workflows.get(execution.workflow))  # a child is not submitted
 
     def _bind_arguments(self, engine: Engine, body: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Callable[[], Any]:
         """Return what a thread runs for an attempt."""

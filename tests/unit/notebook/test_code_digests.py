@@ -70,7 +70,7 @@ def digests(cell: str, monkeypatch: pytest.MonkeyPatch, *, has_source: bool = Tr
     if has_source:
         monkeypatch.setitem(linecache.cache, filename, (len(cell), None, cell.splitlines(keepends=True), filename))
     namespace: dict[str, Any] = {"__name__": "__main__"}
-    exec(compile(cell, filename, "exec"), namespace)
+    exec(compile(cell, filename, "exec", dont_inherit=True), namespace)
     return digests_of(SimpleNamespace(__module__="__main__", name="label", body=namespace["label"]))
 
 
@@ -120,6 +120,78 @@ def test_edit_changes_the_digests_of_exactly_these_names(
     assert changed_names(earlier, now) == changed
 
 
+CLASSES = """
+import dataclasses, enum, typing, msgspec, numpy, pydantic
+CUTOFF = numpy.float32(0.5)
+
+class Tone(enum.Enum):
+    dry = "plain"
+
+class Reason(pydantic.BaseModel):
+    text: str = pydantic.Field("none", description="Say why")
+
+class Answer(pydantic.BaseModel):
+    "An answer."
+    model_config = {"extra": "ignore"}
+    label: typing.Literal["good", "bad"]
+    reasons: list[Reason] = pydantic.Field(default_factory=lambda: [])
+
+@dataclasses.dataclass(slots=True)
+class Settings:
+    depth: int = 3
+    api_key: str = "one"
+
+class Point(typing.NamedTuple):
+    x: int = 11
+
+class Row(msgspec.Struct):
+    y: int = 22
+
+class Model:
+    rate = 0.25
+    words = ["tea"]
+    calls = 100
+    cache = {"old": 0}
+    def predict(self):
+        Model.calls += 1
+        self.cache["new"] = 1
+
+def label(row):
+    return Tone, Answer, Settings, Point, Row, Model, CUTOFF
+"""
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "changed"),
+    [
+        ('"bad"]', '"bad", "neutral"]', ["class Answer"]),
+        ('"ignore"', '"forbid"', ["Answer.model_config"]),
+        ("Say why", "Say how", ["class Reason"]),
+        ('"none"', '"some"', ["Reason.text"]),
+        ('"plain"', '"bare"', ["Tone.dry"]),
+        ('"plain"', '"plain"; warm = "kind"', ["class Tone"]),
+        ("= 3", "= 4", ["Settings.depth"]),
+        ("= 3", "= 3; width: int = 1", ["class Settings"]),
+        ("= 11", "= 12", ["Point.x"]),
+        ("= 22", "= 23", ["Row.y"]),
+        ("0.25", "0.75", ["Model.rate"]),
+        ('"tea"', '"lid"', ["Model.words"]),
+        ("(0.5)", "(0.6)", ["CUTOFF"]),
+        ("= 100", "= 101", []),
+        ('"old"', '"older"', []),
+        ('"one"', '"two"', []),
+        ("An answer.", "A reply.", []),
+        ("import dataclasses", "\n\nimport dataclasses", []),
+    ],
+)
+def test_edit_of_a_class_changes_exactly_these_digests(
+    monkeypatch: pytest.MonkeyPatch, before: str, after: str, changed: list[str]
+) -> None:
+    pytest.importorskip("numpy")
+    assert before in CLASSES
+    assert changed_names(digests(CLASSES, monkeypatch), digests(CLASSES.replace(before, after), monkeypatch)) == changed
+
+
 def test_digest_is_the_same_on_every_python(monkeypatch: pytest.MonkeyPatch) -> None:
     assert digests(CELL, monkeypatch)["label"] == "9b59c456"
 
@@ -133,6 +205,17 @@ def test_history_is_shared_through_its_file_and_survives_a_torn_line(tmp_path: P
     file.write_bytes(file.read_bytes() + b'\n["run",1,"la\xff')
     writer.add(Note("run", 0, "label", {"label": "new"}))
     assert reader.steps_of("run") == {0: Note("run", 0, "label", {"label": "new"})}
+
+
+def test_line_that_another_kernel_is_still_writing_is_read_once_it_is_whole(tmp_path: Path) -> None:
+    file = tmp_path / "history"
+    CodeHistory(file).add(Note("run", 0, "label"))
+    line = file.read_bytes()
+    reader = CodeHistory(file)
+    file.write_bytes(line[:8])
+    assert reader.steps_of("run") == {}
+    file.write_bytes(line)
+    assert reader.steps_of("run") == {0: Note("run", 0, "label")}
 
 
 def test_history_goes_on_after_its_file_was_deleted(tmp_path: Path) -> None:

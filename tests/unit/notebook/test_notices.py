@@ -154,6 +154,22 @@ fork.result()""")
     assert kernel.run("fork.result(); runtime.close()").notices == [older(2)]
 
 
+def test_id_that_has_never_run_is_not_outdated(kernel: Kernel) -> None:
+    assert kernel.run("with durable.open(store) as runtime: print(await outdated([runtime.handle('new')]))").printed == "[]"
+
+
+def test_function_that_declares_the_earlier_form_of_an_edited_class_is_named(kernel: Kernel) -> None:
+    model = "import pydantic\nclass Answer(pydantic.BaseModel):\n    label: str\n"
+    function = LABEL.format("[Answer(label='good', reason='so')]").replace("(row):", "(row) -> list[Answer]:")
+    submit = "with durable.open(store) as runtime: print(runtime.submit(one, 1).result())"
+    assert kernel.run(model + function + model + submit).notices == []
+    [notice] = kernel.run(model + "    reason: str\n" + submit).notices
+    assert notice.startswith("label still reads its values as the earlier Answer.")
+    mended = kernel.run(function + submit)
+    assert mended.notices == []
+    assert "'reason': 'so'" in mended.printed
+
+
 def test_reused_id_with_another_input_is_named(kernel: Kernel) -> None:
     kernel.run("runtime = durable.open(store); runtime.submit(one, 1, 'b').result()")
     assert "with the new input and again=True" in kernel.run("runtime.submit(one, 2, 'b')", may_raise=True).error
@@ -207,6 +223,13 @@ def test_interrupted_function_is_not_run_twice_at_once(
     assert again.notices[0] == f"Resuming 'a', left unfinished earlier. {STOP_A}"
     assert again.notices[1].startswith(notice)
     assert len(again.notices) == 2
+
+
+def test_late_result_of_code_that_was_edited_since_is_not_taken(kernel: Kernel, tmp_path: Path) -> None:
+    kernel.interrupt(SLOW + SLOW_CELL, at="working")
+    (tmp_path / "results.release").touch()
+    kernel.run("for body in list(durable.notices.leftover_threads._bodies.values()): body.has_ended.wait()")
+    assert kernel.run(LABEL.format("'mended'") + SLOW_CELL).printed == "mended"
 
 
 def test_interrupted_await_says_that_the_batch_goes_on(kernel: Kernel) -> None:
@@ -297,6 +320,20 @@ async def many(ctx):
     mended = kernel.run(LABEL.format("'new'") + loop + cell + "; runtime.close()")
     assert mended.printed == "old old old new new"
     assert mended.notices == [older(3)]
+
+
+def test_two_open_kernels_judge_the_same_results_each_by_its_own_code(kernel: Kernel, tmp_path: Path) -> None:
+    opening = f"runtime = durable.open({str(tmp_path / 'results')!r}).__enter__()"
+    check = "print(await outdated(map(runtime.handle, 'ab')))"
+    kernel.run(opening)
+    with closing(Kernel(tmp_path)) as guest:
+        guest.run(IMPORTS + LABEL.format("-row") + ONE + opening)
+        kernel.run("runtime.submit(one, 1, 'a').result()")
+        assert guest.run(check).printed == "['a']"
+        kernel.run("runtime.submit(one, 2, 'b').result()")
+        assert guest.run(check).printed == "['a', 'b']"
+        assert kernel.run(check).printed == "[]"
+    kernel.run("runtime.close()")
 
 
 def test_second_postgres_worker_is_told_that_another_runs_its_code(kernel: Kernel, tmp_path: Path) -> None:
