@@ -130,7 +130,8 @@ def label(entry: JournalEntry) -> str:
         return f"{entry.name}({arguments(entry)})"
     if entry.entry_type is EntryType.STATE:
         return f"{entry.name} = {arguments(entry)}"
-    if entry.entry_type is EntryType.CANCEL:
+    is_refusal = entry.entry_type is EntryType.PATCH and entry.error is not None
+    if entry.entry_type is EntryType.CANCEL or is_refusal:
         return entry.name
     word = "" if entry.entry_type is EntryType.SLEEP and entry.name == TIMEOUT else entry.entry_type.value.lower()
     return " ".join(part for part in (word, name(entry), arguments(entry)) if part)

@@ -106,7 +106,10 @@ def _cancel(options: argparse.Namespace) -> int:
         await handle.cancel()
         with suppress(DurableError):  # the cancel is recorded, even if the execution cannot be read now
             if (await handle.metadata()).has_waiting_cancel:
-                complain("the cancel waits for a process with matching code. To skip the clean-up, use `durable terminate`.")
+                complain(
+                    "the cancel waits for a process with matching code, or for the steps of a saga. To skip the clean-up, "
+                    "use `durable terminate`."
+                )
 
     steer(options, cancel)
     return OK

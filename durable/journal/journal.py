@@ -31,6 +31,7 @@ from durable.journal.entries import (
     JournalEntry,
     Row,
     Start,
+    refusal_in,
     wait_of_row,
 )
 from durable.journal.values.marks import public_json
@@ -110,8 +111,9 @@ def entry_of(
     completion_order, completion = answer if answer else (None, None)
     output_json = None
     completed_at = None
+    refusal = refusal_in(command)
     if is_instant:
-        output_json = "null"
+        output_json = "null" if refusal is None else None
         completed_at = command.timestamp
     elif completion is not None:
         output_json = None if completion.output_json is None else public_json(completion.output_json)
@@ -120,11 +122,11 @@ def entry_of(
         sequence_number=sequence_number,
         entry_type=command.entry_type,
         name=command.name,
-        input_json=public_json(command.input_json),
+        input_json=public_json(command.input_json) if refusal is None else "null",
         output_json=output_json,
         timestamp=command.timestamp,
         completed=is_instant or completion is not None,
-        error=completion.error if completion else None,
+        error=completion.error if completion else refusal,
         attempts=tuple(map(_without_notes, attempts)),
         completion_order=completion_order,
         completed_at=completed_at,

@@ -94,7 +94,7 @@ class SagaWaits:
 
     def on_answer(self, call: CallOperation, answer: Answer) -> None:
         """A function has ended, and its answer is about to enter the inbox."""
-        if answer.error is not None and call.sequence_number in call.machine.sagas_by_step:
+        if answer.error is not None and call.sequence_number in call.machine.sagas.by_step:
             has_siblings = self._execution.running_calls or self._execution.inbox
             if has_siblings or _is_timeout_of_transaction(call, answer):
                 _keep_for_code(answer)
@@ -105,16 +105,16 @@ class SagaWaits:
         """Give the code an event that is not recorded yet. Returns False if it is held, and must not be recorded."""
         answered_operation = machine.pending_operations.get(event.sequence_number)
         command_count = machine.cursor.commands_made
-        machine.newly_failed_sagas = []
+        machine.sagas.newly_failed = []
         log_records: list[logging.LogRecord] = []
-        machine.held_log_records = log_records
+        machine.sagas.held_log_records = log_records
         try:
             machine.apply(completion)
         except BaseException:  # Ctrl-C: the engine replays the execution
             self._put_back(event, answered_operation)
             raise
         finally:
-            machine.held_log_records = None
+            machine.sagas.held_log_records = None
         abandoned_calls = {
             operation.sequence_number: operation
             for operation in machine.abandoned_operations
@@ -126,7 +126,7 @@ class SagaWaits:
         steps = {
             number: call
             for number, call in calls_at_risk.items()
-            if number in machine.sagas_by_step and number not in self._settled_numbers
+            if number in machine.sagas.by_step and number not in self._settled_numbers
         }
         if not steps or machine.divergence is not None:
             for record in log_records:
@@ -149,7 +149,7 @@ class SagaWaits:
         self, machine: WorkflowMachine, event: Answer, abandoned_calls: dict[int, CallOperation]
     ) -> dict[int, CallOperation]:
         """Return the calls that may have a result which the code, after this event, would no longer act on."""
-        if not abandoned_calls and not machine.newly_failed_sagas:
+        if not abandoned_calls and not machine.sagas.newly_failed:
             return {}
         running_calls = self._execution.running_calls
         returned_numbers = self._returned_numbers()
@@ -161,7 +161,7 @@ class SagaWaits:
             cannot_be_stopped = is_in_thread or number in returned_numbers
             if (_is_cancel_or_failure(event) and cannot_be_stopped) or self._may_have_committed(call):
                 calls[number] = call
-        for saga in machine.newly_failed_sagas:
+        for saga in machine.sagas.newly_failed:
             for number in sorted(machine.pending_operations.keys() & saga.step_numbers):
                 operation = machine.pending_operations[number]
                 if not isinstance(operation, CallOperation):
@@ -278,9 +278,9 @@ class SagaWaits:
     def _must_wait(self, call: CallOperation) -> bool:
         machine = call.machine
         number = call.sequence_number
-        if (saga := machine.sagas_by_compensation.get(number)) is not None:
+        if (saga := machine.sagas.by_compensation.get(number)) is not None:
             return self._wait_for(self._working_steps(machine, saga))
-        return any(saga.is_rolling_back and number not in saga.clean_up_numbers for saga in machine.sagas_by_step.get(number, ()))
+        return any(saga.is_rolling_back and number not in saga.clean_up_numbers for saga in machine.sagas.by_step.get(number, ()))
 
     def _working_steps(self, machine: WorkflowMachine, saga: SagaScope) -> list[Pending]:
         execution = self._execution

@@ -4,5 +4,6 @@ In reading order: `definition` (``@workflow``, ``@function``), what they make (`
 `signatures`), `registry` (code by its name), `call_context` (what a function sees), `call_messages` (the same for another
 process), `context` (what an author calls), `operation`
 (what a call returns), `event_loop` (asyncio without I/O), `machine` (completions in, commands out), `replayer` (a machine from a
-journal). Then the features on top: `saga`, `questions`, `lint`, `limit`, `schedules`, `cron`, `observer`.
+journal), `refusals` (operations that raise at once). Then the features on top: `saga`, `questions`, `lint`, `limit`, `schedules`,
+`cron`, `observer`.
 """

@@ -63,6 +63,15 @@ class Dropped(BaseException):
     """The execution is being taken out of memory. Not an `Exception`: no author's ``except`` may swallow it."""
 
 
+class Diverged(BaseException):
+    """Leaves code that does not match its journal. Not an `Exception`: going on would only add confusion."""
+
+    def __init__(self, attempted_json: bytes | None = None) -> None:
+        super().__init__()
+        self.attempted_json = attempted_json
+        """The input of the operation that has just failed to match, if that is the cause."""
+
+
 class Unheard(BaseException):
     """Code has swallowed too many exceptions in a row. It never sees this one: it gets a future that is never done."""
 

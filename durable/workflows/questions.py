@@ -14,6 +14,7 @@ import msgspec
 from durable.errors import EncodingError, QuestionRefused, WorkflowError
 from durable.journal.codec import ValueType
 from durable.journal.entries import Command, Completion, EntryType, Row
+from durable.workflows import refusals
 from durable.workflows.operation import plain_str
 
 if TYPE_CHECKING:
@@ -128,6 +129,7 @@ class Question(Generic[T]):
         if key:
             machine.open_questions[key] = None
 
+    @refusals.recording("reply")
     def reply(self, value: Any = None) -> None:
         """Give the asker its answer, now or after further steps of this run. Raises `WorkflowError` the second time.
 
@@ -137,6 +139,7 @@ class Question(Generic[T]):
         value_json = self._machine.encode(value, "reply")
         self._send_reply(Reply(self._key, msgspec.Raw(value_json)), value)
 
+    @refusals.recording("refuse")
     def refuse(self, reason: str = "") -> None:
         """Make the asker's ``ask`` raise `QuestionRefused` with this reason, in place of a reply. The workflow carries on.
 

@@ -134,7 +134,7 @@ async def test_without_a_policy_there_is_one_attempt(retry: Any) -> None:
 
 
 @asynchronous
-async def test_call_with_an_invalid_retry_is_refused_before_anything_is_recorded() -> None:
+async def test_call_with_an_invalid_retry_records_only_its_refusal() -> None:
     @workflow("answers-overrides")
     async def overrides(ctx: Context) -> str:
         try:
@@ -147,7 +147,7 @@ async def test_call_with_an_invalid_retry_is_refused_before_anything_is_recorded
     async with await open_node() as runtime:
         handle = await runtime.submit(overrides)
         assert "retry is 3" in await handle.result(timeout=5)
-        assert list(await handle.journal()) == []
+        assert [entry.name for entry in await handle.journal()] == ["(refused) call answers-fine"]
 
 
 @function("answers-parses")
