@@ -35,7 +35,7 @@ async def remind(ctx: Context, due_at: datetime) -> datetime:
     while True:
         moved = ctx.receive("move", datetime)
         match await ctx.first(moved=moved, due=ctx.sleep_until(due_at)):
-            case ("moved", new_time):
+            case ("moved", new_time) if new_time.tzinfo:
                 due_at = new_time
             case ("due", _):
                 return due_at
@@ -71,7 +71,10 @@ async def cart(ctx: Context) -> list[str]:
 @durable.workflow
 async def kiosk(ctx: Context) -> None:
     async def answer(question: durable.Question[str]) -> None:
-        question.reply(await ctx.call(resize, question.value))
+        try:
+            question.reply(await ctx.call(resize, question.value))
+        except Exception as error:  # it would end the whole group
+            question.refuse(str(error))
 
     async with asyncio.TaskGroup() as handlers:  # leaving it waits for them
         while True:

@@ -4,17 +4,30 @@ from __future__ import annotations
 
 import durable
 
-booked: set[str] = set()
+
+class Books(set[str]):
+    """What is booked, and what the hotel knows besides."""
+
+    has_hotel_cancellation = False
+    has_late_request = False
+    """Whether a request for a room is still on the network."""
+
+    def take_room(self) -> None:
+        if not self.has_hotel_cancellation:  # a cancellation may have overtaken its booking
+            self.add("hotel")
+
+
+booked = Books()
 
 
 class NoRoom(Exception):
     """The hotel is full, or all cars are taken."""
 
 
-def begin() -> set[str]:
+def begin() -> Books:
     """Begin anew: nothing is booked."""
     global booked
-    booked = set()
+    booked = Books()
     return booked
 
 
@@ -34,13 +47,17 @@ async def cancel_flight(traveller: str) -> None:
 async def book_hotel(traveller: str) -> None:
     if traveller == "Ben":
         raise NoRoom("the hotel is full")
-    booked.add("hotel")
+    if traveller == "Gus":
+        booked.has_late_request = True
+        raise TimeoutError("the hotel has not answered")  # and has yet to get the request
+    booked.take_room()
     if traveller == "Cleo":
         raise TimeoutError("the hotel has not answered")  # and has booked all the same
 
 
 @durable.function
 async def cancel_hotel(traveller: str) -> None:
+    booked.has_hotel_cancellation = True
     booked.discard("hotel")
 
 

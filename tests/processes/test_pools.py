@@ -44,3 +44,12 @@ def test_finished_seeds_are_not_simulated_again(tmp_path, capfd):
     assert [line.split()[0] for line in lines] == [f"seed-{seed}" for seed in SEEDS]
     simulate = runpy.run_path(str(SWEEP))["simulate"]
     assert lines[-1] == f"seed-11 {simulate(11)}\n"
+
+
+def test_equal_calls_are_separate_experiments(tmp_path):
+    program = SWEEP.read_text("utf8").replace(": seed for seed", ": 0 for seed").replace("500_000", "1")
+    program = program.replace("return 4 * hits / 1", "return random.SystemRandom().random()")
+    options = {"host": "127.0.0.1", "protocol": "tcp", "dashboard_address": "127.0.0.1:0"}
+    with distributed.LocalCluster(n_workers=1, processes=False, **options) as cluster:
+        output = subprocess.check_output([sys.executable, "-c", program, cluster.scheduler_address], cwd=tmp_path, text=True)
+    assert len({line.split()[1] for line in output.splitlines()}) == len(SEEDS)

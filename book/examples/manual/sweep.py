@@ -28,7 +28,7 @@ async def trial(ctx: durable.Context, seed: int) -> float:
 if __name__ == "__main__":
     address = sys.argv[1] if len(sys.argv) > 1 else None
     with Client(address) as dask:
-        pool = dask.get_executor()
+        pool = dask.get_executor(pure=False)
         with durable.open("sweep.db") as runtime:
             seeds = {f"seed-{seed}": seed for seed in range(12)}
             for handle in runtime.submit_many(trial, seeds):
