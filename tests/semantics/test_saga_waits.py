@@ -1,0 +1,259 @@
+"""A saga waits for its own steps before it undoes them. `postgres.test_sagas` has the same for transactions."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from contextlib import suppress
+
+import pytest
+from support import skip_marks
+from support.memory_nodes import PATIENCE_S, asynchronous, open_node, until
+
+from durable import Context, Status, WorkflowCancelled, WorkflowFailed, current_call, function, workflow
+from durable.runtime import saga_waits
+from durable.storage import InMemoryStore
+from durable.testing import check_replay
+
+pytestmark = skip_marks.threads
+EVENTS: list[str] = []
+MAY_END = threading.Event()
+
+
+@pytest.fixture(autouse=True)
+def _fresh_world():
+    global EVENTS, MAY_END
+    EVENTS = []
+    MAY_END = threading.Event()
+    yield
+    MAY_END.set()
+
+
+@function("waits-charge")
+def charge(watches_cancel: bool = False) -> str:
+    events = EVENTS  # the thread may outlast its test
+    may_end = MAY_END
+    events.append("begin")
+    while not may_end.wait(0.002):
+        if watches_cancel and current_call().cancelled:
+            events.append("give up")
+            return "nothing"
+    events.append("charge")
+    return "payment"
+
+
+@function("waits-note", once=True)
+async def note(event: str) -> None:
+    EVENTS.append(event)
+
+
+@function("waits-fail")
+async def fail() -> None:
+    await until(lambda: "begin" in EVENTS)
+    raise LookupError("sold out")
+
+
+@workflow("waits-charges")
+async def charges(ctx: Context) -> None:
+    await ctx.call(charge)
+
+
+@workflow("waits-registers-after")
+async def registers_after(ctx: Context, how: str = "alone") -> None:
+    async def pay() -> None:
+        try:
+            payment = await ctx.call(charge, how == "watching")
+            saga.on_rollback(note, f"refund {payment}")
+            await ctx.call(note, "ship")
+        except asyncio.CancelledError:
+            ctx.logger.warning("no shipment")
+            raise
+
+    async with ctx.saga() as saga:
+        if how == "gather":
+            await asyncio.gather(pay(), ctx.call(fail))
+        elif how == "task group":
+            async with asyncio.TaskGroup() as group:
+                group.create_task(pay())
+                group.create_task(ctx.call(fail))
+        else:
+            await pay()
+
+
+@workflow("waits-registers-first")
+async def registers_first(ctx: Context, how: str) -> None:
+    step = ctx.call(charge) if how == "outside" else None
+    async with ctx.saga() as saga:
+        saga.on_rollback(note, "refund")
+        step = step or (ctx.start(charges) if how == "child" else ctx.call(charge))
+        await ctx.first(step=step, stop=ctx.receive("stop"))
+        raise LookupError("stopped")
+
+
+async def begun(node, flow, how="alone"):
+    handle = await node.submit(flow, how, "order")
+    await until(lambda: "begin" in EVENTS)
+    return handle
+
+
+async def saga_is_waiting(node):
+    waits = node._engine.live["order"].saga_waits
+    await until(lambda: waits.held_event or waits._postponed_calls, "the wait of the saga")
+
+
+async def ending(handle):
+    with suppress(WorkflowCancelled, WorkflowFailed):
+        await handle
+    return await handle.status()
+
+
+@asynchronous
+async def test_cancel_returns_at_once_and_the_step_under_way_is_undone(caplog):
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_after)
+        await handle.cancel()
+        await handle.cancel()
+        MAY_END.set()
+        assert await ending(handle) is Status.CANCELLED
+        assert caplog.text.count("no shipment") == 1
+        check_replay(registers_after, await node.export("order"))
+    assert EVENTS == ["begin", "charge", "refund payment"]
+
+
+@asynchronous
+async def test_body_that_has_seen_the_cancel_is_not_taken_for_done():
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_after, "watching")
+        await handle.cancel()
+        assert await ending(handle) is Status.CANCELLED
+    assert EVENTS == ["begin", "give up"]
+
+
+@pytest.mark.parametrize("how", ["gather", "task group"])
+@pytest.mark.parametrize("is_paused", [False, True])
+@asynchronous
+async def test_failed_sibling_waits_for_the_step_and_no_further_step_begins(how, is_paused):
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_after, how)
+        await saga_is_waiting(node)
+        if is_paused:
+            await handle.pause()
+        MAY_END.set()
+        await until(lambda: "charge" in EVENTS)
+        await handle.resume()
+        assert await ending(handle) is Status.FAILED
+    assert EVENTS == ["begin", "charge", "refund payment"]
+
+
+@pytest.mark.parametrize("how", ["call", "child"])
+@asynchronous
+async def test_compensation_does_not_overtake_its_step(how):
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_first, how)
+        await handle.send("stop")
+        await saga_is_waiting(node)
+        MAY_END.set()
+        assert await ending(handle) is Status.FAILED
+    assert EVENTS == ["begin", "charge", "refund"]
+
+
+@asynchronous
+async def test_child_gets_the_only_slot_to_clean_up_before_the_compensation():
+    @workflow("waits-cleans-up")
+    async def cleans_up(ctx: Context) -> None:
+        try:
+            await ctx.call(note, "begin")
+            await ctx.receive("never")
+        finally:
+            await ctx.call(note, "clean up")
+
+    @workflow("waits-parent")
+    async def parent(ctx: Context, how: str) -> None:
+        async with ctx.saga() as saga:
+            saga.on_rollback(note, "refund")
+            await ctx.start(cleans_up)
+
+    async with await open_node(drain=PATIENCE_S, max_concurrent_workflows=1) as node:
+        handle = await begun(node, parent)
+        await handle.cancel()
+        assert await ending(handle) is Status.CANCELLED
+    assert EVENTS == ["begin", "clean up", "refund"]
+
+
+@asynchronous
+async def test_saga_does_not_wait_for_a_call_from_outside_its_block():
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_first, "outside")
+        await handle.cancel()
+        assert await ending(handle) is Status.CANCELLED
+    assert EVENTS == ["begin", "refund"]
+
+
+@asynchronous
+async def test_step_that_outlasts_the_wait_is_named_once(caplog, monkeypatch):
+    monkeypatch.setattr(saga_waits, "CLEAN_UP_S", 0.01)
+    async with await open_node() as node:
+        handle = await begun(node, registers_first, "call")
+        await handle.cancel()
+        assert await ending(handle) is Status.CANCELLED
+    assert EVENTS == ["begin", "refund"]
+    assert caplog.text.count("'waits-charge' (entry 0) of execution 'order' is still under way") == 1
+
+
+@asynchronous
+async def test_cancel_of_a_paused_saga_waits_for_its_step():
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_after)
+        await handle.pause()
+        await handle.cancel()
+        MAY_END.set()
+        assert await ending(handle) is Status.CANCELLED
+    assert EVENTS == ["begin", "charge", "refund payment"]
+
+
+@asynchronous
+async def test_terminate_ends_the_wait():
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_after)
+        await handle.cancel()
+        await handle.terminate()
+        assert await ending(handle) is Status.CANCELLED
+    assert EVENTS == ["begin"]
+
+
+@asynchronous
+async def test_close_during_the_wait_keeps_the_cancel_and_the_result():
+    store = InMemoryStore.open()
+    async with await open_node(store, drain=PATIENCE_S) as node:
+        await (await begun(node, registers_after)).cancel()
+        asyncio.get_running_loop().call_later(0.05, MAY_END.set)
+    async with await open_node(store) as node:
+        assert await ending(node.handle("order")) is Status.CANCELLED
+    assert EVENTS == ["begin", "charge", "refund payment"]
+
+
+@asynchronous
+async def test_compensation_with_once_that_was_waiting_runs_after_a_restart():
+    store = InMemoryStore.open()
+    async with await open_node(store, drain=PATIENCE_S) as node:
+        await (await begun(node, registers_first, "call")).send("stop")
+        await saga_is_waiting(node)
+    async with await open_node(store) as node:
+        assert await ending(node.handle("order")) is Status.FAILED
+    assert EVENTS == ["begin", "refund"]
+
+
+@asynchronous
+async def test_saga_whose_last_step_succeeds_during_the_wait_is_complete():
+    @workflow("waits-last")
+    async def transfer(ctx: Context, how: str) -> None:
+        async with ctx.saga() as saga:
+            saga.on_rollback(note, "undo the earlier step")
+            await ctx.call(charge)
+
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, transfer)
+        await handle.cancel()
+        MAY_END.set()
+        assert await ending(handle) is Status.COMPLETED
+    assert EVENTS == ["begin", "charge"]

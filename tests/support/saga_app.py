@@ -1,0 +1,119 @@
+"""Sagas that follow the manual, with a step of each kind, and the processes that run them.
+
+    python -m support.saga_app folder|postgres|cluster|server ADDRESS FOLDER DATABASE
+
+A function books by making a file in ``FOLDER/booked``, and a transaction by adding a row to the table ``ledger``. Neither refuses a
+late booking, so the ledger balances only if the engine waits.
+"""
+
+import asyncio
+import random
+import sys
+import time
+from pathlib import Path
+
+import durable
+from durable.cluster import ClusterConfig, ClusterNode
+from durable.runtime.routing.server import CallServer
+from durable.storage import RocksDBStore
+from durable.world import SystemEntropy
+
+ROLE, ADDRESS, FOLDER, DATABASE = sys.argv[1:]
+LEDGER = DATABASE.rpartition("schema=")[2] + ".ledger"
+transaction = durable.transaction(database=None if ROLE == "postgres" else DATABASE)
+CONFIG = durable.NodeConfig(drain=60, serves=["remote"] if ROLE == "server" else [])
+
+
+def booking(kind: str) -> Path:
+    return Path(FOLDER, "booked", f"{durable.current_call().workflow_id} {kind}")
+
+
+def pause_s(kind: str) -> float:
+    return random.Random(booking(kind).name).uniform(0, 0.1)
+
+
+def book(kind: str) -> None:
+    time.sleep(pause_s(kind))
+    booking(kind).touch()
+    time.sleep(pause_s(kind))
+
+
+@durable.function
+async def book_on_loop(kind: str) -> None:
+    try:
+        await asyncio.sleep(pause_s(kind))
+    finally:  # it takes its time to hear of a cancel
+        await asyncio.sleep(pause_s(kind))
+        booking(kind).touch()
+
+
+@durable.function
+async def release(kind: str) -> None:
+    booking(kind).unlink(missing_ok=True)
+
+
+@transaction
+def add_in_thread(db, kind: str, amount: int) -> None:
+    db.execute(f"insert into {LEDGER} values (%s, %s)", [booking(kind).name, amount])
+
+
+@transaction
+async def add_on_loop(db, kind: str, amount: int) -> None:
+    await db.execute(f"insert into {LEDGER} values (%s, %s)", [booking(kind).name, amount])
+
+
+@durable.function
+async def fail(after_s: float) -> None:
+    await asyncio.sleep(after_s)
+    raise LookupError("sold out")
+
+
+FUNCTIONS = {
+    "thread": durable.function("here")(book),
+    "routed": durable.function("there", on="remote")(book),
+    "async": book_on_loop,
+}
+TRANSACTIONS = {"transaction": add_in_thread, "async-transaction": add_on_loop}
+
+
+async def order(ctx: durable.Context, plan: tuple[list[str], str, float]) -> None:
+    kinds, trouble, after_s = plan
+    timeout_s = after_s / 4 if trouble == "step timeout" else None
+
+    async def take_steps(kinds: list[str]) -> None:
+        for kind in kinds:
+            if kind in TRANSACTIONS:
+                await ctx.call(TRANSACTIONS[kind], kind, 1, timeout=timeout_s)
+                saga.on_rollback(TRANSACTIONS[kind], kind, -1)
+            else:
+                saga.on_rollback(release, kind)
+                await ctx.call(FUNCTIONS[kind], kind, timeout=timeout_s)
+
+    async with asyncio.timeout(after_s if trouble == "timeout" else None), ctx.saga() as saga:
+        if trouble == "gather":
+            await asyncio.gather(take_steps(kinds[:2]), take_steps(kinds[2:]), ctx.call(fail, after_s))
+        elif trouble == "task group":
+            async with asyncio.TaskGroup() as group:
+                for branch in take_steps(kinds[:2]), take_steps(kinds[2:]), ctx.call(fail, after_s):
+                    group.create_task(branch)
+        else:
+            await take_steps(kinds)
+
+
+async def main() -> None:
+    if ROLE == "server":
+        client = await durable.connect(ADDRESS)
+        _node = CallServer(client._desk, CONFIG, SystemEntropy())
+    elif ROLE == "cluster":
+        durable.workflow(order)
+        storage = durable.NodeStorage.make(RocksDBStore.open(f"{FOLDER}/node"))
+        _node = ClusterNode(ClusterConfig.lan("node-1", bind_address=ADDRESS), storage, node_config=CONFIG)
+        await _node.bootstrap()
+    else:
+        durable.workflow(order)
+        _node = await durable.open(ADDRESS, CONFIG)
+    print("ready", flush=True)
+    await asyncio.to_thread(sys.stdin.read)  # until the test's process is gone
+
+
+asyncio.run(main())
