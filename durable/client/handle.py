@@ -249,8 +249,9 @@ class WorkflowHandle(Displayed, Generic[R]):
         - Messages that were sent before the cancel are delivered before it, unless the execution is paused.
         - If the code is missing or has diverged, the cancel waits for matching code. But an execution that has only waited so far
           ends at once, unless a message or a timer is due, or the deployed workflow has a ``try`` or a ``with``, in its own code or
-          in an async function that it calls by name. So if an ``except`` block releases a seat, take that seat in a step, and not
-          before the submit.
+          in an async function that it calls by name. A handler in a method, or in ``module.helper()``, is not seen. So if an
+          ``except`` block releases a seat, take that seat in a step, and not before the submit.
+        - A saga first waits for its steps that are under way. If its last step succeeds meanwhile, the saga is complete.
         - A saga's rollback goes on despite a cancel.
         - The cancel travels down one generation at a time, so a descendant may take another step.
         """

@@ -51,9 +51,9 @@ def values_of(cls: type) -> dict[str, object]:
         values[name] = field.default_factory if callable(field.default_factory) else field.default
     for name, member in members.get("_member_map_", {}).items():
         values[name] = member.value
-    values.update(
-        zip(reversed(getattr(cls, "__struct_fields__", ())), reversed(getattr(cls, "__struct_defaults__", ())), strict=False)
-    )
+    struct_fields = getattr(cls, "__struct_fields__", ())
+    struct_defaults = getattr(cls, "__struct_defaults__", ())  # those of the last fields
+    values.update(zip(reversed(struct_fields), reversed(struct_defaults), strict=False))
     return values
 
 

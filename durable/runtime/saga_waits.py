@@ -98,7 +98,12 @@ class SagaWaits:
             has_siblings = self._execution.running_calls or self._execution.inbox
             if has_siblings or _is_timeout_of_transaction(call, answer):
                 _keep_for_code(answer)
-            self._settled_numbers.discard(call.sequence_number)  # a timeout needs a look-up, even after a wait for its attempt
+            self.on_failed_attempt(call)
+        self.check_soon()
+
+    def on_failed_attempt(self, call: CallOperation) -> None:
+        """A transaction that has timed out needs a look-up, even if an event was held for that attempt."""
+        self._settled_numbers.discard(call.sequence_number)
         self.check_soon()
 
     def apply_or_hold(self, machine: WorkflowMachine, event: Answer, completion: Completion) -> bool:
@@ -229,9 +234,8 @@ class SagaWaits:
             self.check_soon()
 
         assert step.function.look_up_commit is not None
-        self._engine.calls.runner.look_up_threads.submit(
-            partial(step.function.look_up_commit, self._engine, call), Context(), on_done
-        )
+        look_up = partial(step.function.look_up_commit, self._engine, call)
+        self._engine.calls.runner.look_up_threads.submit(look_up, Context(), on_done)
 
     def _add_result(self, event: Answer, number: int, output_json: bytes) -> None:
         if self.held_event is event:

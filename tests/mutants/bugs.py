@@ -456,7 +456,7 @@ BUGS = [
         "workflows/refusals.py",
         "if has_new_form and",
         "if False and",
-        "unit/workflows/test_refusals.py::test_unrecorded_refusals_of_an_earlier_release_are_repeated",
+        "unit/workflows/test_refusals.py::test_nan_that_the_journal_lacks_is_refused_at_replay",
     ),
     Bug(
         "refusals",

@@ -11,7 +11,7 @@ from support import skip_marks
 from support.memory_nodes import PATIENCE_S, asynchronous, open_node, until
 
 from durable import Context, Status, WorkflowCancelled, WorkflowFailed, current_call, function, workflow
-from durable.runtime import saga_waits
+from durable.runtime import engine, run_queue, saga_waits
 from durable.storage import InMemoryStore
 from durable.testing import check_replay
 
@@ -257,3 +257,22 @@ async def test_saga_whose_last_step_succeeds_during_the_wait_is_complete():
         MAY_END.set()
         assert await ending(handle) is Status.COMPLETED
     assert EVENTS == ["begin", "charge"]
+
+
+@asynchronous
+async def test_results_that_pile_up_during_the_wait_are_not_computed_again(monkeypatch):
+    monkeypatch.setattr(engine, "BURST", 1)
+    monkeypatch.setattr(run_queue, "TURN_MAX", 1)
+
+    @workflow("waits-many")
+    async def many(ctx: Context, how: str) -> None:
+        async with ctx.saga() as saga:
+            saga.on_rollback(note, "refund")
+            await asyncio.gather(*(ctx.call(charge) for _ in range(20)), ctx.call(fail))
+
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, many)
+        await saga_is_waiting(node)
+        MAY_END.set()
+        assert await ending(handle) is Status.FAILED
+    assert EVENTS.count("begin") == 20

@@ -175,7 +175,9 @@ MISTAKES: dict[str, Callable[[Context], Awaitable[object]]] = {
 
 @pytest.mark.parametrize("mistake", MISTAKES)
 @asynchronous
-async def test_a_mistake_that_is_made_again_and_again_without_waiting_holds_up_no_other(mistake: str) -> None:
+async def test_a_mistake_that_is_made_again_and_again_without_waiting_holds_up_no_other(mistake: str, monkeypatch) -> None:
+    monkeypatch.setattr("durable.workflows.context.MISTAKES_MAX", 1_000)  # each is recorded
+
     @workflow("swallow-mistaken")
     async def mistaken(ctx: Context) -> None:
         while True:

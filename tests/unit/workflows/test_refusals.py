@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -150,6 +151,22 @@ async def test_argument_that_has_become_nan_is_reported_as_changed():
         price = float("nan")
         with pytest.raises(durable.NonDeterminismError, match="an argument changed"):
             check_replay(saves, await node.export("price"))
+
+
+@in_virtual_time
+async def test_nan_that_the_journal_lacks_is_refused_at_replay():
+    prices = [9.5, 4.0]
+
+    @durable.workflow("refusals-prices")
+    async def saves(ctx: durable.Context) -> None:
+        for price in prices:
+            with suppress(durable.EncodingError):
+                await ctx.call(take, price)
+
+    async with await open_node() as node:
+        await (await node.submit(saves, workflow_id="prices"))
+        prices.insert(1, float("nan"))  # release 0.3.0 wrote the same journal for these
+        assert check_replay(saves, await node.export("prices")).operations == 2
 
 
 PROGRAM = """
