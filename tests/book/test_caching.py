@@ -58,7 +58,7 @@ class Shop(Project):
         """Build, and return the programs that ran."""
         log = Path(os.environ["RUNS"])
         log.write_text("")
-        commands.build(self.root, strict=strict)
+        commands.build(self.root, strict=strict, verbose=True)
         return sorted(log.read_text().split())
 
     def results(self, folder: str = "_build/.bookstitch/results") -> list[str]:

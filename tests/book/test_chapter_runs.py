@@ -118,7 +118,7 @@ def test_notebooks_that_cannot_run_show_saved_outputs_and_are_listed(course: Cou
     for remedy in ("answer input()", "provides gone", "install the kernel", "clear its output", "repair the file"):
         assert remedy in table
     assert course.outputs("asks") == ["Ada"]
-    assert "shows its saved outputs" in course.texts("asks", ".bookstitch-not-run")[0]
+    assert course.texts("asks", ".bookstitch-saved") == ["saved output"]
     assert course.outputs("teaches")[1] == "on"
     course.write("gone.py", "print('back')")
     assert course.build().executed == 1
