@@ -255,7 +255,10 @@ class SagaWaits:
             other_answers.append(answer)
         execution.inbox = deque(results + other_answers)
         self._end_hold()
-        self._engine.scheduler.wake(execution)
+        if execution.parking_batch is None:
+            self._engine.scheduler.wake(execution)
+        else:  # nothing can wake it before its rows are durable
+            execution.parking_batch.effects.append((self._engine.scheduler.wake, execution))
 
     def _end_hold(self) -> None:
         self.held_event = None

@@ -8,9 +8,9 @@ from contextlib import suppress
 
 import pytest
 from support import skip_marks
-from support.memory_nodes import PATIENCE_S, asynchronous, open_node, until
+from support.memory_nodes import PATIENCE_S, asynchronous, held, open_node, until
 
-from durable import Context, Status, WorkflowCancelled, WorkflowFailed, current_call, function, workflow
+from durable import Context, RetryPolicy, Status, WorkflowCancelled, WorkflowFailed, current_call, function, workflow
 from durable.runtime import engine, run_queue, saga_waits
 from durable.storage import InMemoryStore
 from durable.testing import check_replay
@@ -276,3 +276,31 @@ async def test_results_that_pile_up_during_the_wait_are_not_computed_again(monke
         MAY_END.set()
         assert await ending(handle) is Status.FAILED
     assert EVENTS.count("begin") == 20
+
+
+@asynchronous
+async def test_wait_that_ends_before_the_log_has_caught_up_wakes_the_execution():
+    @function("waits-flaky", retry=RetryPolicy(initial_delay=3600, max_delay=3600))
+    def flaky() -> None:
+        charge.body()
+        raise ConnectionError
+
+    @workflow("waits-slow-log")
+    async def gives_up(ctx: Context, how: str) -> None:
+        async with ctx.saga() as saga:
+            saga.on_rollback(note, "refund")
+            ctx.call(flaky)
+            await ctx.receive("stop")
+            raise LookupError("too late")
+
+    log = held()
+    async with await open_node(log=log, drain=PATIENCE_S) as node:
+        handle = await begun(node, gives_up)
+        log.hold()
+        sending = asyncio.create_task(handle.send("stop"))
+        await saga_is_waiting(node)
+        MAY_END.set()
+        await until(lambda: not node._engine.live["order"].has_held_event)
+        log.release()
+        await sending
+        assert await ending(handle) is Status.FAILED

@@ -202,7 +202,7 @@ def open_gate(demo: ModuleType) -> None:
 
 WORLDS = {
     "03-remote-commands": World(uses=("store_room", "bank"), outlives=("busy", "accounts"), prepare=shop),
-    "05-saga": World(outlives=("booked",)),
+    "05-saga": World(outlives=("booked", "rooms", "cancellations")),
     "13-node-failure": World(prepare=open_gate),
     "14-agent-killed": World(uses=("bank",), outlives=("accounts",), prepare=office),
 }
@@ -277,6 +277,7 @@ SCENES = {
     "05 no hotel": Scene("05-saga", "trip", "hotel", "stays at home (hotel: sold out)"),
     "05 no payment": Scene("05-saga", "trip", "payment", "stays at home (payment: sold out)"),
     "05 no problem": Scene("05-saga", "trip", "problem", "travels"),
+    "05 a late booking": Scene("05-saga", "stay", "Ada", "stays at home"),
     "06 a reminder": Scene("06-durable-timer", "reminder", 3.0, "asked for 3 s, on time"),
     "07 delivered": Scene(
         "07-state-machine",
