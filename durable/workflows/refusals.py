@@ -93,9 +93,8 @@ def raise_if_recorded(machine: WorkflowMachine, operation_name: str) -> None:
 
 
 def _record(machine: WorkflowMachine, operation_name: str, error: Exception) -> Exception:
-    """Record a refusal without its cause, which may hold the value. Return the exception that a replay raises for it."""
-    # Formatting the tracebacks would take most of the time, in a loop over many bad values.
-    error.__cause__ = None
+    """Record a refusal, and return the exception that a replay raises for it."""
+    # Its own traceback has only the library's frames. That of its cause may lead into the author's validator.
     failure = replace(failures.record(error.with_traceback(None)), traceback="")
     machine.make_instant(EntryType.PATCH, REFUSED + operation_name, msgspec.json.encode(failure))
     return _rebuild(machine, REFUSED + operation_name, failure)

@@ -224,3 +224,40 @@ def test_earlier_release_stops_at_a_recorded_refusal_and_loses_nothing(tmp_path)
     run_program(tmp_path, "begin")
     assert run_program(tmp_path, "finish", RELEASE_0_5) == "DIVERGED"
     assert run_program(tmp_path, "look") == "2"
+
+
+@in_virtual_time
+async def test_retry_tries_every_refusal_again_that_the_failure_followed():
+    @durable.workflow("refusals-gives-up")
+    async def gives_up(ctx: durable.Context) -> None:
+        for _ in range(3):
+            try:
+                await ctx.call(take, "x" * 20_000)
+                return
+            except durable.ValueTooLarge:
+                ctx.state["status"] = "refused"
+        raise ValueError("too large")
+
+    store = InMemoryStore.open()
+    async with await open_node(store, value_bytes_max=10_000) as node:
+        with pytest.raises(durable.WorkflowFailed):
+            await (await node.submit(gives_up, workflow_id="mail"))
+    async with await open_node(store) as node:
+        await node.handle("mail").retry()
+        await node.handle("mail")
+        assert [entry.name for entry in await node.handle("mail").journal()] == ["refusals-take"]
+
+
+@in_virtual_time
+async def test_refusal_keeps_its_cause_in_a_replay():
+    @durable.workflow("refusals-cause")
+    async def explains(ctx: durable.Context) -> str:
+        try:
+            await ctx.call(take, object())
+        except durable.EncodingError as refusal:
+            return type(refusal.__cause__).__name__
+        return ""
+
+    async with await open_node() as node:
+        assert await (await node.submit(explains, workflow_id="mail")) == "TypeError"
+        check_replay(explains, await node.export("mail"))
