@@ -173,7 +173,7 @@ def test_only_an_environment_with_a_kernel_is_found(course: Lessons, monkeypatch
     make_environment(course.root / "active")
     assert environment.find(course.root) == "active"
     monkeypatch.setenv("VIRTUAL_ENV", sys.prefix)
-    assert environment.find(course.root) == ""
+    assert environment.find(course.root) == ".venv"
 
 
 @pytest.mark.slow

@@ -270,3 +270,42 @@ def test_saved_notebook_has_made_the_files_that_its_writes_spell_out(course: Les
     course.write("out1.csv", "")
     course.chapter("lab", code(source), bookstitch={"saved": True})
     assert bool(record.files_written(course.settings, course.result("lab"))) == is_made
+
+
+def test_reader_of_a_file_that_is_put_back_follows_its_writers_data(course: Lessons) -> None:
+    course.write("raw.csv", "1")
+    course.write("mid.csv", "1")
+    course.chapter("a", code("with open('mid.csv', 'w') as file: file.write(open('raw.csv').read())"))
+    course.chapter("b", code("print(open('mid.csv').read())"))
+    course.execute()
+    course.write("raw.csv", "2")
+    course.execute(only=["a.ipynb"])
+    course.execute()
+    assert course.printed("b") == "2"
+    assert course.execute() == []
+    course.write("raw.csv", "1")
+    course.execute()
+    assert course.printed("b") == "1"
+
+
+@needs_posix
+def test_edit_after_a_command_has_ended_stays_and_is_seen_by_an_earlier_chapter(course: Lessons) -> None:
+    course.write("flow.csv", "old")
+    course.chapter("a", code("print(open('flow.csv').read())"))
+    course.chapter("b", code("!date"), code("open('flow.csv').read()"), code(PAUSE))
+    course.chapter("c", code("with open('flow.csv', 'a') as file: file.write('!')"))
+    with course.paused_execution():
+        course.write("flow.csv", "edited")
+    assert course.read("flow.csv") == "edited"
+    course.execute()
+    assert course.printed("a") == "edited"
+
+
+def test_answer_that_a_failed_solution_names_by_a_variable_is_withheld(course: Lessons) -> None:
+    course.options = {"on_error": "saved"}
+    course.write("out.csv", "from the teacher's own run")
+    course.write("src/helpers.py", "")
+    course.chapter("sheet", code("OUT = 'out.csv'"), solution("import helpers\nopen(OUT, 'w')"))
+    course.execute()
+    assert course.names(answer_files(course.settings, [course.result("sheet")])) == {"out.csv"}
+    assert "the course has src/helpers.py" in course.result("sheet").fallback_cause

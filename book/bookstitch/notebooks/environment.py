@@ -10,6 +10,7 @@ from pathlib import Path
 
 from bookstitch import advice, git
 from bookstitch.config.settings import Settings
+from bookstitch.files import files
 
 PROGRAMS = ("Scripts/python.exe", "python.exe") if sys.platform == "win32" else ("bin/python", "bin/python3")
 REQUIREMENTS_NAMES = ("requirements.txt", "environment.yml", "environment.yaml")
@@ -40,6 +41,8 @@ def find(root: Path) -> str:
     for candidate in filter(None, [os.environ.get("VIRTUAL_ENV"), conda if is_conda_chosen else None, *venvs, conda]):
         prefix = Path(candidate).parent.resolve() / Path(candidate).name  # `.venv` may be a link
         if prefix.resolve() == Path(sys.prefix).resolve():
+            if any(map(python_in, venvs)) and prefix not in venvs:  # the author may have activated it only for bookstitch
+                continue
             return ""
         python = python_in(prefix)
         if not python or not has_module(python, "ipykernel"):
@@ -108,12 +111,15 @@ def activation_variables(settings: Settings) -> dict[str, str]:
 
 def installation_advice(settings: Settings, python: Path, module: str) -> str:
     """Say which Python lacks a module, and how to install the module or all the course's packages there."""
+    own_modules = (path for path in files(settings.root) if path.match(f"{module}.py") or path.match(f"{module}/__init__.py"))
+    if own_module := next(own_modules, None):  # an index may have a stranger's package of that name
+        return f"{python} does not find {module}, but the course has {settings.name(own_module)}; list it in bookstitch_sources"
     installer = installer_for(python)
     command = advice.shell_line(*installer, PACKAGE_BY_MODULE.get(module, module))
     remedies = [f"{python} lacks the package that provides {module}; if the name is right, run `{command}`"]
     requirements = requirements_file(settings.root)
     if requirements and requirements.suffix == ".txt":
-        remedies.append(f"install the course's packages with `{advice.shell_line(*installer, '-r', requirements)}`")
+        remedies.append(f"install the course's packages with `{advice.shell_line(*installer, '-r', requirements)}` in that folder")
     elif requirements and (prefix_of(python) / "conda-meta").exists():
         command = advice.shell_line("conda", "env", "update", "--prefix", prefix_of(python), "--file", requirements)
         remedies.append(f"install the course's packages with `{command}`")

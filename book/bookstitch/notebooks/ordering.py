@@ -89,7 +89,7 @@ def refresh_records(
 ) -> None:
     """Keep the chapters' records current, although later chapters have changed their files, or originals have been put back.
 
-    A chapter that used another's version of a restored file depends on that other notebook from now on.
+    A chapter that used another's version of a restored file depends on that other notebook, and on its inputs, from now on.
     """
     last_writers: dict[str, int] = {}  # by an input's name, the position of the last chapter that has changed it
     for position, result in enumerate(chapters):
@@ -98,7 +98,7 @@ def refresh_records(
             last_writers |= dict.fromkeys(map(settings.name, (path, *listings)), position)
     if not last_writers and not restored_names:
         return
-    overwriters_by_name: dict[str, list[Path]] = defaultdict(list)  # among the chapters so far
+    sources_by_name: dict[str, dict[str, str]] = defaultdict(dict)  # the marks of what the chapters so far have made each file from
     for position, result in enumerate(chapters):
         record_path = record_path_of(settings, result)
         record = store.read(record_path)
@@ -109,11 +109,26 @@ def refresh_records(
             if is_changed_by_build and not store.is_input_unchanged(settings, name, old_fingerprint):
                 prefix = store.OPTIONAL if old_fingerprint.startswith(store.OPTIONAL) else ""
                 new_fingerprints[name] = prefix + fingerprint(settings, settings.root / name)
-                new_fingerprints |= {settings.name(path): fingerprint(settings, path) for path in overwriters_by_name[name]}
+                new_fingerprints |= sources_by_name[name]
         if new_fingerprints:
             write_record(record_path, record | {"inputs": fingerprints | new_fingerprints})
         for name in record.get(OVERWRITES, ()):
-            overwriters_by_name[name].append(result.demo.path)
+            sources_by_name[name] |= fingerprints | new_fingerprints
+            sources_by_name[name][settings.name(result.demo.path)] = fingerprint(settings, result.demo.path)
+
+
+def outdate_readers(
+    settings: Settings, chapters: list[Result], current_chapters: list[Result], restored_names: Collection[str]
+) -> None:
+    """Mark the chapters that were not asked to run, and that use a file which an earlier chapter has changed for a while."""
+    overwritten_names: set[str] = set()
+    for result in chapters:
+        record_path = record_path_of(settings, result)
+        record = store.read(record_path)
+        if result in current_chapters:
+            overwritten_names.update(name for name in record.get(OVERWRITES, ()) if name in restored_names)
+        elif missed_names := overwritten_names.intersection(record.get("inputs", ())):
+            write_record(record_path, record | {"inputs": record["inputs"] | dict.fromkeys(missed_names, store.OVERTAKEN)})
 
 
 def refresh_group_fingerprints(settings: Settings, results: list[Result]) -> None:

@@ -123,6 +123,11 @@ class Originals:
             # The changes that remain are now like those of another notebook.
             self.changes_by_notebook[f"{notebook} (run {len(self.changes_by_notebook)})"] = first_changes
 
+    def files_edited_before_a_change(self) -> set[Path]:
+        """Return the files that the author has saved since the first run began, and that a run has changed after that."""
+        undone_changes = [change for change in self.changes() if change.is_undone]
+        return {change.path for change in undone_changes if self.first_versions.get(change.path) not in (None, change.original)}
+
     def unedited_files_by_notebook(self) -> dict[Key, set[Path]]:
         """Return the files that each notebook has changed, without those that the author has saved since."""
         paths = {change.path for change in self.changes() if version_of(change.path) == change.after}

@@ -70,6 +70,7 @@ class RunWatch:
         self.named_files: set[Path] = set()  # both kinds, and all others that the code names
         self.versions_before = self.look_at_files()
         self.suspects = set(filter(self.could_be_suspect, self.named_files))
+        self.safe_versions: dict[Path, Version] = {}  # of the suspects, before a cell that cannot change them unseen
         self.copy_in_advance()
         self.began_ns = time.time_ns()
 
@@ -211,8 +212,20 @@ class RunWatch:
         self.find_changes(changed_files)
         self.unexplained_files = changed_files - self.changes.keys()
 
+    def may_write_unseen(self, source: str) -> bool:
+        """Whether a cell may change a suspect. A command ends with its cell, but any other write may be in a function."""
+        has_only_commands = self.is_python and all(write.startswith(("!", "%")) for write in self.writes.hidden)
+        return not has_only_commands or writing_code.writes_in([source]).exist
+
+    def clear_edited_suspects(self) -> None:
+        """A file that has changed during a cell which cannot write it was saved by the author."""
+        self.suspects -= {path for path, version in self.safe_versions.items() if version_of(path) != version}
+
     def before_cell(self, cell_number: int) -> None:
         """Note the changes so far, in case the build is killed."""
+        self.clear_edited_suspects()
+        is_safe_cell = cell_number and not self.may_write_unseen(self.demo.content["cells"][cell_number - 1]["source"])
+        self.safe_versions = {path: version_of(path) for path in self.suspects} if is_safe_cell else {}
         if cell_number >= self.first_solution_number and self.public_versions is None:
             self.find_all_changes()
             self.public_versions = {path: version_of(path) for path in (*self.changes, *self.unexplained_files)}
@@ -221,6 +234,7 @@ class RunWatch:
 
     def finish(self) -> None:
         """Note all the changes, once the kernel has gone."""
+        self.clear_edited_suspects()
         self.find_all_changes()
         if self.may_have_missed_writes:
             self.originals.may_have_missed_writes = True

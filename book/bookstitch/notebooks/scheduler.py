@@ -301,7 +301,15 @@ class Execution:
             self.run_in_order(chapters)
             written_files = self.originals.unedited_files_by_notebook()
         current_chapters = [result for result in chapters if self.is_selected(result) or self.run_counts[result.demo.key]]
-        ordering.refresh_records(self.settings, current_chapters, written_files, self.originals.restored_names)
+        # A chapter may have read such a file before the author's edit, so its record has to stay out of date.
+        edited_files = self.originals.files_edited_before_a_change()
+        written_files = {key: paths - edited_files for key, paths in written_files.items()}
+        restored_names = set(self.originals.restored_names)
+        ordering.refresh_records(
+            self.settings, current_chapters, written_files, restored_names - set(map(self.settings.name, edited_files))
+        )
+        if self.selected_keys:
+            ordering.outdate_readers(self.settings, chapters, current_chapters, restored_names)
 
     def run_in_order(self, chapters: list[Result]) -> None:
         earlier_chapters: list[Result] = []

@@ -38,6 +38,7 @@ def answer_files(settings: Settings, results: Iterable[Result]) -> set[Path]:
             continue
         solved_cells = public_version(demo.content, solutions=True)["cells"]
         solution_sources = [cell["source"] for cell in cells_from_first_gap(solved_cells) if cell["cell_type"] == "code"]
+        solution_sources += writing_code.with_names_spelled_out(demo, solution_sources)
         answer_paths |= recorded_answers(settings, result)
         answer_paths.update(path for path, product in products.made_by(settings, demo).items() if product.is_answer)
         # Even a good run may skip a write, if it finds the file from the teacher's own run.

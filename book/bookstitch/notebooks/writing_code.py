@@ -45,6 +45,7 @@ WRITING_CODE = re.compile(
     re.VERBOSE | re.MULTILINE,
 )
 COMMENT_LINE = re.compile(r"^[ \t]*#.*", re.MULTILINE)
+NAMED_STRING = re.compile(r"""^[ \t]*(\w+) *= *(?:[\w.]*Path\()?(["'][^"'\n]+["'])""", re.MULTILINE)
 
 
 class Writes(NamedTuple):
@@ -83,6 +84,12 @@ def sources_with_modules(demo: Demo) -> list[str]:
     sources = [cell["source"] for cell in demo.code_cells]
     modules = [path for path in named_files.in_code(demo.path.parent, sources) if path.suffix == ".py"]
     return sources + [path.read_text("utf8", "replace") for path in modules]
+
+
+def with_names_spelled_out(demo: Demo, sources: list[str]) -> list[str]:
+    """Return some of a notebook's code with `"out.csv"` in the place of `OUT`, if any cell says `OUT = "out.csv"`."""
+    string_by_variable = dict(NAMED_STRING.findall("\n".join(cell["source"] for cell in demo.code_cells)))
+    return [re.sub(r"\w+(?=\s*[,)])", lambda word: string_by_variable.get(word[0], word[0]), source) for source in sources]
 
 
 def may_write(demo: Demo) -> bool:
