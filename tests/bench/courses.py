@@ -47,7 +47,7 @@ class Course(ABC):
             self.write_lesson(root, lesson, lesson)
 
     def edit(self, root: Path) -> None:
-        self.write_lesson(root, self.size - 1, self.size)
+        self.write_lesson(root, self.size - 1, 100 * self.size)  # no other lesson has this code, so no cache has its result
 
     def add_week(self, root: Path) -> None:
         """Add a folder with the first lesson of another week."""

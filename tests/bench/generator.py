@@ -55,8 +55,10 @@ def set_up_jupyter_book(root: Path) -> list[str]:
 
 
 def set_up_quarto(root: Path) -> list[str]:
+    # Without a list, Quarto may run a lesson before the one that writes its data.
+    pages = ["index.md", *sorted(path.relative_to(root).as_posix() for path in root.glob("week*/*.ipynb"))]
     (root / "_quarto.yml").write_text(
-        "project: {type: website, output-dir: _build/html}\n"
+        f"project: {{type: website, output-dir: _build/html, render: {json.dumps(pages)}}}\n"
         "website: {sidebar: {contents: auto}}\n"
         "execute: {enabled: true, freeze: auto, daemon: false}\n"  # a daemon's time would not be counted
     )
