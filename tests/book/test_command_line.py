@@ -9,7 +9,7 @@ import tomllib
 
 import pytest
 import yaml
-from bookmaker import REPOSITORY, code, markdown, printed, ran
+from bookmaker import REPOSITORY, code, displayed, markdown, printed, ran
 from bookstitch import advice
 from bookstitch.__main__ import main
 from bookstitch.config.config_files import literal_options
@@ -169,3 +169,14 @@ def test_a_reworded_subheading_rewrites_only_the_pages_that_show_it(course, init
     course.build()
     assert [page.stem for page in pages if page.stat().st_mtime_ns != old_times[page]] == ["edited", "by-label", "by-anchor"]
     assert course.texts("by-label", "p") == ["New part"]
+
+
+@pytest.mark.slow
+def test_plotlys_script_comes_from_the_courses_own_environment(course):
+    course.configure(run=False, python=".venv")
+    course.write(".venv/bin/python", "")
+    course.write(".venv/lib/python3.9/site-packages/plotly/package_data/plotly.min.js", "// the course's")
+    course.chapter("figure", ran("figure", displayed({"application/vnd.plotly.v1+json": {"data": []}})))
+    course.toc("**")
+    course.build()
+    assert (course.root / "_build/html/_static/plotly.min.js").read_text() == "// the course's"

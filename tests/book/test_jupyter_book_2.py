@@ -136,7 +136,8 @@ def test_thirteen_demos_are_executed_once_for_both_engines(mine: MystBook) -> No
     ]
     assert [each["identifier"] for each in of_type(mine.tree(), "crossReference")] == ["demo-3", "section-5"]
     sources = [mine.root / "_build/site/public" / link["url"].lstrip("/") for link in of_type(mine.tree(), "link")]
-    assert [path.read_bytes() for path in sources] == [path.read_bytes() for path in sorted(mine.root.glob("demos/*"))]
+    downloaded_outputs = [json.loads(path.read_bytes())["cells"][1]["outputs"][0]["text"] for path in sources]
+    assert downloaded_outputs == [f"answer {n * 1000}\n" for n in range(1, 14)]
     assert mine.built().executed == 0
     plain = mine.run("sphinx.cmd.build", "-W", ".", "_build/plain")
     assert plain.status == 0, plain.text

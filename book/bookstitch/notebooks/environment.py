@@ -94,6 +94,13 @@ def configured_python(settings: Settings) -> Path | None:
     return path if os.path.isfile(path) else python_in(path)
 
 
+def package_folders(settings: Settings) -> list[Path]:
+    """Return the folders of the packages in the course's own environment, if it has one."""
+    python = configured_python(settings)
+    patterns = ("lib/python*/site-packages", "Lib/site-packages")
+    return [folder for pattern in patterns for folder in prefix_of(python).glob(pattern)] if python else []
+
+
 def activation_variables(settings: Settings) -> dict[str, str]:
     """Return the variables that make `!python` and `!pip` in a cell use the course's environment."""
     python = configured_python(settings)

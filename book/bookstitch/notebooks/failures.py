@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Any
 
 from bookstitch import advice
+from bookstitch.advice import printable
 from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest, fingerprint
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks import environment, kernel, named_files, products
-from bookstitch.notebooks.console import printable
 from bookstitch.notebooks.discovery import Demo
 
 CAUSE_CHARS_MAX = 200

@@ -412,7 +412,7 @@ def assets(app: Sphinx) -> list[Path]:
     if app.builder.format != "html":
         return []
     has_plotly_figures = any(PLOTLY_JS in NbMetadataCollector.get_js_files(app.env, docname) for docname in app.env.found_docs)
-    return list(filter(None, (STYLE, *theme.scripts(app), plotly_script() if has_plotly_figures else None)))
+    return list(filter(None, (STYLE, *theme.scripts(app), plotly_script(app.env) if has_plotly_figures else None)))
 
 
 def copy_assets(app: Sphinx) -> None:

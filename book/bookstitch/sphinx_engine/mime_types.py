@@ -15,6 +15,7 @@ from myst_nb.sphinx_ import NbMetadataCollector
 
 from bookstitch.formulas import TYPESET
 from bookstitch.markup import tag
+from bookstitch.notebooks import environment
 from bookstitch.stitching import ansi
 from bookstitch.stitching.build_state import build_of
 from bookstitch.stitching.outputs import MIME_TYPES, PDF, PLOTLY, SCRIPTS, TEXT
@@ -34,11 +35,12 @@ FORMULA = re.compile(
 )
 
 
-def plotly_script() -> Path | None:
-    """Return the script that draws Plotly's figures, which comes with its Python package, or None if that is not installed."""
+def plotly_script(env: Any) -> Path | None:
+    """Return the script that draws Plotly's figures, or None. It comes with the package, in the course's Python or in this one."""
     spec = find_spec("plotly")
-    script = Path(spec.origin).parent / "package_data" / PLOTLY_JS if spec and spec.origin else None
-    return script if script and script.exists() else None
+    packages = [folder / "plotly" for folder in environment.package_folders(build_of(env).settings)]
+    packages += [Path(spec.origin).parent] if spec and spec.origin else []
+    return next(filter(Path.exists, (package / "package_data" / PLOTLY_JS for package in packages)), None)
 
 
 def showable_types(env: Any) -> list[str]:
@@ -46,7 +48,7 @@ def showable_types(env: Any) -> list[str]:
     added_types = [
         mime_type for mime_type in get_mime_priority("html", env.config.nb_mime_priority_overrides) if mime_type not in MIME_TYPES
     ]
-    return [*added_types, *(mime_type for mime_type in MIME_TYPES if mime_type != PLOTLY or plotly_script())]
+    return [*added_types, *(mime_type for mime_type in MIME_TYPES if mime_type != PLOTLY or plotly_script(env))]
 
 
 def adapt(env: Any, data: dict[str, Any]) -> dict[str, Any]:
