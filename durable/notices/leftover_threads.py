@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from durable.notices.code_digests import Digests, changed_names
-from durable.workflows.call_context import Call
+from durable.workflows.call_context import Call, peek_cancelled
 
 LOOK_S = 0.05
 """How often a waiting attempt checks whether it has been cancelled."""
@@ -66,7 +66,7 @@ def run_once(
     body = _bodies[key] = _Body(call, digests)
     try:
         result = work()
-        if call._is_cancelled and is_closed() and not call._is_known_to_body:
+        if peek_cancelled(call) and is_closed() and not call._is_known_to_body:
             body.result = result
             body.has_result = True
         return result

@@ -40,7 +40,8 @@ class Call(msgspec.Struct, eq=False):
     _beat: Callable[[Call, Any], None]
     epoch: int = 0
     """Grows whenever the execution's partition gets a new owner. A service can use it to reject a former owner."""
-    _is_cancelled: bool = False
+    cancelled: bool = False
+    """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
     _emit: Callable[[Call, Any], Awaitable[None]] | None = None
     _encoding: int = 1
     """The encoding of its result, heartbeats and emitted values: that of its run, but at least 1."""
@@ -56,18 +57,6 @@ class Call(msgspec.Struct, eq=False):
     """Whether the body has called `current_call`, and so may have seen `cancelled`."""
     _has_seen_cancel: bool = False
     """Whether the body has found `cancelled` set. It may have stopped halfway then, so its result proves nothing."""
-
-    @property
-    def cancelled(self) -> bool:
-        """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
-        if self._is_cancelled:
-            self._has_seen_cancel = True
-            return True
-        return False
-
-    @cancelled.setter
-    def cancelled(self, is_cancelled: bool) -> None:
-        self._is_cancelled = is_cancelled
 
     @property
     def last_heartbeat(self) -> Any:
@@ -119,6 +108,25 @@ class Call(msgspec.Struct, eq=False):
         self._has_reported = True
         return self._emit(self, value)
 
+
+_CANCELLED_FIELD = vars(Call)["cancelled"]
+
+
+def peek_cancelled(call: Call) -> bool:
+    """Read `Call.cancelled` without counting that as seen by the body."""
+    return bool(_CANCELLED_FIELD.__get__(call))
+
+
+def _see_cancelled(call: Call) -> bool:
+    """Becomes True when the result is no longer needed. With ``executor="process"``, the process is killed instead."""
+    is_cancelled = peek_cancelled(call)
+    if is_cancelled:
+        call._has_seen_cancel = True
+    return is_cancelled
+
+
+# The constructor's keyword needs a field, and a class body cannot have a field and a property of one name.
+Call.cancelled = property(_see_cancelled, _CANCELLED_FIELD.__set__)  # type: ignore[assignment]
 
 CURRENT_CALL: ContextVar[Call] = ContextVar("durable_call")
 
