@@ -1,7 +1,7 @@
 """Makes a saga wait for its own steps: nothing is undone while it is still being done.
 
 **A compensation waits** while a step of its saga still works: a body, even one that was cancelled or has timed out, or an attached
-child. No further step of that saga begins until the rollback is over, unless it cleans up.
+child. No further call of that saga begins until the rollback is over, unless it cleans up.
 
 **An event waits** if it would lose the result of a step, because the code needs that result to register the compensation. Only the
 code knows what an event does, so the event is applied before it is recorded. In three cases it is then *held*:
@@ -14,9 +14,9 @@ is a cancel or a failure, and abandons a step in a thread                the thr
 begins a rollback and leaves a step running, as a failure in ``gather``  that attempt has ended
 ======================================================================== ==========================================
 
-A held event is not recorded, and the machine that has seen it is dropped. The abandoned bodies are cancelled at once. When the wait
-is over, the execution is replayed, and gets the results of the steps before the event. So its journal is that of a run in which the
-event came a little later.
+A held event is not recorded, and the machine that has seen it is dropped. The abandoned bodies and children are cancelled at once.
+When the wait is over, the execution is replayed. It gets the event first, unless `durable.runtime.saga_trials` puts a result
+before it. So its journal is always that of a possible run.
 
 Both waits share one bound for each step: see `_patience_s`. None of this is stored, except for a held cancel.
 """
@@ -25,17 +25,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import deque
+from contextlib import suppress
 from contextvars import Context
 from functools import partial
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
-from durable.errors import FunctionTimeout
+from durable.errors import DurableError, FunctionTimeout
 from durable.journal.entries import CANCEL, Completion, EntryType
-from durable.runtime import cancellation
+from durable.runtime import cancellation, operations, saga_trials
 from durable.runtime.execution import Execution
 from durable.runtime.executors.runner import CLEAN_UP_S
 from durable.runtime.operations import Answer
+from durable.runtime.saga_trials import is_cancel_or_failure
 from durable.runtime.state import NodeState
 from durable.workflows.call_context import Call
 from durable.workflows.machine import Pending, WorkflowMachine, is_attached_child
@@ -45,11 +47,16 @@ if TYPE_CHECKING:
     from durable.workflows.saga import SagaScope
 
 log = logging.getLogger("durable")
+TIMEOUT_MAX_S = 60
+"""The longest timeout that a saga waits out. A longer one marks a job, which may end only when its compensation stops it."""
 
 
-def _keep_for_code(answer: Answer) -> None:
-    """Let only running code record a function's answer. A pause or a close would record it without asking whether to hold it."""
-    answer.on_recorded = answer.on_recorded or (lambda: None)
+def _kept_for_code() -> None:
+    """As ``on_recorded``, keeps a pause or a close from recording a function's answer out of turn."""
+
+
+def _kept_until_leaving() -> None:
+    """Like `_kept_for_code`, but `SagaWaits.leave` lets the answer be recorded."""
 
 
 def _is_timeout_of_transaction(step: Pending, answer: Answer) -> bool:
@@ -58,10 +65,6 @@ def _is_timeout_of_transaction(step: Pending, answer: Answer) -> bool:
 
 def _is_transaction(step: Pending) -> bool:
     return isinstance(step.payload, CallWork) and step.payload.function.look_up_commit is not None
-
-
-def _is_cancel_or_failure(event: Answer) -> bool:
-    return event.sequence_number == CANCEL or event.error is not None
 
 
 class SagaWaits:
@@ -76,6 +79,10 @@ class SagaWaits:
         """Set when the latest held event has been released."""
         self._awaited_steps: dict[int, Pending] = {}
         """The steps for which that event is held."""
+        self._failed_sagas: set[int] = set()
+        """The `SagaScope.index` of each saga that this event rolls back."""
+        self._doubtful_numbers: set[int] = set()
+        """The transactions that may have committed without an answer."""
         self._settled_numbers: set[int] = set()
         """The steps for whose latest attempt an event has been held. That happens once, or two results could hold each other."""
         self._look_ups: dict[int, Call] = {}
@@ -89,17 +96,30 @@ class SagaWaits:
         self._deadline_timer: asyncio.TimerHandle | None = None
         self._scheduled_check: asyncio.Handle | None = None
         self._has_lent_slot = False
+        self._has_kept_failure = False
+        """Whether a step has failed since the code last got an event, and that failure is not recorded."""
 
     # --- an event waits
 
     def on_answer(self, call: CallOperation, answer: Answer) -> None:
         """A function has ended, and its answer is about to enter the inbox."""
+        if self._execution.machine is None:
+            self._put_behind(answer)
+        if not _is_timeout_of_transaction(call, answer):
+            self._doubtful_numbers.discard(call.sequence_number)
         if answer.error is not None and call.sequence_number in call.machine.sagas.by_step:
             has_siblings = self._execution.running_calls or self._execution.inbox
             if has_siblings or _is_timeout_of_transaction(call, answer):
-                _keep_for_code(answer)
+                answer.on_recorded = _kept_until_leaving
+                self._has_kept_failure = True
             self.on_failed_attempt(call)
+        elif call.sequence_number in call.machine.sagas.by_step and self._has_kept_failure and not _is_transaction(call):
+            answer.on_recorded = _kept_until_leaving  # or it would overtake that failure
         self.check_soon()
+
+    def _put_behind(self, answer: Answer) -> None:
+        """Give an answer its time. Without one, it would overtake a held cancel, timer or message."""
+        answer.at_ms = answer.at_ms or self._execution.now_ms() + 1
 
     def on_failed_attempt(self, call: CallOperation) -> None:
         """A transaction that has timed out needs a look-up, even if an event was held for that attempt."""
@@ -110,6 +130,7 @@ class SagaWaits:
         """Give the code an event that is not recorded yet. Returns False if it is held, and must not be recorded."""
         answered_operation = machine.pending_operations.get(event.sequence_number)
         command_count = machine.cursor.commands_made
+        self._has_kept_failure = False
         machine.sagas.newly_failed = []
         log_records: list[logging.LogRecord] = []
         machine.sagas.held_log_records = log_records
@@ -138,8 +159,15 @@ class SagaWaits:
                 logging.getLogger(record.name).handle(record)
             self.check_soon()
             return True
-        _keep_for_code(event)
+        if isinstance(answered_operation, CallOperation):
+            event.on_recorded = event.on_recorded or _kept_until_leaving
+        for answer in self._execution.inbox:
+            self._put_behind(answer)
         self._put_back(event, answered_operation)
+        if is_cancel_or_failure(event):
+            for child in filter(is_attached_child, machine.abandoned_operations):
+                if child.sequence_number < command_count:
+                    operations.abandon(self._execution, child, self._engine.batch(self._execution))
         self._hold(machine, event, steps, abandoned_calls)
         return False
 
@@ -159,12 +187,13 @@ class SagaWaits:
         running_calls = self._execution.running_calls
         returned_numbers = self._returned_numbers()
         if event.sequence_number == CANCEL:  # it may have ended a pause, and so jumped ahead of the results of an earlier wait
-            self._settled_numbers -= returned_numbers
+            early_numbers = {answer.sequence_number for answer in self._execution.inbox if answer.on_recorded is None}
+            self._settled_numbers -= returned_numbers & early_numbers
         calls = {}
         for number, call in abandoned_calls.items():
             is_in_thread = number in running_calls and running_calls[number].is_in_thread
             cannot_be_stopped = is_in_thread or number in returned_numbers
-            if (_is_cancel_or_failure(event) and cannot_be_stopped) or self._may_have_committed(call):
+            if (is_cancel_or_failure(event) and cannot_be_stopped) or self._may_have_committed(call):
                 calls[number] = call
         for saga in machine.sagas.newly_failed:
             for number in sorted(machine.pending_operations.keys() & saga.step_numbers):
@@ -194,39 +223,54 @@ class SagaWaits:
         self.held_event = event
         self.hold_ended.clear()
         self._awaited_steps = {**steps}
+        self._failed_sagas = {saga.index for saga in machine.sagas.newly_failed}
         self._settled_numbers.update(steps)
         self._postponed_calls.clear()
         machine.pending_operations.update(abandoned_calls)  # in the journal they are still open, and `pause` must see them
         calls.pause(execution, "the function had to wait for the steps of a saga")
         # The loser of a race may be wanted after all, once the transaction has won.
-        unwanted_numbers = abandoned_calls.keys() if _is_cancel_or_failure(event) else abandoned_calls.keys() & steps.keys()
-        self._engine.unload(execution).effects.append((self.check_soon,))
-        for number in sorted(unwanted_numbers & execution.running_calls.keys()):
-            if number in steps and not _is_transaction(steps[number]):
-                execution.running_calls[number].on_late_result = partial(self._add_result, event, number)
-            calls.drop(execution, number)
+        unwanted_numbers = abandoned_calls.keys() if is_cancel_or_failure(event) else abandoned_calls.keys() & steps.keys()
+        # The slot is freed only after that batch, or a queued child would begin before its cancel arrives.
+        self._engine.unload(execution).effects.append((self.go_on_holding,))
+        self._cancel_bodies(event, set(unwanted_numbers))
         known_numbers = execution.running_calls.keys() | self._returned_numbers()
         for number, step in steps.items():
             if _is_transaction(step) and number not in known_numbers:
                 self._look_up(event, step)
-        self.go_on_holding()
+        cancellation.store_requested_cancels(self._engine, execution)
+
+    def _cancel_bodies(self, event: Answer, numbers: set[int]) -> None:
+        execution = self._execution
+        for number in sorted(numbers & execution.running_calls.keys()):
+            if number in self._awaited_steps and not _is_transaction(self._awaited_steps[number]):
+                execution.running_calls[number].on_late_result = partial(self._add_result, event, number)
+            self._engine.calls.drop(execution, number)
 
     def go_on_holding(self) -> None:
-        """Do what cannot wait until the held event is released: acknowledge the cancels, and free a slot that nothing uses."""
-        cancellation.store_requested_cancels(self._engine, self._execution)
-        if not self._execution.running_calls or self._execution.slot_loans:
-            self._engine.scheduler.release(self._execution)
+        """Do what cannot wait for the held event: acknowledge a cancel, tell the steps of it, and free a slot that nothing uses."""
+        execution = self._execution
+        if self.held_event is None:
+            return
+        cancellation.store_requested_cancels(self._engine, execution)
+        if execution.has_pending_cancel and self.held_event.sequence_number != CANCEL:
+            numbers = {number for number, step in self._awaited_steps.items() if not _is_transaction(step)}
+            self._cancel_bodies(self.held_event, numbers)
+        if (not execution.running_calls or execution.slot_loans) and not execution.is_ready:
+            self._engine.scheduler.release(execution)
+        self.check_soon()
 
     def _look_up(self, event: Answer, step: CallOperation) -> None:
         execution = self._execution
         number = step.sequence_number
         call = Call(execution.workflow_id, execution.incarnation, execution.run, number, 0, None, lambda *_: None)
         self._look_ups[number] = call
+        self._doubtful_numbers.add(number)
 
         def on_done(output_json: Any, error: BaseException | None) -> None:
             if call.cancelled:
                 return
             del self._look_ups[number]
+            self._doubtful_numbers.discard(number)
             if output_json is not None:
                 self._add_result(event, number, output_json)
             elif error is not None:
@@ -241,24 +285,66 @@ class SagaWaits:
         if self.held_event is event:
             self._execution.inbox.append(Answer(number, output_json))
 
-    def _release_event(self) -> None:
-        """End the hold. The results of the steps go before the event, and failures that came after it stay behind it."""
+    def _late_results(self) -> list[Answer]:
+        return [
+            answer for answer in self._execution.inbox if answer.sequence_number in self._awaited_steps and answer.error is None
+        ]
+
+    def _choose_early_steps(self, event: Answer, results: list[Answer]) -> set[int]:
+        """Return the steps whose results go before the event."""
         execution = self._execution
-        results = []
-        other_answers = []
-        for answer in execution.inbox:
-            if answer.sequence_number in self._awaited_steps and answer.error is None:
-                results.append(answer)
-                continue
-            if answer.error is not None and answer is not self.held_event:
-                answer.at_ms = answer.at_ms or execution.now_ms() + 1
-            other_answers.append(answer)
-        execution.inbox = deque(results + other_answers)
+        steps = self._awaited_steps
+        commits = {result.sequence_number for result in results if _is_transaction(steps[result.sequence_number])}
+        if not results or execution.parking_batch is not None:
+            return commits
+        try:
+            early_numbers, trial = saga_trials.choose(execution, results, event, commits, self._failed_sagas)
+        except DurableError:  # the real replay meets the same error, and reports it
+            return commits
+        for number in sorted(trial.registering - trial.covered - early_numbers):
+            self._warn(steps[number], "has returned too late for a compensation that is registered after it")
+        for number in sorted(trial.completing & early_numbers):
+            log.warning(
+                "a saga of execution %r was interrupted in its last step, %r (entry %d). That step has succeeded, so the saga is "
+                "complete and nothing is undone.", execution.workflow_id, steps[number].name, number,
+            )  # fmt: skip
+        return early_numbers
+
+    def _release_event(self, event: Answer) -> None:
+        """End the hold, and put the inbox in order: the results that the code needs first, the event, and everything else."""
+        execution = self._execution
+        results = self._late_results()
+        early_numbers = self._choose_early_steps(event, results)
+        first_answers = []
+        for result in results:
+            if result.sequence_number in early_numbers:
+                result.on_recorded = None
+                result.at_ms = 0
+                first_answers.append(result)
+            else:
+                result.on_recorded = _kept_until_leaving if event.on_recorded is _kept_until_leaving else _kept_for_code
+                self._put_behind(result)
+        # A cancel has been replaced by its stored copy, and a timer or a message is not in the inbox.
+        first_answers += [answer for answer in execution.inbox if answer.sequence_number == event.sequence_number][:1]
+        for answer in reversed(first_answers):
+            execution.inbox.remove(answer)
+            execution.inbox.appendleft(answer)
+            answer.at_ms = min(answer.at_ms, 1)  # before every timer and message
         self._end_hold()
         if execution.parking_batch is None:
             self._engine.scheduler.wake(execution)
         else:  # nothing can wake it before its rows are durable
             execution.parking_batch.effects.append((self._engine.scheduler.wake, execution))
+
+    def leave(self) -> None:
+        """The code will not run here again, so let the known failures be recorded. While a transaction may have committed, they
+        are not: the next owner must hold them again."""
+        if self.held_event is not None:
+            self._release_event(self.held_event)
+        if not self._doubtful_numbers:
+            for answer in takewhile(lambda answer: answer.sequence_number != CANCEL, self._execution.inbox):
+                if answer.on_recorded is _kept_until_leaving:
+                    answer.on_recorded = None
 
     def _end_hold(self) -> None:
         self.held_event = None
@@ -274,13 +360,28 @@ class SagaWaits:
         """Whether a READY call must wait. If so, `Calls.continue_postponed` is called when it may begin."""
         number = call.sequence_number
         if self._must_wait(call):
+            self._cancel_doomed_children(call)
             self._postponed_calls[number] = call
             return True
         self._postponed_calls.pop(number, None)
         self._settled_numbers.discard(number)
         self._overdue_numbers.discard(number)
         self._deadlines_s.pop(number, None)
+        if _is_transaction(call) and number in call.machine.sagas.by_step:
+            self._doubtful_numbers.add(number)
         return False
+
+    def _cancel_doomed_children(self, call: CallOperation) -> None:
+        """If the code cancels a child right after the rollback, do that now. The wait would let it complete, and undo nothing."""
+        saga = call.machine.sagas.by_compensation.get(call.sequence_number)
+        if saga is None:
+            return
+        pending_operations = call.machine.pending_operations
+        numbers = pending_operations.keys() & saga.step_numbers
+        if child_numbers := {number for number in numbers if is_attached_child(pending_operations[number])}:
+            with suppress(DurableError):  # the code has been replaced: the children are cancelled in their turn
+                for number in sorted(child_numbers & saga_trials.doomed_children(self._execution)):
+                    operations.abandon(self._execution, pending_operations[number], self._engine.batch(self._execution))
 
     def _must_wait(self, call: CallOperation) -> bool:
         machine = call.machine
@@ -328,7 +429,9 @@ class SagaWaits:
 
     def _patience_s(self, step: Pending) -> float:
         timeout_s = step.payload.timeout_s if isinstance(step.payload, CallWork) else None
-        return max(timeout_s or 0, self._engine.config.drain, CLEAN_UP_S)
+        if timeout_s is None or timeout_s > TIMEOUT_MAX_S:
+            timeout_s = 0
+        return max(timeout_s, self._engine.config.drain, CLEAN_UP_S)
 
     def _warn(self, step: Pending, problem: str) -> None:
         log.warning(
@@ -362,7 +465,10 @@ class SagaWaits:
             straggling_numbers = {step.sequence_number for step in self._straggling_steps() if not _is_transaction(step)}
             working_numbers = straggling_numbers | execution.running_calls.keys() | self._look_ups.keys()
             if not self._wait_for([step for number, step in self._awaited_steps.items() if number in working_numbers]):
-                self._release_event()
+                if execution.parking_batch is not None and self._late_results():  # the trial replay needs every row
+                    execution.parking_batch.effects.append((self.check_soon,))
+                else:
+                    self._release_event(self.held_event)
         for number, call in list(self._postponed_calls.items()):
             is_wanted = call.machine is execution.machine and number in call.machine.pending_operations
             if not (is_wanted and self._must_wait(call)):

@@ -1,6 +1,6 @@
 """A transaction that commits gets its compensation, whatever arrives during the commit."""
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import pytest
 from support import postgres_servers
@@ -37,6 +37,7 @@ class Bank:
 
             await ctx.first(withdrawal=withdraw(), stop=ctx.receive("stop"))
 
+        self.add = add
         self.order = order
 
     def is_committing(self):
@@ -72,6 +73,29 @@ async def test_transaction_that_is_committing_is_undone(bank, trouble):
         with suppress(durable.WorkflowCancelled):
             await handle
     assert bank.amounts() == [-30, 30]
+
+
+@pytest.mark.parametrize("registration", ["before", "after", "never"])
+@asynchronous
+async def test_saga_that_is_cancelled_in_its_last_commit_is_whole(bank, registration, caplog):
+    @durable.workflow("sagas-last")
+    async def pays(ctx: durable.Context) -> None:
+        async with ctx.saga() as saga:
+            if registration == "before":
+                saga.on_rollback(bank.add, 30)
+            await ctx.call(bank.add, -30)
+            if registration == "after":
+                saga.on_rollback(bank.add, 30)
+
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await node.submit(pays)
+        await until(bank.is_committing)
+        await handle.cancel()
+        bank.let_commit()
+        with pytest.raises(durable.WorkflowCancelled) if registration == "before" else nullcontext():
+            await handle
+    assert bank.amounts() == ([-30, 30] if registration == "before" else [-30])
+    assert ("the saga is complete" in caplog.text) == (registration != "before")
 
 
 @pytest.mark.parametrize("has_committed", [True, False])

@@ -18,8 +18,8 @@ import durable
 pytestmark = pytest.mark.slow
 SEED = 1
 STEP_KINDS = ["thread", "async", "routed", "transaction", "async-transaction"]
-TROUBLES = ["cancel", "cancel", "deadline", "timeout", "step timeout", "gather", "task group", "none"]
-ORDERS_PER_ROUND = 24
+TROUBLES = ["cancel", "cancel", "deadline", "timeout", "step timeout", "gather", "task group", "none", "last step"]
+ORDERS_PER_ROUND = 27
 SLOW_LEDGER = """
     create table durable.ledger (booking text, amount int);
     create function durable.slow() returns trigger language plpgsql as 'begin perform pg_sleep(0.08); return null; end';
@@ -89,4 +89,5 @@ def test_every_ledger_balances(store, tmp_path):
     ledger.update(dict(schema.sql("select booking, sum(amount) from durable.ledger group by 1 having sum(amount) <> 0")))
     assert dict(ledger) == {f"{order_id} {kind}": 1 for order_id in completed_ids for kind in STEP_KINDS}
     assert {"calm-7", "killed-7"} <= set(completed_ids)  # these have no trouble
+    assert not {"calm-8", "killed-8"} & set(completed_ids)  # these are cancelled in their last step
     assert schema.sql("select 1 from durable.ledger where amount < 0")

@@ -10,8 +10,18 @@ import pytest
 from support import skip_marks
 from support.memory_nodes import PATIENCE_S, asynchronous, held, open_node, until
 
-from durable import Context, RetryPolicy, Status, WorkflowCancelled, WorkflowFailed, current_call, function, workflow
-from durable.runtime import engine, run_queue, saga_waits
+from durable import (
+    Call,
+    Context,
+    RetryPolicy,
+    Status,
+    WorkflowCancelled,
+    WorkflowFailed,
+    current_call,
+    function,
+    workflow,
+)
+from durable.runtime import deadlines, engine, run_queue, saga_waits
 from durable.storage import InMemoryStore
 from durable.testing import check_replay
 
@@ -97,7 +107,7 @@ async def begun(node, flow, how="alone"):
 
 
 async def saga_is_waiting(node):
-    waits = node._engine.live["order"].saga_waits
+    waits = node._engine.calls.saga_waits_of(node._engine.live["order"])
     await until(lambda: waits.held_event or waits._postponed_calls, "the wait of the saga")
 
 
@@ -243,20 +253,230 @@ async def test_compensation_with_once_that_was_waiting_runs_after_a_restart():
     assert EVENTS == ["begin", "refund"]
 
 
-@asynchronous
-async def test_saga_whose_last_step_succeeds_during_the_wait_is_complete():
-    @workflow("waits-last")
-    async def transfer(ctx: Context, how: str) -> None:
+@workflow("waits-last")
+async def ends_with_charge(ctx: Context, how: str = "alone") -> None:
+    async def pay() -> None:
         async with ctx.saga() as saga:
-            saga.on_rollback(note, "undo the earlier step")
+            saga.on_rollback(note, "refund")
             await ctx.call(charge)
 
+    if how == "task group":
+        async with asyncio.TaskGroup() as group:
+            group.create_task(pay())
+            group.create_task(ctx.call(fail))
+    elif how == "nested":
+        async with ctx.saga():
+            await pay()
+    else:
+        await pay()
+
+
+@pytest.mark.parametrize("how", ["alone", "nested", "deadline", "task group"])
+@asynchronous
+async def test_last_step_is_undone(how):
     async with await open_node(drain=PATIENCE_S) as node:
-        handle = await begun(node, transfer)
+        handle = await begun(node, ends_with_charge, how)
+        if how == "deadline":
+            execution = node._engine.live["order"]
+            deadlines.enforce(node._engine, execution, execution.now_ms())
+        elif how != "task group":
+            await handle.cancel()
+        await saga_is_waiting(node)
+        MAY_END.set()
+        assert await ending(handle) is not Status.COMPLETED
+        check_replay(ends_with_charge, await node.export("order"))
+    assert EVENTS == ["begin", "charge", "refund"]
+
+
+@asynchronous
+async def test_last_step_is_undone_after_a_close_during_the_wait():
+    store = InMemoryStore.open()
+    async with await open_node(store, drain=PATIENCE_S) as node:
+        await (await begun(node, ends_with_charge)).cancel()
+        asyncio.get_running_loop().call_soon(MAY_END.set)
+    async with await open_node(store) as node:
+        assert await ending(node.handle("order")) is Status.CANCELLED
+    assert EVENTS == ["begin", "charge", "refund"]
+
+
+@asynchronous
+async def test_saga_whose_last_compensation_comes_after_its_step_is_complete(caplog):
+    @workflow("waits-last-after")
+    async def pays(ctx: Context, how: str) -> None:
+        async with ctx.saga() as saga:
+            saga.on_rollback(note, await ctx.call(charge))
+
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, pays)
         await handle.cancel()
         MAY_END.set()
         assert await ending(handle) is Status.COMPLETED
+    assert "the saga is complete and nothing is undone" in caplog.text
+
+
+@workflow("waits-gathers-child")
+async def gathers_child(ctx: Context, how: str) -> None:
+    with suppress(LookupError if how == "caught" else KeyError):
+        async with ctx.saga() as saga:
+            saga.on_rollback(note, "release")
+            child = ctx.start(ends_with_charge)
+            await asyncio.gather(child, ctx.call(fail))
+    await child
+
+
+@asynchronous
+async def test_child_that_the_failure_will_cancel_does_not_complete_during_the_wait():
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, gathers_child)
+        await until(lambda: any(execution.has_held_event for execution in node._engine.live.values()))
+        MAY_END.set()
+        assert await ending(handle) is Status.FAILED
+    assert EVENTS == ["begin", "charge", "refund", "release"]
+
+
+@asynchronous
+async def test_child_that_is_awaited_after_the_rollback_is_not_cancelled():
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, gathers_child, "caught")
+        await saga_is_waiting(node)
+        MAY_END.set()
+        assert await ending(handle) is Status.COMPLETED
+    assert EVENTS == ["begin", "charge", "release"]
+
+
+@pytest.mark.parametrize("rival", ["message", "timer", "failure"])
+@asynchronous
+async def test_event_that_came_first_wins_its_race(rival):
+    @workflow(f"waits-race-{rival}")
+    async def races(ctx: Context, how: str) -> None:
+        async with ctx.saga() as saga:
+            saga.on_rollback(note, "refund")
+            step = ctx.call(charge)
+            await ctx.receive("go")
+            rivals = {"message": lambda: ctx.receive("go"), "timer": lambda: ctx.sleep(0.001), "failure": lambda: ctx.call(fail)}
+            await ctx.first(step=asyncio.shield(step), rival=rivals[how]())
+            if not step.done():
+                raise LookupError("too late")
+            saga.on_rollback(note, "recall")
+            await ctx.call(note, "ship")
+
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, races, rival)
+        await handle.send("go")
+        await handle.send("go")
+        await saga_is_waiting(node)
+        MAY_END.set()
+        assert await ending(handle) is Status.FAILED
+    assert EVENTS == ["begin", "charge", "refund"]
+
+
+@pytest.mark.parametrize("how", ["send", "detach"])
+@asynchronous
+async def test_nothing_leaves_a_saga_after_its_cancel(how, caplog):
+    @workflow(f"waits-then-{how}")
+    async def goes_on(ctx: Context, how: str) -> None:
+        async with ctx.saga() as saga:
+            saga.on_rollback(note, await ctx.call(charge))
+            await (ctx.send("warehouse", "ship") if how == "send" else ctx.start(charges, detached=True))
+
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, goes_on, how)
+        await handle.cancel()
+        MAY_END.set()
+        assert await ending(handle) is Status.CANCELLED
+        assert not {"ship", "waits-charges"} & {entry.name for entry in await handle.journal()}
+    assert "has returned too late" in caplog.text
+
+
+@asynchronous
+async def test_queued_child_does_not_begin_during_the_wait():
+    @workflow("waits-queued-child")
+    async def parent(ctx: Context, how: str) -> None:
+        async with ctx.saga():
+            await asyncio.gather(ctx.start(charges, workflow_id="child"), ctx.call(charge))
+
+    async with await open_node(drain=PATIENCE_S, max_concurrent_workflows=1) as node:
+        handle = await begun(node, parent)
+        await until(lambda: "child" in node._engine.live)
+        await handle.cancel()
+        assert await ending(node.handle("child")) is Status.CANCELLED
+        MAY_END.set()
+        await ending(handle)
     assert EVENTS == ["begin", "charge"]
+
+
+@asynchronous
+async def test_step_does_not_run_after_its_own_compensation():
+    @workflow("waits-late-branch")
+    async def books(ctx: Context, how: str) -> None:
+        async def book() -> None:
+            await ctx.call(charge)
+            saga.on_rollback(note, "unbook")
+            await ctx.call(note, "book")
+
+        with suppress(LookupError):
+            async with ctx.saga() as saga:
+                branch = asyncio.create_task(book())
+                await asyncio.gather(branch, ctx.call(fail))
+        await branch
+
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, books)
+        await saga_is_waiting(node)
+        MAY_END.set()
+        with pytest.raises(WorkflowFailed, match="its saga has rolled back"):
+            await handle
+    assert EVENTS == ["begin", "charge", "unbook"]
+
+
+@function("waits-decline", once=True)
+async def decline() -> None:
+    await fail.body()
+
+
+@workflow("waits-long-job")
+async def runs_long_job(ctx: Context, how: str) -> None:
+    async with ctx.saga() as saga:
+        saga.on_rollback(note, "refund")
+        await asyncio.gather(ctx.call(charge, True, timeout=3600), ctx.call(decline))
+
+
+@asynchronous
+async def test_long_timeout_does_not_stall_the_rollback(monkeypatch):
+    monkeypatch.setattr(saga_waits, "CLEAN_UP_S", 0.01)
+    async with await open_node() as node:
+        assert await ending(await begun(node, runs_long_job)) is Status.FAILED
+    assert EVENTS[:2] == ["begin", "refund"]
+
+
+@asynchronous
+async def test_cancel_during_the_wait_reaches_the_step():
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, runs_long_job)
+        await saga_is_waiting(node)
+        await handle.cancel()
+        await ending(handle)
+    assert EVENTS == ["begin", "give up", "refund"]
+
+
+@pytest.mark.parametrize("step_ends", [True, False])
+@asynchronous
+async def test_close_during_the_wait_keeps_the_failure(step_ends, monkeypatch):
+    monkeypatch.setattr(saga_waits, "CLEAN_UP_S", PATIENCE_S)
+    store = InMemoryStore.open()
+    async with await open_node(store, drain=PATIENCE_S if step_ends else 0) as node:
+        await begun(node, runs_long_job)
+        await saga_is_waiting(node)
+        if step_ends:
+            asyncio.get_running_loop().call_soon(MAY_END.set)
+    async with await open_node(store) as node:
+        with pytest.raises(WorkflowFailed, match="sold out"):
+            await node.handle("order")
+    assert EVENTS.count("begin") == 1
+
+
+def test_call_takes_cancelled_as_a_keyword():
+    assert Call("order", b"", 0, 0, 1, None, print, cancelled=True).cancelled
 
 
 @asynchronous

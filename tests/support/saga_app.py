@@ -48,6 +48,13 @@ async def book_on_loop(kind: str) -> None:
 
 
 @durable.function
+def book_after_own_cancel(kind: str) -> None:
+    with durable.connect(ADDRESS) as client:
+        client.handle(durable.current_call().workflow_id).cancel()
+    book(kind)
+
+
+@durable.function
 async def release(kind: str) -> None:
     booking(kind).unlink(missing_ok=True)
 
@@ -96,6 +103,10 @@ async def order(ctx: durable.Context, plan: tuple[list[str], str, float]) -> Non
             async with asyncio.TaskGroup() as group:
                 for branch in take_steps(kinds[:2]), take_steps(kinds[2:]), ctx.call(fail, after_s):
                     group.create_task(branch)
+        elif trouble == "last step":
+            await take_steps([kind for kind in kinds if kind != "thread"])
+            saga.on_rollback(release, "thread")
+            await ctx.call(book_after_own_cancel, "thread")
         else:
             await take_steps(kinds)
 

@@ -1,0 +1,127 @@
+"""Trial replays, which tell `durable.runtime.saga_waits` what the code would do. They record nothing and run no function.
+
+A held event came before the results that it has waited for, and that order stands unless the code needs a result to register a
+compensation. A result goes first if the code then registers one, shows nothing to the outside, and still hears of the event and
+rolls the same sagas back. There are two exceptions, and both keep a saga from ending half undone:
+
+- If the code registers the compensation and leaves the block, the saga may complete in spite of a cancel or a failure.
+- A committed transaction goes first whatever follows, unless its compensation was registered before it.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+from dataclasses import dataclass, field
+
+from durable.journal.entries import CANCEL, Completion, EntryType, Start
+from durable.runtime.execution import Execution
+from durable.runtime.operations import Answer
+from durable.workflows.machine import Pending, WorkflowMachine, is_attached_child
+from durable.workflows.operation import Operation
+from durable.workflows.replayer import replay_registered
+
+
+@dataclass(slots=True)
+class Trial:
+    """What the code does if it gets some results, and then the event. The sets hold the sequence numbers of those results."""
+
+    registering: set[int] = field(default_factory=set)
+    """After these, the code registers a compensation."""
+    completing: set[int] = field(default_factory=set)
+    """After these, a saga around the step is complete."""
+    visible: set[int] = field(default_factory=set)
+    """After these, the code does something that the event does not take back, such as sending a message."""
+    covered: set[int] = field(default_factory=set)
+    """The event alone would run a compensation that was registered for each of these steps before it began."""
+    is_harmless: bool = False
+    """Whether this order is allowed."""
+
+
+def choose(
+    execution: Execution, results: list[Answer], event: Answer, commits: set[int], failed_sagas: set[int]
+) -> tuple[set[int], Trial]:
+    """Return the steps whose results go before the event, and the trial of all results. Raises what a replay raises.
+
+    ``commits`` are the transactions among those steps. ``failed_sagas`` has the `SagaScope.index` of each saga that the event
+    alone rolls back.
+    """
+    trial = _try_order(execution, results, event, failed_sagas)
+    if trial.registering and trial.is_harmless:
+        return {result.sequence_number for result in results}, trial
+    required_numbers = commits - (trial.covered - trial.registering)
+    useful_numbers = required_numbers | (trial.registering - trial.visible)
+    if len(required_numbers) < len(useful_numbers) < len(results):  # one branch must not cost the others their compensations
+        useful_results = [result for result in results if result.sequence_number in useful_numbers]
+        if _try_order(execution, useful_results, event, failed_sagas).is_harmless:
+            return useful_numbers, trial
+    return required_numbers, trial
+
+
+def doomed_children(execution: Execution) -> set[int]:
+    """Return the children that are cancelled as soon as the compensations have run. Raises what a replay raises."""
+    with closing(_replay(execution)) as machine:
+        saga_count = machine.sagas.entered_count
+        while numbers := machine.pending_operations.keys() & machine.sagas.by_compensation.keys():
+            compensation = machine.pending_operations[min(numbers)]
+            assert isinstance(compensation, Operation)
+            compensation.checked_result = b"null", None  # whatever its type, because a saga ignores the result
+            machine.apply(Completion(compensation.sequence_number, b"null", machine.now_ms))
+            if machine.divergence is not None or machine.sagas.entered_count > saga_count:  # a loop of sagas may be endless
+                break
+        return {child.sequence_number for child in machine.abandoned_operations if is_attached_child(child)}
+
+
+def _replay(execution: Execution) -> WorkflowMachine:
+    node = execution.node
+    rows = node.storage.rows(execution.workflow_id, execution.incarnation, execution.run)
+    assert isinstance(rows[0], Start)
+    machine = replay_registered(rows[0], rows, execution.workflow_id, execution.now_ms(), node.config.value_bytes_max)
+    machine.is_replaying = True  # keeps `ctx.logger` silent
+    return machine
+
+
+def is_cancel_or_failure(event: Answer) -> bool:
+    return event.sequence_number == CANCEL or event.error is not None
+
+
+def _try_order(execution: Execution, results: list[Answer], event: Answer, failed_sagas: set[int]) -> Trial:
+    trial = Trial()
+    now_ms = execution.now_ms()
+    with closing(_replay(execution)) as machine:
+        sagas = machine.sagas
+        sagas.newly_failed = []
+        commands_by_step = {}
+        completed_sagas: set[int] = set()
+        for result in results:
+            number = result.sequence_number
+            open_sagas = [saga for saga in sagas.by_step.get(number, ()) if not saga.has_ended]
+            if open_sagas and open_sagas[-1].index in failed_sagas and number in open_sagas[-1].covered_numbers:
+                trial.covered.add(number)
+            compensation_count = sum(saga.compensation_count for saga in open_sagas)
+            machine.apply(Completion(number, result.output_json, now_ms))
+            commands_by_step[number] = machine.take_commands()
+            if sum(saga.compensation_count for saga in open_sagas) > compensation_count:
+                trial.registering.add(number)
+            if open_sagas and open_sagas[-1].has_ended and open_sagas[-1] not in sagas.newly_failed:
+                trial.completing.add(number)
+                completed_sagas.update(saga.index for saga in open_sagas if saga.has_ended)
+        is_heard = event.sequence_number == CANCEL or event.sequence_number in machine.pending_operations
+        machine.apply(Completion(event.sequence_number, event.output_json, now_ms, event.error))
+        for number, commands in commands_by_step.items():
+            if any(_is_visible(machine, command.entry_type, operation, event) for command, operation in commands):
+                trial.visible.add(number)
+        may_complete = trial.registering - trial.covered if is_cancel_or_failure(event) else set()
+        ends_same_sagas = failed_sagas <= completed_sagas | {saga.index for saga in sagas.newly_failed}
+        trial.is_harmless = is_heard and ends_same_sagas and trial.completing <= may_complete and not trial.visible
+    return trial
+
+
+def _is_visible(machine: WorkflowMachine, entry_type: EntryType, operation: Pending | None, event: Answer) -> bool:
+    """Whether a command that was made just before the event takes effect all the same."""
+    if operation is not None and is_attached_child(operation):  # see `operations.mark_cancelled_starts`
+        return event.sequence_number != CANCEL or operation not in machine.abandoned_operations
+    if operation is not None and entry_type in (EntryType.CALL, EntryType.SIDE_EFFECT):
+        number = operation.sequence_number
+        is_postponed = any(saga.is_rolling_back for saga in machine.sagas.by_step.get(number, ()))
+        return number in machine.pending_operations and not is_postponed
+    return entry_type in (EntryType.SEND, EntryType.CHILD, EntryType.STOP, EntryType.REPLY)
