@@ -20,6 +20,7 @@ from durable import Context, NodeConfig, RetryPolicy, Status, TryAgain, current_
 from durable.cli import main
 from durable.runtime.routing import dispatcher
 from durable.runtime.routing.server import CallServer
+from durable.workflows.call_context import peek_cancelled
 from durable.world import SystemEntropy
 
 GPU = NodeConfig(serves=["gpu"], drain=0)
@@ -353,7 +354,7 @@ def test_serves_must_be_a_list_and_a_method_cannot_be_routed():
 def charge_until_after_the_cancel() -> str:
     call = current_call()
     BEGUN[call.workflow_id] += 1
-    until(lambda: call._is_cancelled)  # unlike `cancelled`, this does not count as having seen it
+    until(lambda: peek_cancelled(call))  # unlike `cancelled`, this does not count as having seen it
     return "payment"
 
 
