@@ -45,11 +45,14 @@ async def account(ctx: Context, balance: int = 0) -> None:
 @durable.workflow
 async def publish(ctx: Context, post: str) -> None:
     due_at = await ctx.receive("at", datetime)
+    while not due_at.tzinfo:
+        due_at = await ctx.receive("at", datetime)
     while True:
         winner = await ctx.first(moved=ctx.receive("at", datetime), due=ctx.sleep_until(due_at))
         if winner.name == "due":
             break
-        due_at = winner.value
+        if winner.value.tzinfo:
+            due_at = winner.value
     await ctx.call(work, f"published {post}")
 
 

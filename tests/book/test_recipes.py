@@ -2,6 +2,7 @@
 
 import asyncio
 import runpy
+from contextlib import nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
@@ -136,3 +137,41 @@ async def test_warehouse_refuses_a_reservation_that_its_release_has_overtaken(ow
     with pytest.raises(LookupError):
         warehouse.reserve(*requests_on_the_network)
     assert not warehouse.reserved
+
+
+@in_virtual_time
+async def test_basket_delivers_the_other_items_when_one_is_cancelled(own_registrations):
+    basket = runpy.run_path(str(EXAMPLES / "manual/basket.py"), run_name="basket")["basket"]
+    async with await open_node() as node:
+        handle = await node.submit(basket, ["violin"] * 3)
+        await asyncio.sleep(0.1)
+        child = next(each for each in await node.list() if each.workflow_id != handle.workflow_id)
+        await node.handle(child.workflow_id).cancel()
+        assert (await handle).count("violin: delivered") == 2
+
+
+@pytest.mark.parametrize("zones", [(None, UTC), (UTC, None)])
+@in_virtual_time
+async def test_movable_start_ignores_a_time_without_a_zone(own_registrations, zones):
+    publish = runpy.run_path(str(EXAMPLES / "one_at_a_time.py"), run_name="one_at_a_time")["publish"]
+    async with await open_node() as node:
+        for zone in zones:
+            handle = await node.submit(publish, "post", "post", send=("at", LATER.replace(tzinfo=zone)))
+        await asyncio.sleep(1)
+        assert await handle.status() is durable.Status.WAITING
+
+
+def test_script_approves_the_other_orders_when_one_has_ended_since_the_listing(own_registrations, monkeypatch):
+    @durable.workflow("recipes-order")
+    async def order(ctx: durable.Context) -> bool:
+        return await ctx.receive("approval", bool)
+
+    with durable.open("memory:") as runtime:
+        cancelled, waiting = runtime.submit_many(order, {"order-1": None, "order-2": None})
+        cancelled.cancel()
+        with pytest.raises(durable.WorkflowCancelled):
+            cancelled.result(timeout=20)
+        client = SimpleNamespace(list=lambda **filters: [cancelled, waiting], handle=runtime.handle)
+        monkeypatch.setattr(durable, "connect", lambda store: nullcontext(client))
+        runpy.run_path(str(EXAMPLES / "web/approve_all.py"))
+        assert waiting.result(timeout=20) is True

@@ -16,7 +16,7 @@ async def basket(ctx: durable.Context, items: list[str]) -> list[str]:
     async def outcome(item: str) -> str:
         try:
             return await ctx.start(deliver, item)
-        except durable.WorkflowFailed as error:
+        except (durable.WorkflowFailed, durable.WorkflowCancelled) as error:
             return f"{item}: {error}"
 
     return await asyncio.gather(*map(outcome, items))

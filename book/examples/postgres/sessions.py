@@ -15,5 +15,5 @@ class Account(Base):
 
 @durable.transaction(session=Session)
 def refund(session: Session, customer: str, amount: int) -> None:
-    session.get_one(Account, "shop", with_for_update=True).balance -= amount
     session.get_one(Account, customer, with_for_update=True).balance += amount
+    session.get_one(Account, "shop", with_for_update=True).balance -= amount
