@@ -43,16 +43,8 @@ def hold_back(app: Any, config: Any, build: Build) -> None:
     candidates = {settings.root / name for name in names if name.endswith(suffixes)}
     site_map = getattr(config, "external_site_map", None)
     candidates |= {settings.root / name for name in site_map or () if (settings.root / name).is_file()}
-    withdrawn_pages = toc_file.withdrawn_pages(settings.root) if site_map else set()
     lessons = {settings.root / path for path in pages.lessons(settings.root)} if settings.hides_unlisted else set()
-    if site_map:
-        # Jupyter Book builds unlisted files too, unless it has `only_build_toc_files`.
-        unlisted_pages = {path for path in lessons & candidates if names_of(settings, path).isdisjoint(site_map)}
-        withdrawn_pages |= {path for path in unlisted_pages if path.suffix != ".rst" and not ORPHAN.search(path.read_bytes())}
-        for pattern in site_map.globs():
-            withdrawn_pages -= {
-                path for path in withdrawn_pages if any(patmatch(name, pattern) for name in names_of(settings, path))
-            }
+    withdrawn_pages = left_out_of(settings, site_map, lessons & candidates) if site_map else set()
 
     unlisted_settings = replace(settings, withheld=dict.fromkeys(withdrawn_pages, privacy.UNLISTED))
     reason_by_page = privacy.why_private(unlisted_settings, candidates)
@@ -71,6 +63,21 @@ def hold_back(app: Any, config: Any, build: Build) -> None:
 
     held_files = in_all_formats(settings, withdrawn_pages | lessons, candidates - reason_by_page.keys())
     build.settings = replace(settings, withheld=dict.fromkeys(held_files, privacy.UNLISTED))
+
+
+def left_out_of(settings: Settings, site_map: Any, lessons: set[Path]) -> set[Path]:
+    """Return the pages that were taken out of `_toc.yml`, and these lessons unless it lists them.
+
+    Jupyter Book would build both kinds, unless it has `only_build_toc_files`.
+    """
+    paths = toc_file.withdrawn_pages(settings.root)
+    for path in lessons:
+        is_unlisted = path.suffix != ".rst" and names_of(settings, path).isdisjoint(site_map)
+        if is_unlisted and os.access(path, os.R_OK) and not ORPHAN.search(path.read_bytes()):
+            paths.add(path)
+    for pattern in site_map.globs():
+        paths -= {path for path in paths if any(patmatch(name, pattern) for name in names_of(settings, path))}
+    return paths
 
 
 def names_of(settings: Settings, page: Path) -> set[str]:
