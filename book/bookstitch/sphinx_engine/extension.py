@@ -117,7 +117,6 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.setup_extension("myst_nb")
     app.add_transform(StitchDemos)
     app.add_transform(CollectKeys)
-    app.add_post_transform(linked_files.UnlinkHeldLabels)
     app.add_directive("edition", Edition)
     app.add_directive("terminal", Terminal)
     app.add_directive("drawn", Drawn)
@@ -170,6 +169,7 @@ def on_config(app: Sphinx, config: Config) -> None:
     app.bookstitch = build  # type: ignore[attr-defined]
     config.exclude_patterns = [*config.exclude_patterns, *page_discovery.exclude_patterns(settings, Path(app.outdir))]
     private_pages.hold_back(app, config, build)
+    app.add_post_transform(linked_files.UnlinkHeldLabels)
     import_folders = [str(folder) for folder in settings.python_path]  # so that directives can import whatever notebooks can
     sys.path[:] = [*import_folders, *(entry for entry in sys.path if entry not in import_folders)]
     app.add_role("play", Play())
