@@ -62,21 +62,22 @@ class LateCode:
 
     def registered(self, definition: object) -> None:
         """The registry has a new definition."""
-        if isinstance(definition, Workflow) and definition.name in self._waiting_ids_by_workflow:
-            self._call_on_loop(self._wake_waiting_executions, definition.name)
-        if isinstance(definition, Workflow) and definition.keep_s is not None:
-            self._call_on_loop(lambda _: self._sweep_soon(), definition.name)
+        if not isinstance(definition, Workflow):
+            return
+        # Only the loop may ask who is waiting: it may have just missed this definition, and be about to call `wait`.
+        self._call_on_loop(self._wake_waiting_executions, definition.name)
+        if definition.keep_s is not None:
+            self._call_on_loop(self._sweep_soon)
 
     def type_registered(self) -> None:
         """`durable.register_type` was called."""
-        for name in self.awaited_workflows:
-            self._call_on_loop(self._wake_waiting_executions, name)
+        self._call_on_loop(self._wake_all_waiting_executions)
 
     def declared(self, workflow_id: str) -> None:
         """The registry has a new or changed schedule."""
         self._call_on_loop(self._install_schedule, workflow_id)
 
-    def _call_on_loop(self, callback: Callable[[str], None], argument: str) -> None:
+    def _call_on_loop(self, callback: Callable[..., None], *arguments: str) -> None:
         engine = self._engine
         if engine.closed or engine.loop.is_closed():
             return
@@ -85,10 +86,14 @@ class LateCode:
         except RuntimeError:
             is_on_loop = False
         if is_on_loop:
-            callback(argument)
+            callback(*arguments)
         else:
             with contextlib.suppress(RuntimeError):  # the loop has just been closed, so nothing can run on it
-                engine.loop.call_soon_threadsafe(callback, argument)
+                engine.loop.call_soon_threadsafe(callback, *arguments)
+
+    def _wake_all_waiting_executions(self) -> None:
+        for workflow_name in self.awaited_workflows:
+            self._wake_waiting_executions(workflow_name)
 
     def _wake_waiting_executions(self, workflow_name: str) -> None:
         engine = self._engine

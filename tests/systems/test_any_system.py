@@ -6,6 +6,7 @@ import asyncio
 import os
 import subprocess
 import sys
+from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -145,14 +146,14 @@ def test_each_signal_to_stop_reaches_the_event_loop() -> None:
 
 def test_lines_that_are_appended_at_the_same_time_are_all_kept(tmp_path: Path) -> None:
     def add(name: bytes) -> None:
-        for _ in range(100):
+        for _ in range(5000):
             os_compat.append(tmp_path / "lines", name + b"\n")
 
     async def main() -> None:
         await asyncio.gather(*(asyncio.to_thread(add, name) for name in (b"a", b"b", b"c")))
 
     asyncio.run(main())
-    assert sorted((tmp_path / "lines").read_bytes().split()) == sorted([b"a", b"b", b"c"] * 100)
+    assert Counter((tmp_path / "lines").read_bytes().split()) == {b"a": 5000, b"b": 5000, b"c": 5000}
 
 
 def test_a_file_in_the_way_of_a_folder_is_named_as_the_cause(tmp_path: Path) -> None:

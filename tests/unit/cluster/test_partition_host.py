@@ -319,7 +319,14 @@ def test_list_and_purge_return_partial_results_and_name_ownerless_partitions(
             assert lost <= set(missing) < EVERY
             return sorted(name for name in ids if partition_of(name) not in missing)
 
-        found = await nodes[1].list()
+        async def once_answered(ask: Any) -> Any:
+            """A pause of the machine can cost the survivors their partitions for a moment."""
+            async with asyncio.timeout(60):
+                while not (answer := await ask()):
+                    await owned_by_all(nodes[:3], EVERY - lost)
+            return answer
+
+        found = await once_answered(nodes[1].list)
         assert sorted(one.workflow_id for one in found) == others(found.missing) != []
         assert all(isinstance(why, DurableError) for why in found.missing.values())
         code = await asyncio.to_thread(main, ["list", "--json", "--seeds", str(first.members()[0].address)])
@@ -328,7 +335,7 @@ def test_list_and_purge_return_partial_results_and_name_ownerless_partitions(
         assert " partitions did not answer: " in shown.err
         assert json.loads(shown.out) != []
 
-        purged = await nodes[2].purge(request_id="clean")
+        purged = await once_answered(lambda: nodes[2].purge(request_id="clean"))
         assert sorted(purged) == others(purged.missing) != []
         assert purged.request_id == "clean"
         again = await first.purge(request_id="clean")

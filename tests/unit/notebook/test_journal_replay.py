@@ -78,6 +78,7 @@ def test_the_middle_of_a_long_journal_shares_one_frame(entries, skipped):
     assert re.findall(r"through (\d+) more entries", str(figure)) == skipped
     assert {picture.count('class="rp-line"') for picture in pictures(figure)} == {6}
     assert f"<span>{entries - 1}  " in pictures(figure)[-1]
+    assert f"6 of {entries} entries" in pictures(figure)[-1]
 
 
 def test_users_text_stays_text():
