@@ -1,4 +1,4 @@
-"""Puts a course's pages in order, with a part for each folder, and finds its first page.
+"""Puts a course's pages in order, with a part for each folder of several pages, and finds its first page.
 
 Numbers in the names decide the order. Where most names have none, the course's own list of links does: that of its README, index or
 syllabus.
@@ -6,26 +6,41 @@ syllabus.
 
 from __future__ import annotations
 
+import os
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from itertools import groupby
 from pathlib import Path
+from statistics import mean
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from bookstitch.adoption.names import INDEXES, is_numbered, readable_name, sort_key
 from bookstitch.adoption.pages import is_notebook, prose_of
+from bookstitch.names import INDEXES, is_numbered, readable_name, sort_key
 
 TOP = Path()
 LIST_LINE = re.compile(r"^[ \t]*(?:[-*+] |\d+[.)] |[|#]|<li|<td).*|^.+(?=\n(?:---|===))", re.MULTILINE)
 NAVIGATION_LINK = re.compile(r"\[\W*(?:next|previous|prev|back)\b[^\]]*\]\([^)]*\)", re.IGNORECASE)
+SMALL_FOLDER = 2  # pages
 PLAIN_FOLDERS = ("source", "notebooks")  # names that add nothing to a caption
 
 
 class Part(NamedTuple):
     caption: str  # empty for the pages at the top
     pages: list[Path]
+    folder: Path = TOP  # holds its pages, or their small folders
+
+    def subfolder_of(self, page: Path) -> Path:
+        """Return the small folder that a page has come from, or else the page's own folder."""
+        return next((folder for folder in page.parents[:-1] if folder.parent == self.folder), page.parent)
+
+
+def part_of(caption: str, pages: list[Path]) -> Part:
+    """Return a part of an existing table of contents. Its caption stands for the folder that its pages share."""
+    shared_folder = Path(os.path.commonpath([page.parent for page in pages]))
+    is_lone_page = len(pages) == 1 and not caption
+    return Part(caption, pages, shared_folder.parent if is_lone_page else shared_folder)
 
 
 def first_page(pages: list[Path]) -> Path | None:
@@ -38,6 +53,7 @@ class Outline:
 
     def __init__(self, root: Path, pages: list[Path]) -> None:
         self.entries_by_folder: dict[Path, set[Path]] = defaultdict(set)  # the pages and folders in each folder
+        self.page_counts = Counter(folder for page in pages for folder in page.parents)  # in and below each folder
         for page in pages:
             for path in (page, *page.parents[:-1]):
                 self.entries_by_folder[path.parent].add(path)
@@ -47,21 +63,37 @@ class Outline:
         self.wrapper_folders = set.intersection(*ancestors_of_notebooks)  # folders such as `lessons`, which hold all notebooks
 
     def parts(self, folder: Path = TOP) -> Iterator[Part]:
-        """Yield the parts in and below a folder. Its own pages come first, unless they are numbered along with its subfolders."""
+        """Yield the parts in and below a folder."""
+        for are_parts, paths in groupby(self.entries(folder), self.has_own_part):
+            if are_parts:
+                for subfolder in paths:
+                    yield from self.parts(subfolder)
+            else:
+                pages = [page for path in paths for page in self.pages_at(path)]
+                yield Part(self.caption(folder) if len(pages) > 1 else "", pages, folder)
+
+    def has_own_part(self, path: Path) -> bool:
+        """A folder with one page joins its parent. So do all the weeks of a course, if some have one page and few have many."""
+        if self.page_counts[path] <= 1:
+            return False
+        series = [sibling for sibling in self.entries_by_folder[path.parent] if is_numbered(sibling.name)]
+        page_counts = [self.page_counts[folder] for folder in series if folder in self.page_counts]
+        return not (path in series and 1 in page_counts and mean(page_counts) <= SMALL_FOLDER)
+
+    def pages_at(self, path: Path) -> list[Path]:
+        if path not in self.entries_by_folder:
+            return [path]
+        return [page for entry in self.entries(path) for page in self.pages_at(entry)]
+
+    def entries(self, folder: Path) -> list[Path]:
+        """Return a folder's pages and subfolders. The pages come first, unless they are numbered along with the subfolders."""
         pages = [path for path in self.entries_by_folder[folder] if path not in self.entries_by_folder]
         subfolders = [path for path in self.entries_by_folder[folder] if path in self.entries_by_folder]
         has_numbered_page = any(page.name[0].isdigit() for page in pages)
         has_numbered_subfolder = any(subfolder.name[0].isdigit() for subfolder in subfolders)
         if has_numbered_page and has_numbered_subfolder:
-            entries = self.in_order(folder, pages + subfolders)
-        else:
-            entries = self.in_order(folder, pages) + self.in_order(folder, subfolders)
-        for are_folders, paths in groupby(entries, lambda path: path in self.entries_by_folder):
-            if are_folders:
-                for subfolder in paths:
-                    yield from self.parts(subfolder)
-            else:
-                yield Part(self.caption(folder), list(paths))
+            return self.in_order(folder, pages + subfolders)
+        return self.in_order(folder, pages) + self.in_order(folder, subfolders)
 
     def caption(self, folder: Path) -> str:
         ancestors = [parent for parent in reversed(folder.parents) if parent not in self.wrapper_folders]

@@ -1,1 +1,5 @@
-"""The book's configuration: its `options`, the `settings` that are built from them, and the `config_files` of each engine."""
+"""The book's configuration.
+
+`settings` declares each option, with one of the `rules` for its values, and `options` lists them for the engines.
+`config_files` finds and reads the files of each engine.
+"""

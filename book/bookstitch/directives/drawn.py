@@ -30,11 +30,11 @@ from docutils.core import publish_doctree
 from docutils.parsers.rst import directives
 from sphinx.util.docutils import SphinxDirective
 
-from bookstitch.caching.directive_cache import Failed, cached_call, depend_on
 from bookstitch.directives import programs
 from bookstitch.display import Output
 from bookstitch.messages import translate
 from bookstitch.notebooks.leaks import notebook_leaks
+from bookstitch.sphinx_engine.directive_cache import Failed, cached_call, depend_on
 from bookstitch.sphinx_engine.render import render_outputs
 from bookstitch.stitching.build_state import Watched, build_of, page_of, source_location
 

@@ -25,7 +25,6 @@ from typing import Any, ClassVar
 from docutils import nodes
 from docutils.parsers.rst import directives
 
-from bookstitch.caching.directive_cache import cached_call
 from bookstitch.cell import Verdict
 from bookstitch.directives import programs
 from bookstitch.directives.live import Running
@@ -33,6 +32,7 @@ from bookstitch.display import with_code
 from bookstitch.markup import Markup, tag
 from bookstitch.messages import catalog, translate
 from bookstitch.notebooks.leaks import find_leak
+from bookstitch.sphinx_engine.directive_cache import cached_call
 from bookstitch.stitching.build_state import page_of
 
 

@@ -30,12 +30,12 @@ from sphinx.transforms import SphinxTransform
 from sphinx.util.docutils import SphinxDirective
 
 from bookstitch import quiz
-from bookstitch.caching.directive_cache import Failed, cached_call
 from bookstitch.caching.fingerprints import digest
 from bookstitch.display import asset
 from bookstitch.markup import escaped
 from bookstitch.messages import translate
 from bookstitch.quiz import BadQuiz, Passage, Run
+from bookstitch.sphinx_engine.directive_cache import Failed, cached_call
 from bookstitch.stitching.build_state import build_of, page_of, source_location
 from bookstitch.stitching.raw_html import balance_tags
 

@@ -49,12 +49,12 @@ from docutils import nodes
 from docutils.parsers.rst import directives
 from sphinx.util.docutils import SphinxDirective
 
-from bookstitch.caching.directive_cache import cached
 from bookstitch.caching.store import tracing_variables
 from bookstitch.config.settings import Settings, pythonpath
 from bookstitch.files import paths_to_copy
 from bookstitch.notebooks.kernel import KILLED, kill_process_group
 from bookstitch.notebooks.leaks import find_leak
+from bookstitch.sphinx_engine.directive_cache import cached
 from bookstitch.stitching.build_state import Watched, build_of, page_of
 
 TIMEOUT_S = 60.0

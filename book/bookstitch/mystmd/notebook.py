@@ -13,30 +13,31 @@ from bookstitch.messages import translate
 from bookstitch.mystmd import cells
 from bookstitch.mystmd.tree import Node, is_code_cell, make_node, raw_html, text, walk
 from bookstitch.mystmd.unsupported import NOT_EDITABLE, why_unsupported
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.discovery import Notebook
 from bookstitch.notebooks.runner import NUMBER, cell_name
 from bookstitch.problems import BookError
 from bookstitch.stitching import outputs
-from bookstitch.stitching.cell_selection import NESTED_DEMO, take_title
+from bookstitch.stitching.cell_selection import NESTED_DEMO
 from bookstitch.stitching.markers import MARKER
+from bookstitch.stitching.outline import take_title
 
 LABELS = ("identifier", "label", "html_id")
 
 
-def label(demo: Demo, part: str) -> str:
+def label(demo: Notebook, part: str) -> str:
     """Return the label of a notebook's `cells`, of its `note` on saved outputs, or of one cell of prose, such as `cell-3`."""
     return f"demo-{demo.number}-{part}"
 
 
-def title(demo: Demo) -> str:
+def title(demo: Notebook) -> str:
     """Return a notebook's title as plain text, or an empty string. Other pages need it before MyST has read the notebook."""
     markdown_sources = [cell["source"] for cell in demo.content["cells"] if cell["cell_type"] == "markdown"]
-    heading_tokens = take_title([token for source in markdown_sources for token in MarkdownIt().parse(source)])
+    heading_tokens = take_title([token for source in markdown_sources for token in MarkdownIt().parse(source)], demo.path.stem)
     inline_tokens = [child for token in heading_tokens for child in token.children or []]
     return "".join(token.content for token in inline_tokens if token.type != "html_inline")
 
 
-def fill(settings: Settings, demo: Demo, notebook: Any, tree: Node) -> None:
+def fill(settings: Settings, demo: Notebook, notebook: Any, tree: Node) -> None:
     """Change the tree of a notebook's page. Raises `BookError`."""
     outputs.prepare(settings, demo, notebook, outputs.MIME_TYPES)
     footnotes = take_footnotes(demo, tree)
@@ -74,13 +75,13 @@ def cell_faults(cell: Any, block: Node) -> Iterator[str]:
         yield NOT_EDITABLE
 
 
-def is_title(heading: Node, demo: Demo) -> bool:
+def is_title(heading: Node, demo: Notebook) -> bool:
     """Whether the first heading in a tree is the title. MyST has already removed a title that opens the notebook."""
     heading_text = "".join(node.get("value", "") for node in walk(heading))
     return bool(title(demo)) and re.sub(r"\W", "", heading_text) == re.sub(r"\W", "", title(demo))  # MyST changes the punctuation
 
 
-def take_footnotes(demo: Demo, tree: Node) -> list[Node]:
+def take_footnotes(demo: Notebook, tree: Node) -> list[Node]:
     """Remove the footnotes from the cells and return them, with names that no other notebook has."""
     footnotes = []
     for node in list(walk(tree)):
@@ -94,7 +95,7 @@ def take_footnotes(demo: Demo, tree: Node) -> list[Node]:
     return footnotes
 
 
-def pair_cells_with_blocks(settings: Settings, demo: Demo, notebook: Any, tree: Node) -> Iterator[tuple[Any, Node]]:
+def pair_cells_with_blocks(settings: Settings, demo: Notebook, notebook: Any, tree: Node) -> Iterator[tuple[Any, Node]]:
     """Yield each cell of the notebook with MyST's block for it. Raises `BookError` if their code cells do not match.
 
     MyST leaves out a cell that is empty or has only the title, so the prose between two code cells is matched from its end.

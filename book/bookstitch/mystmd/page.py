@@ -15,7 +15,7 @@ from bookstitch.messages import translate
 from bookstitch.mystmd import cells, notebook
 from bookstitch.mystmd.tree import Node, embed, make_node, raw_html, text, walk
 from bookstitch.mystmd.unsupported import NOT_EDITABLE, why_unsupported
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.discovery import Notebook
 from bookstitch.notebooks.runner import NUMBER, Result, prepare_notebook, with_outputs
 from bookstitch.problems import BookError
 from bookstitch.publishing import notebook_links
@@ -154,7 +154,7 @@ class Stitcher:
         # Even an empty note tells MyST that this page depends on the notebook, so that a preview keeps it up to date.
         return [block, embed(notebook.label(demo, "note"))]
 
-    def whole_notebook(self, demo: Demo, location: str) -> Node:
+    def whole_notebook(self, demo: Notebook, location: str) -> Node:
         """Return the box that shows a whole notebook, and make it the target `demo-N`."""
         self.page.markers.append((demo.number, location))
         target_name = f"demo-{demo.number}"
@@ -175,7 +175,7 @@ class Stitcher:
             box["style"] = BOX_STYLE
         return box
 
-    def heading(self, demo: Demo) -> str:
+    def heading(self, demo: Notebook) -> str:
         return f"{self.settings.label} {demo.number}: {notebook.title(demo)}".strip().removesuffix(":")
 
 

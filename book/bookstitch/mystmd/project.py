@@ -10,29 +10,16 @@ from typing import Any
 
 from bookstitch import catalogs, messages
 from bookstitch.config.config_files import MYST, read_yaml
-from bookstitch.config.options import is_text, list_of
+from bookstitch.config.options import SPHINX_ONLY
+from bookstitch.config.rules import is_text, list_of
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks.discovery import Demo, discover, is_numbered_notebook
+from bookstitch.notebooks.discovery import Notebook, discover, is_numbered_notebook
 from bookstitch.notebooks.scheduler import locate_results
 from bookstitch.problems import BookError
 from bookstitch.publishing import notebook_links
 from bookstitch.stitching.build_state import Build
 
 OPTIONS = "bookstitch.yml"  # myst.yml has no place for a plugin's options
-SPHINX_ONLY = (
-    "chapters",
-    "gallery",
-    "web",
-    "live",
-    "wrap",
-    "packages",
-    "distribution",
-    "pdf",
-    "handouts",
-    "subtitle",
-    "private",
-    "unlisted",
-)
 
 
 def open_book(root: Path, *, dry: bool) -> Build:
@@ -69,7 +56,7 @@ def use_catalog(root: Path, language: Any, locale_dirs: Any) -> None:
     messages.use(catalogs.load(language, root, locale_dirs))
 
 
-def can_myst_find_cells(demo: Demo) -> bool:
+def can_myst_find_cells(demo: Notebook) -> bool:
     """Whether MyST finds the code cells in a notebook's file. Jupytext's own Markdown has plain fences for them."""
     if demo.path.suffix == ".md":
         return not demo.code_cells or "{code-cell}" in demo.path.read_text("utf-8-sig")
@@ -119,7 +106,7 @@ def visible_entries(entries: Any) -> Iterator[dict[str, Any]]:
 def pathlib_patterns(pattern: str) -> list[str]:
     """Return the patterns of `pathlib` for one of MyST's, which may have choices in braces, and `**` within a name.
 
-    >>> alternatives("parts/**.{md,ipynb}")
+    >>> pathlib_patterns("parts/**.{md,ipynb}")
     ['parts/*.md', 'parts/*.ipynb']
     """
     if not pattern:

@@ -2,7 +2,8 @@
 
 `discovery` reads the notebooks and their `cell_options`, and `cache_keys` and `inputs` say what their results depend on.
 `scheduler` runs the stale notebooks side by side, and `reasons` says why. `runner` runs one of them in a `kernel`, which
-`kernel_launcher` starts in the course's `environment`. `output_limit`, `tracebacks` and `leaks` deal with what it prints.
+`kernel_launcher` starts in the course's `environment`. `output_limit`, `tracebacks` and `leaks` deal with what it prints,
+and `kernel_plots` with what it draws.
 
 `run_watch` finds the files that a run changes, `run_record` sorts them, and other packages ask `record` about them. Where the
 tracer is blind, `named_files` and `writing_code` read the code instead. `originals` guards the author's files with `backups`, and

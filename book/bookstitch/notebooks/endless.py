@@ -5,10 +5,10 @@ from __future__ import annotations
 import ast
 import warnings
 
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.discovery import Notebook
 
 
-def endless_cell_problem(demo: Demo) -> str:
+def endless_cell_problem(demo: Notebook) -> str:
     """Name a cell of a chapter that would have to be interrupted, or return an empty string. Nobody does that in a build."""
     if not demo.is_chapter:
         return ""

@@ -20,7 +20,7 @@ from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest, fingerprint
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks import environment, kernel, named_files, products
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.discovery import Notebook
 
 CAUSE_CHARS_MAX = 200
 CELL_FILE = re.compile(r"(?<=\()\d+\.py, ")  # IPython's name for a cell, in a SyntaxError
@@ -49,14 +49,14 @@ REMEDIES = {  # by a pattern of the cause; the first match counts
 }
 
 
-def record_path(settings: Settings, demo: Demo, result_path: Path) -> Path:
+def record_path(settings: Settings, demo: Notebook, result_path: Path) -> Path:
     limits = digest(demo.timeout or settings.timeout_s, demo.output_limit)[:8]
     return settings.cache / "failures" / f"{result_path.stem}-{limits}.json"
 
 
 def record(
     settings: Settings,
-    demo: Demo,
+    demo: Notebook,
     result_path: Path,
     outputs: object,
     used_files: dict[Path, str],
@@ -76,13 +76,13 @@ def record(
     store.save(local_settings, record_file, outputs, fingerprints, cause=cause, **details)
 
 
-def why_stale(settings: Settings, demo: Demo, result_path: Path) -> str:
+def why_stale(settings: Settings, demo: Notebook, result_path: Path) -> str:
     """Return what has changed since a notebook failed, or an empty string."""
     local_settings = replace(settings, committed_folder=None)
     return store.why_stale(local_settings, store.read(record_path(settings, demo, result_path)))
 
 
-def last_cause(settings: Settings, demo: Demo, result_path: Path) -> str:
+def last_cause(settings: Settings, demo: Notebook, result_path: Path) -> str:
     """Return why the last run failed, or an empty string."""
     failure_record = store.read(record_path(settings, demo, result_path))
     return str(failure_record.get("cause", ""))
@@ -96,7 +96,7 @@ def remedy(cause: str) -> str:
     return f"correct the cell, or tag it raises-exception, or {OR_SAVE}"
 
 
-def specific_remedy(settings: Settings, demo: Demo, kernel_spec: dict[str, Any] | None, cause: str) -> str:
+def specific_remedy(settings: Settings, demo: Notebook, kernel_spec: dict[str, Any] | None, cause: str) -> str:
     """Return a remedy that names this machine's Python or files, or an empty string if the cause has none."""
     missing_module = MISSING_MODULE.search(cause)
     python = kernel.python_of(settings, kernel_spec)

@@ -27,7 +27,7 @@ from zmq.constants import SocketOption
 from bookstitch.caching import file_tracer, store
 from bookstitch.config.settings import Settings, pythonpath
 from bookstitch.notebooks import environment, kernel_launcher
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.discovery import Notebook
 
 ORDINARY_NAMES = ("", "python", "python3")  # kernel names that say nothing about an environment
 IPYKERNEL_MODULES = ("ipykernel_launcher", "ipykernel")
@@ -44,7 +44,7 @@ else:
     """The exit status of a process that `kill_process_group` has killed."""
 
 
-def name_and_language(demo: Demo) -> tuple[str, str]:
+def name_and_language(demo: Notebook) -> tuple[str, str]:
     """Return the kernel's name and the language in a notebook's metadata; either may be empty."""
     metadata = demo.content["metadata"]
     kernelspec = metadata.get("kernelspec", {})
@@ -55,7 +55,7 @@ def name_and_language(demo: Demo) -> tuple[str, str]:
     return str(kernel_name).lower(), str(language)
 
 
-def choose(demo: Demo) -> dict[str, Any] | None:
+def choose(demo: Notebook) -> dict[str, Any] | None:
     """Return the installed kernel for a notebook, or None for the book's Python. Raises `LookupError` if none fits."""
     kernel_name, language = name_and_language(demo)
     name_suggests_python = not kernel_name or "py" in kernel_name

@@ -20,8 +20,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from bookstitch.config.options import LEAKS
+from bookstitch.config.rules import LEAKS
 from bookstitch.notebooks.discovery import join_lines
+from bookstitch.widgets.trees import FINDINGS
 
 ADDRESS = re.compile(r"\bat 0x[0-9a-fA-F]{4,}|\b0x(?:0000)?[0-9a-fA-F]{9,12}\b")
 PROCESS_ID = re.compile(r"\bpid\b\W{0,4}\d+|\bprocess(?:[ -]id\W{1,3}|=| ?[(\[#](?!(?:19|20)\d\d\b))\d{3,}\b", re.IGNORECASE)
@@ -116,6 +117,8 @@ def cell_texts(outputs: list[dict[str, Any]], hidden_streams: set[str]) -> Itera
                 yield join_lines(data)
             elif JSON_TYPE.fullmatch(mime_type):
                 yield from data_texts(data)
+        if recorded_tree := output.get("metadata", {}).get(FINDINGS, {}).get("tree"):
+            yield from data_texts(recorded_tree)
         if "evalue" in output:
             yield COLOUR.sub("", "\n".join([str(output["evalue"]), *output.get("traceback", [])]))
     yield from (text for stream_name, text in text_by_stream.items() if stream_name not in hidden_streams)

@@ -13,7 +13,7 @@ from bookstitch import advice
 from bookstitch.config.settings import Settings
 from bookstitch.notebooks import environment, kernel
 from bookstitch.notebooks.console import say
-from bookstitch.notebooks.discovery import Demo, join_lines, load, nonblank_lines
+from bookstitch.notebooks.discovery import Notebook, join_lines, load, nonblank_lines
 from bookstitch.notebooks.failures import CAUSE_CHARS_MAX
 from bookstitch.notebooks.public import public_notebook
 from bookstitch.notebooks.runner import IF_INTENDED, SAVED_ERROR, Result, cell_name
@@ -56,7 +56,7 @@ def mention_tracebacks(settings: Settings, result: Result) -> None:
             say(f"{settings.name(demo.path)}: {cell_name(cell)}: the page shows {message.removesuffix(':')}; {IF_INTENDED}")
 
 
-def mention_differing_pair(settings: Settings, demo: Demo) -> None:
+def mention_differing_pair(settings: Settings, demo: Notebook) -> None:
     for path in paired_files(demo):
         with suppress(OSError, ValueError):  # a clone often has only one half
             if nonblank_lines(load(path)) != nonblank_lines(demo.content):
@@ -64,7 +64,7 @@ def mention_differing_pair(settings: Settings, demo: Demo) -> None:
                 say(f"{settings.name(path)}: differs from its pair {demo.key}, which the page shows; run `{command}`")
 
 
-def own_formats(demo: Demo) -> object:
+def own_formats(demo: Notebook) -> object:
     return demo.content["metadata"].get("jupytext", {}).get("formats")
 
 
@@ -77,7 +77,7 @@ def has_jupytext_config(folder: Path) -> bool:
         return False
 
 
-def paired_files(demo: Demo) -> list[Path]:
+def paired_files(demo: Notebook) -> list[Path]:
     from jupytext.config import find_jupytext_configuration_file, load_jupytext_configuration_file
     from jupytext.formats import long_form_multiple_formats
     from jupytext.paired_paths import find_base_path_and_format, paired_paths

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from papermill.clientwrap import PapermillNotebookClient
 from papermill.engines import Engine
 from papermill.log import logger
 
 from bookstitch.notebooks.kernel import kill_process_group
+from bookstitch.widgets.client import WidgetClient
 
 DEFAULT_LIMIT_MB = 20  # of the text that one cell prints
 RICH_OUTPUT_FACTOR = 10  # pictures, videos and HTML may be this many times larger
@@ -20,7 +20,7 @@ class TooMuchOutput(Exception):
     """A cell has passed the limit. The text says which limit."""
 
 
-class LimitedClient(PapermillNotebookClient):  # type: ignore[misc]
+class LimitedClient(WidgetClient):
     """Counts the output of the running cell."""
 
     limit_mb: float = DEFAULT_LIMIT_MB
@@ -44,7 +44,7 @@ class LimitedClient(PapermillNotebookClient):  # type: ignore[misc]
 
 
 class LimitedEngine(Engine):  # type: ignore[misc]
-    """Takes nbclient's options, and ``limit_mb``."""
+    """Takes nbclient's options, ``limit_mb`` and ``recording``."""
 
     @classmethod
     def execute_managed_notebook(cls, nb_man: Any, kernel_name: str, *, limit_mb: float | None, **options: Any) -> None:

@@ -15,7 +15,7 @@ from bookstitch.caching.file_tracer import version_of
 from bookstitch.caching.traces import Version
 from bookstitch.config.settings import Settings
 from bookstitch.files import write_atomically
-from bookstitch.notebooks.discovery import Demo, Key
+from bookstitch.notebooks.discovery import Key, Notebook
 
 
 class Product(NamedTuple):
@@ -43,7 +43,7 @@ def save(settings: Settings, products: dict[Path, Product]) -> None:
     write_atomically(settings.cache / "products.json", json.dumps(product_by_name))
 
 
-def made_by(settings: Settings, demo: Demo) -> dict[Path, Product]:
+def made_by(settings: Settings, demo: Notebook) -> dict[Path, Product]:
     """Return the files that any run of a notebook has made, and that are still as it left them."""
     own_products = {path: product for path, product in load(settings).items() if product.notebook == demo.key and product.is_made}
     return {path: product for path, product in own_products.items() if product.has_version(version_of(path))}

@@ -10,6 +10,7 @@ import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from bookstitch.caching import file_groups, store
 from bookstitch.caching.fingerprints import digest
@@ -29,10 +30,18 @@ def why_due(settings: Settings, result: Result, is_unchanged: Callable[[str, str
     if unfinished_sign(settings, result).exists() and not result.why_cannot_run:  # its files may be half written
         return "its last run was interrupted"
     if result.path.exists():
-        return store.why_stale(settings, store.read(result.path), is_unchanged)
+        content = store.read(result.path)
+        return store.why_stale(settings, content, is_unchanged) or why_record_again(settings, result, content)
     if not failures.record_path(settings, result.demo, result.path).exists():
         return NO_RESULT
     return failures.why_stale(settings, result.demo, result.path) or ("" if settings.falls_back else "its last run failed")
+
+
+def why_record_again(settings: Settings, result: Result, content: dict[str, Any]) -> str:
+    """The number of states is not in a result's name, so that a change runs only the notebooks with widgets."""
+    has_widgets = "widgets" in content["value"].get("metadata", ())
+    has_changed = content.get("widget_states", 0) != settings.widget_states
+    return "bookstitch_widget_states changed" if has_widgets and has_changed and not result.why_cannot_run else ""
 
 
 def why_no_result(settings: Settings, result: Result) -> str:

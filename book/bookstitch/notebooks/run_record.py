@@ -11,7 +11,7 @@ from bookstitch.caching import file_groups, store
 from bookstitch.caching.file_tracer import version_of
 from bookstitch.caching.traces import Version
 from bookstitch.notebooks import backups
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.discovery import Notebook
 from bookstitch.notebooks.originals import Change, is_page
 from bookstitch.notebooks.products import Product
 from bookstitch.notebooks.run_watch import RunWatch, first_solution_number
@@ -24,7 +24,7 @@ ANSWERS = "answers"  # the files that an assignment wrote from its first solutio
 PUBLIC_CELLS = "public_cells"  # how many cells with code came before that solution
 
 
-def public_code_count(demo: Demo) -> int:
+def public_code_count(demo: Notebook) -> int:
     public_cells = demo.content["cells"][: first_solution_number(demo) - 1]
     return sum(1 for cell in public_cells if cell["cell_type"] == "code" and cell["source"].strip())
 

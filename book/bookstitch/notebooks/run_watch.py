@@ -26,7 +26,7 @@ from bookstitch.caching.traces import Trace, Version
 from bookstitch.files import GENERATED, files
 from bookstitch.notebooks import backups, named_files, writing_code
 from bookstitch.notebooks.assignments import is_assignment, read_marks
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.discovery import Notebook
 from bookstitch.notebooks.originals import Change, Originals, is_page, versions_in_book
 
 SUSPECT_BYTES_MAX = 500_000_000  # of the copies before one run
@@ -35,7 +35,7 @@ FILE_BYTES_MIN = 10_000  # a smaller file counts as this much, since each copy t
 WORD = re.compile(r"[\w./*-]+")
 
 
-def first_solution_number(demo: Demo) -> int:
+def first_solution_number(demo: Notebook) -> int:
     """Return the number of the first code cell that students do not get as it is, or the number after the last cell's."""
     cells = demo.content["cells"]
     verdicts = read_marks(demo.content, solutions=False) if is_assignment(demo.content) else []
@@ -48,7 +48,7 @@ def first_solution_number(demo: Demo) -> int:
 class RunWatch:
     """One run, from before its kernel starts. `changes` is complete after `finish`."""
 
-    def __init__(self, originals: Originals, demo: Demo, trace_log: Path, *, is_python: bool) -> None:
+    def __init__(self, originals: Originals, demo: Notebook, trace_log: Path, *, is_python: bool) -> None:
         self.originals = originals
         self.settings = originals.settings
         self.demo = demo

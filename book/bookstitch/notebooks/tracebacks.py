@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+
+from bookstitch.notebooks.leaks import widget_models
+from bookstitch.widgets import trees
 
 LINE_CHARS_MAX = 100
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
@@ -28,10 +32,20 @@ def remove_folder(notebook: Any, folder: Path) -> None:
     spellings |= {repr(spelling)[1:-1] for spelling in spellings}  # as in the message of an OSError
     # A path begins after a colour's code, or after a character that cannot be part of a longer path.
     prefix = re.compile(rf"({COLOUR.pattern}|(?<![\w./\\-]))(?:{'|'.join(map(re.escape, spellings))})")
-    for cell in notebook.cells:
-        for output in cell.get("outputs", ()):
-            if output.output_type == "error":
-                output.evalue = prefix.sub(r"\1", output.evalue)
-                output.traceback = [prefix.sub(r"\1", line) for line in output.traceback]
-            elif output.get("name") == "stderr":
-                output.text = prefix.sub(r"\1", output.text)
+    for output in all_outputs(notebook):
+        if output.get("output_type") == "error":
+            output["evalue"] = prefix.sub(r"\1", output["evalue"])
+            output["traceback"] = [prefix.sub(r"\1", line) for line in output["traceback"]]
+        elif output.get("name") == "stderr":
+            output["text"] = prefix.sub(r"\1", output["text"])
+
+
+def all_outputs(notebook: Any) -> Iterator[Any]:
+    """Yield the outputs of the cells, of the widgets, and of their recorded states."""
+    for output in (output for cell in notebook.cells for output in cell.get("outputs", ())):
+        yield output
+        if tree := output.get("metadata", {}).get(trees.FINDINGS, {}).get("tree"):
+            yield from (part["state"] for part in trees.find(tree, "Shown"))
+    for model in widget_models(notebook).values():
+        if model["model_name"] == "OutputModel":
+            yield from model["state"].get("outputs", ())

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bookstitch.notebooks import named_files
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.discovery import Notebook
 
 # An unnamed group has the name of the written file. The group `hidden` is a write that may hit any file, unseen.
 WRITING_CODE = re.compile(
@@ -79,23 +79,23 @@ def writes_in(sources: Iterable[str]) -> Writes:
     return Writes(has_writes, targets, fresh_targets, hidden_writes)
 
 
-def sources_with_modules(demo: Demo) -> list[str]:
+def sources_with_modules(demo: Notebook) -> list[str]:
     """Return the code of a notebook's cells, and of the course's modules that it uses."""
     sources = [cell["source"] for cell in demo.code_cells]
     modules = [path for path in named_files.in_code(demo.path.parent, sources) if path.suffix == ".py"]
     return sources + [path.read_text("utf8", "replace") for path in modules]
 
 
-def with_names_spelled_out(demo: Demo, sources: list[str]) -> list[str]:
+def with_names_spelled_out(demo: Notebook, sources: list[str]) -> list[str]:
     """Return some of a notebook's code with `"out.csv"` in the place of `OUT`, if any cell says `OUT = "out.csv"`."""
     string_by_variable = dict(NAMED_STRING.findall("\n".join(cell["source"] for cell in demo.code_cells)))
     return [re.sub(r"\w+(?=\s*[,)])", lambda word: string_by_variable.get(word[0], word[0]), source) for source in sources]
 
 
-def may_write(demo: Demo) -> bool:
+def may_write(demo: Notebook) -> bool:
     return writes_in(sources_with_modules(demo)).exist
 
 
-def target_files(demo: Demo, targets: Iterable[str]) -> set[Path]:
+def target_files(demo: Notebook, targets: Iterable[str]) -> set[Path]:
     """Return the existing files that the targets of a notebook's writes stand for."""
     return {path for name in targets for path in named_files.matches(demo.path.parent, name) if os.path.isfile(path)}

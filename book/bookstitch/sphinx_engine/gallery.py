@@ -13,7 +13,7 @@ import nbformat
 from docutils import nodes
 from sphinx import addnodes
 
-from bookstitch.notebooks.discovery import Demo, number_of
+from bookstitch.notebooks.discovery import Notebook, number_of
 from bookstitch.notebooks.runner import NUMBER
 from bookstitch.sphinx_engine.links import Links
 from bookstitch.sphinx_engine.render import fill_box, render_cell
@@ -40,7 +40,7 @@ def own_pages(env: Any) -> dict[int, str]:
     }
 
 
-def render_card(document: nodes.document, page_node: nodes.Element, demo: Demo, notebook: Any, own_page: str) -> nodes.Element:
+def render_card(document: nodes.document, page_node: nodes.Element, demo: Notebook, notebook: Any, own_page: str) -> nodes.Element:
     """Return the card that leads to ``own_page``."""
     env = document.settings.env
     cells = [cell for cell in notebook.cells if not has_tag(cell, "remove-cell", "remove-output")]

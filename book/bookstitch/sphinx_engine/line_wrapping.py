@@ -17,6 +17,8 @@ from typing import Any
 
 from sphinx.application import Sphinx
 
+from bookstitch.stitching.build_state import build_of
+
 BLOCK = r'(?s)(<div class="(?:[^"]*\s)?highlight-(?:{})(?:\s[^"]*)?"[^>]*><div class="highlight"><pre>)(.*?)(</pre>)'
 LINE = re.compile(r"[^\n]*\n(?:</\w+>)*|[^\n]+")
 MARKUP = re.compile(r"<[^>]*>")
@@ -24,7 +26,7 @@ MARKUP = re.compile(r"<[^>]*>")
 
 def on_page(app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
     """Wrap the blocks of a page that is about to be written."""
-    languages = app.config.bookstitch_wrap if "body" in context else ()
+    languages = build_of(app.env).settings.wrap if "body" in context else ()
     if languages:
         block_pattern = re.compile(BLOCK.format("|".join(map(re.escape, languages))))
         context["body"] = block_pattern.sub(wrap_block, context["body"])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import replace
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -15,15 +16,22 @@ from myst_nb.sphinx_ import NbMetadataCollector
 
 from bookstitch.formulas import TYPESET
 from bookstitch.markup import tag
+from bookstitch.messages import translate
 from bookstitch.notebooks import environment
+from bookstitch.notebooks.cell_options import OPTIONS
+from bookstitch.notebooks.kernel_plots import DESCRIPTION
+from bookstitch.sphinx_engine import widget_nodes
 from bookstitch.stitching import ansi
 from bookstitch.stitching.build_state import build_of
-from bookstitch.stitching.outputs import MIME_TYPES, PDF, PLOTLY, SCRIPTS, TEXT
+from bookstitch.stitching.outputs import MIME_TYPES, PDF, PLOTLY, SCRIPTS, TEXT, stream_of
 from bookstitch.stitching.raw_html import balance_tags
+from bookstitch.stitching.widget_drawing import DRAWING
 
 HTML = "text/html"
 SVG = "image/svg+xml"
 PLOTLY_JS = "plotly.min.js"
+PLOTLY_ADDRESS = "https://cdn.plot.ly/plotly-2.35.2.min.js"  # this version reads both old figures and the arrays of new ones
+REQUIRE_PLOTLY = re.compile(r"""\brequire\(\[["']plotly["']\],""")  # in the HTML of Plotly 5 and earlier; a function follows
 DRAW_PLOTLY = "Plotly.newPlot(element, {...figure, config: {responsive: true, ...figure.config}})"
 BRACES = r"\{(?:\\.|[^\\{}]|\{(?:\\.|[^\\{}]|\{[^{}]*+\})*+\})*+\}"  # the dollars in `\text{if $x$}` end no formula
 FORMULA = re.compile(
@@ -43,12 +51,17 @@ def plotly_script(env: Any) -> Path | None:
     return next(filter(Path.exists, (package / "package_data" / PLOTLY_JS for package in packages)), None)
 
 
+def load_plotly(env: Any) -> None:
+    """Give the page Plotly's script: the site's own copy if the package is installed."""
+    NbMetadataCollector.add_js_file(env, env.docname, PLOTLY_JS, PLOTLY_JS if plotly_script(env) else PLOTLY_ADDRESS, {})
+
+
 def showable_types(env: Any) -> list[str]:
     """Return the forms that a page can show, including those for which the book has renderers of its own."""
     added_types = [
         mime_type for mime_type in get_mime_priority("html", env.config.nb_mime_priority_overrides) if mime_type not in MIME_TYPES
     ]
-    return [*added_types, *(mime_type for mime_type in MIME_TYPES if mime_type != PLOTLY or plotly_script(env))]
+    return [*added_types, *MIME_TYPES, DRAWING]
 
 
 def adapt(env: Any, data: dict[str, Any]) -> dict[str, Any]:
@@ -75,8 +88,11 @@ def as_html(env: Any, mime_type: str, value: Any) -> str | None:
     if mime_type in SCRIPTS:
         return script_html(value)
     if mime_type == PLOTLY:
-        NbMetadataCollector.add_js_file(env, env.docname, PLOTLY_JS, PLOTLY_JS, {})
+        load_plotly(env)
         return script_html(f"const figure = {json.dumps(value)}; {DRAW_PLOTLY}", "plotly-graph-div")  # Plotly's own class
+    if mime_type == HTML and "plotly-graph-div" in value and REQUIRE_PLOTLY.search(value):
+        load_plotly(env)
+        return REQUIRE_PLOTLY.sub("void (draw => draw(Plotly))(", value)
     if mime_type == SVG and "currentColor" in value:  # it must inherit the page's colour: an <img> would stay black in dark mode
         svg_element = re.sub(r"(?s)^.*?(?=<svg)", "", value, count=1)
         return f'<div class="bookstitch-figure">{svg_element}</div>'
@@ -105,12 +121,46 @@ def restore_styles(text: str, block: nodes.Element) -> nodes.Element:
         return block
     markup = f'<div class="highlight"><pre><span></span>{ansi.html(text)}</pre></div>'  # a browser skips a newline after <pre>
     raw_node = nodes.raw("", markup, format="html", classes=[*block["classes"], "highlight-myst-ansi", "notranslate"])
-    alternatives = nodes.container("", raw_node, mime_type=HTML), nodes.container("", block, mime_type=TEXT)
-    return nodes.container("", *alternatives, nb_element="mime_bundle")  # MyST-NB chooses between them, by the builder
+    return widget_nodes.by_builder({HTML: [raw_node], TEXT: [block]})
+
+
+def description_of(picture: MimeData) -> str:
+    """Return the words for a picture that its cell's options do not describe. Sphinx would use its file's name, a hash."""
+    descriptions = (
+        picture.output_metadata.get(picture.mime_type, {}).get("alt"),
+        picture.cell_metadata.get(OPTIONS, {}).get("caption"),
+        picture.cell_metadata.get("mystnb", {}).get("figure", {}).get("caption"),
+        picture.output_metadata.get(DESCRIPTION),
+    )
+    return str(next(filter(None, descriptions), translate("Plot")))
 
 
 class Elements(NbElementRenderer):  # type: ignore[misc]
     """MyST-NB's renderer of outputs, with JupyterLab's reading of text, HTML, Markdown and LaTeX."""
+
+    def render_mime_type(self, data: MimeData) -> list[nodes.Element]:
+        if DRAWING not in data.output_metadata:
+            return list(super().render_mime_type(data))
+        if data.mime_type != TEXT:  # every builder then takes the drawing
+            return []
+        return list(widget_nodes.render(self, data.output_metadata[DRAWING], partial(self.render_in_widget, data)))
+
+    def render_in_widget(self, widget: MimeData, output: Any) -> list[nodes.Element]:
+        """Render an output inside a widget as MyST-NB renders one of a cell."""
+        if "data" not in output:
+            render = {"stdout": self.render_stdout, "stderr": self.render_stderr, None: self.render_error}[stream_of(output)]
+            return list(render(output, widget.cell_metadata, widget.cell_index, widget.line))
+        nodes_by_type: dict[str, list[nodes.Element]] = {TEXT: []}
+        for mime_type, content in adapt(self.renderer.sphinx_env, output.data).items():
+            form = replace(widget, mime_type=mime_type, content=content, output_metadata=output.metadata)
+            nodes_by_type[mime_type] = self.render_mime_type(form)
+        return [widget_nodes.by_builder(nodes_by_type)]
+
+    def render_image(self, data: MimeData) -> list[nodes.Element]:
+        images = list(super().render_image(data))
+        for image in images:
+            image.setdefault("alt", description_of(data))
+        return images
 
     def render_stdout(self, output: Any, *cell_arguments: Any) -> list[nodes.Element]:
         blocks = super().render_stdout({"text": ansi.plain(output.text)}, *cell_arguments)

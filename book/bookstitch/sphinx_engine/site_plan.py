@@ -56,13 +56,15 @@ def copies_of_sources(app: Any) -> list[str]:
 
 
 def static_files(app: Any) -> Iterator[tuple[str, Path, str]]:
-    """Yield each file that an option of Sphinx copies: its name in the site, its path, and that option."""
+    """Yield each file that an option copies: its name in the site, its path, and that option."""
     config = app.config
+    mathjax_folder = build_of(app.env).mathjax_folder
     routes: tuple[tuple[str, list[str], str, list[str]], ...] = (
         ("html_static_path", config.html_static_path, "_static/", [*config.exclude_patterns, ".*", "**/.*"]),
         ("html_extra_path", config.html_extra_path, "", config.exclude_patterns),
         ("html_logo", [config.html_logo], "_static/", []),
         ("html_favicon", [config.html_favicon], "_static/", []),
+        ("bookstitch_local_mathjax", [str(mathjax_folder or "")], "_static/", []),
     )
     for option, entries, site_folder, excluded_patterns in routes:
         for entry in filter(None, entries):

@@ -16,7 +16,6 @@ from docutils import nodes
 from myst_nb.sphinx_ import NbMetadataCollector
 from sphinx.transforms import SphinxTransform
 
-from bookstitch.directives.demo import Request
 from bookstitch.notebooks.leaks import WIDGET_STATE, widget_models
 from bookstitch.notebooks.public import public_notebook
 from bookstitch.notebooks.runner import Result
@@ -32,6 +31,10 @@ from bookstitch.stitching.markers import MARKER, MalformedMarker, check_text, nu
 from bookstitch.stitching.outputs import WIDGET_VIEW
 
 VERBATIM = (nodes.literal, nodes.FixedTextElement, nodes.math, nodes.system_message)
+
+
+class Request(nodes.General, nodes.Element):
+    """The place of a `demo` directive, with its `number`, its `options`, and a `problem` if it has one."""
 
 
 class StitchDemos(SphinxTransform):

@@ -73,8 +73,7 @@
     keep(mark) {
       if (this.quiz.dataset.mark === "right") return;
       this.show(mark);
-      // Without storage, the mark lasts as long as the page.
-      try { localStorage.setItem(this.place, mark); } catch {}
+      try { localStorage.setItem(this.place, mark); } catch { /* without storage, the mark lasts as long as the page */ }
     }
 
     show(mark) {

@@ -1,4 +1,4 @@
-"""Finds the content that a marker or a `demo` directive asks for: a whole notebook and its title, or one of its cells.
+"""Finds the content that a marker or a `demo` directive asks for: a whole notebook, or one of its cells.
 
 Both engines use this module, so they accept the same requests, and refuse the others in the same words.
 """
@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from markdown_it.token import Token
 from nbformat.v4 import new_output
 
 from bookstitch.config.settings import Settings
@@ -20,6 +19,7 @@ from bookstitch.notebooks.cell_options import OPTIONS as CELL_OPTIONS
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS, Key, number_of, unknown_demo_message
 from bookstitch.notebooks.leaks import notebook_leaks
 from bookstitch.notebooks.runner import NUMBER, Result
+from bookstitch.stitching.jupyter_cells import IS_EXCERPT
 from bookstitch.stitching.markers import VALID_MARKER
 from bookstitch.stitching.outputs import TEXT, visible_outputs, with_loaders
 
@@ -120,6 +120,7 @@ def cut_cell(cells: list[Any], options: Mapping[str, Any], *, is_executed: bool)
     cell.metadata["mystnb"] = {**cell.metadata.get("mystnb", {}), "remove_code_source": False, "remove_code_outputs": False}
     cell.metadata["mystnb"].pop("figure", None)  # its name would be defined twice
     cell.metadata.pop(CELL_OPTIONS, None)
+    cell.metadata[IS_EXCERPT] = True
     if cell.cell_type != "code" or shown_parts == "code" or not is_executed:
         return cell
     if cell.metadata.get(WITHHELD):
@@ -160,22 +161,3 @@ def find_cell(cells: list[Any], selector: str) -> Any:
 def is_plot_handle(output: Any) -> bool:
     """Whether an output is the plain value of a cell's last line, such as `[<matplotlib.lines.Line2D at 0x…>]`."""
     return bool(output.output_type == "execute_result" and set(output.data) == {TEXT})
-
-
-def take_title(tokens: list[Token]) -> list[Token]:
-    """Remove a notebook's title from its tokens, and return its content.
-
-    The title is the first heading, if that is a `#`. After a paragraph, it must be the only `#`: several are the notebook's parts.
-    """
-    heading_positions = [position for position, token in enumerate(tokens) if token.type == "heading_open"]
-    h1_positions = [position for position in heading_positions if tokens[position].tag == "h1"]
-    if not h1_positions or h1_positions[0] != heading_positions[0]:
-        return []
-    title_start = h1_positions[0]
-    # HTML such as Colab's badge does not count as a paragraph.
-    follows_prose = any(token.type == "inline" and not token.content.startswith(("<", "[![")) for token in tokens[:title_start])
-    if follows_prose and len(h1_positions) > 1:
-        return []
-    title = tokens[title_start + 1]
-    del tokens[title_start : title_start + 3]  # its opening, its text and its closing
-    return [title]

@@ -17,15 +17,17 @@ import nbformat
 
 from bookstitch.config.settings import Settings
 from bookstitch.messages import translate
-from bookstitch.notebooks.discovery import Demo
+from bookstitch.notebooks.console import say
+from bookstitch.notebooks.discovery import Notebook
 from bookstitch.notebooks.leaks import widget_models
-from bookstitch.notebooks.runner import cell_name
+from bookstitch.notebooks.runner import IF_INTENDED, cell_name
 from bookstitch.problems import BookError
-from bookstitch.stitching import ansi
+from bookstitch.stitching import ansi, widget_drawing
 from bookstitch.stitching.translated_outputs import translated_output
+from bookstitch.widgets import trees
 
-WIDGET_VIEW = "application/vnd.jupyter.widget-view+json"
-PLOTLY = "application/vnd.plotly.v1+json"
+WIDGET_VIEW = trees.WIDGET_VIEW
+PLOTLY = trees.PLOTLY
 JSON = "application/json"
 SCRIPTS = ("application/javascript", "text/javascript")
 PICTURES = ("image/svg+xml", "image/png", "image/jpeg", "image/gif", "image/webp", "image/bmp")
@@ -36,7 +38,6 @@ MIME_TYPES = (WIDGET_VIEW, JSON, *SCRIPTS, PLOTLY, "text/html", "text/markdown",
 
 # Forms that JupyterLab draws, by the start of their names. The text that comes with them is only a placeholder.
 REMEDIES = {
-    PLOTLY: "install plotly where the book is built, or choose another renderer, as in `fig.show(renderer='iframe')`",
     "application/vnd.vega": "choose a renderer that makes HTML or a picture: `alt.renderers.enable('html')`",
     "text/vnd.mermaid": "display the diagram as SVG",
     "application/geo+json": "display the map as HTML or as a picture",
@@ -107,13 +108,13 @@ def tidy_output(output: Any) -> Any:
     return nbformat.from_dict({"metadata": {}, **output, "data": data}) if data else None
 
 
-def prepare(settings: Settings, demo: Demo, notebook: Any, showable_types: Collection[str]) -> None:
+def prepare(settings: Settings, demo: Notebook, notebook: Any, showable_types: Collection[str]) -> None:
     """Leave in each cell the outputs that a page shows, each with its best form first.
 
-    Raises `BookError` with every output that has none of the ``showable_types``, after putting a note in its place.
+    Raises `BookError` with every output that has none of the ``showable_types``, after putting a note in its place, and with
+    every error inside a widget. Widgets are drawn if `widget_drawing.DRAWING` is among those types.
     """
-    problems = []
-    widget_by_id = widget_models(notebook)
+    preparation = Preparation(settings, demo, notebook, showable_types)
     hidden_outputs: list[Any] = []  # those that a tag has removed so far, unless the page has their loaders already
     for cell in (cell for cell in notebook.cells if cell.cell_type == "code"):
         if has_tag(cell, "remove-cell", "remove-output"):
@@ -124,14 +125,75 @@ def prepare(settings: Settings, demo: Demo, notebook: Any, showable_types: Colle
             cell.outputs = with_loaders(own_outputs, hidden_outputs)
             if len(cell.outputs) != len(own_outputs):
                 hidden_outputs = []
-        for output in (output for output in cell.outputs if "data" in output):
-            try:
-                output.data = translated_output(rank_by_mime_type(output.data, showable_types, widget_by_id))
-            except LookupError as error:
-                problems.append(f"{settings.name(demo.path)}: {cell_name(cell)}: {error}")
-                output.data = {TEXT: translate("This output can be shown only in Jupyter.")}
-    if problems:
-        raise BookError(problems)
+        preparation.prepare_cell(cell)
+    if preparation.draws_widgets:
+        widget_drawing.keep_needed_models(notebook, preparation.scripted_ids)
+    if preparation.problems:
+        raise BookError(dict.fromkeys(preparation.problems))
+
+
+class Preparation:
+    """Chooses the forms of a notebook's outputs, in cells and in widgets alike."""
+
+    def __init__(self, settings: Settings, demo: Notebook, notebook: Any, showable_types: Collection[str]) -> None:
+        self.notebook_name = settings.name(demo.path)
+        self.demo = demo
+        # A chapter may show any error that it was saved with, and a book that records no widgets is only told.
+        self.tolerates_widget_errors = (demo.saved and demo.is_chapter) or not settings.widget_states
+        self.models = widget_models(notebook)
+        self.showable_types = showable_types
+        self.draws_widgets = widget_drawing.DRAWING in showable_types
+        self.scripted_ids = glued_widget_ids(notebook)  # of the widgets that Jupyter's script draws
+        self.problems: list[str] = []
+
+    def about(self, cell: Any, text: object) -> str:
+        return f"{self.notebook_name}: {cell_name(cell)}: {text}"
+
+    def prepare_cell(self, cell: Any) -> None:
+        views = []
+        for output in cell.outputs:
+            if self.draws_widgets and trees.is_view(output):
+                views.append(output)
+            else:
+                self.choose_forms(cell, output)
+        if views:
+            self.draw_widgets(cell, views)
+
+    def choose_forms(self, cell: Any, output: Any) -> None:
+        if "data" not in output:
+            return
+        output.get("metadata", {}).pop(trees.FINDINGS, None)
+        try:
+            output.data = translated_output(rank_by_mime_type(output.data, self.showable_types, self.models))
+        except LookupError as error:
+            self.problems.append(self.about(cell, error))
+            output.data = {TEXT: translate("This output can be shown only in Jupyter.")}
+
+    def draw_widgets(self, cell: Any, views: list[Any]) -> None:
+        def prepare_inner_output(output: Any) -> list[Any]:
+            inner_notebook = nbformat.v4.to_notebook({"metadata": {}, "cells": [{**cell, "outputs": [output]}]})  # joins the lines
+            inner_outputs = visible_outputs(inner_notebook.cells[0])
+            for inner_output in inner_outputs:
+                self.choose_forms(cell, inner_output)
+            return inner_outputs
+
+        widgets = widget_drawing.CellDrawing(self.models, self.demo.key, views, prepare_inner_output)
+        widgets.draw()
+        self.scripted_ids |= widgets.scripted_ids
+        for error in () if has_tag(cell, "raises-exception") else widgets.errors:
+            text = f"a widget shows {error.get('ename')}: {error.get('evalue')}; {IF_INTENDED}"
+            if self.tolerates_widget_errors:
+                widgets.notices.append(text)
+            else:
+                self.problems.append(self.about(cell, text))
+        say(*(self.about(cell, notice) for notice in dict.fromkeys(widgets.notices)))
+
+
+def glued_widget_ids(notebook: Any) -> set[str]:
+    """Return the widgets that the text may show with `glue`."""
+    outputs = [output for cell in notebook.cells for output in cell.get("outputs", ()) if "scrapbook" in output.get("metadata", ())]
+    views = [value for output in outputs for mime_type, value in output.get("data", {}).items() if mime_type.endswith(WIDGET_VIEW)]
+    return {view.get("model_id") for view in views}
 
 
 def rank_by_mime_type(data: dict[str, Any], showable_types: Collection[str], widget_ids: Collection[str]) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 
 NOT_RELATIVE = re.compile(r"$|/|[a-z][a-z0-9+.-]*:", re.IGNORECASE)
 TAG = re.compile(r"""(?P<tag><[a-z](?:"[^"]*"|'[^']*'|[^<>"'])*+>)|<!--.*?-->""", re.IGNORECASE | re.DOTALL)
-SRCSET = re.compile(r"""(?<=\ssrcset=["'])(?!data:)[^"']*""", re.IGNORECASE)
+SRCSET = re.compile(r"""(?<=^\ssrcset=["'])(?!data:)[^"']*""", re.IGNORECASE)
 ADDRESS = re.compile(r"""(\s(?:src|href|poster|data)\s*=\s*["']?)((?<=")[^"#?]*|(?<=')[^'#?]*|[^\s>#?]*)""", re.IGNORECASE)
 ATTRIBUTE = re.compile(r"""\s[\w:-]+\s*=\s*(?:"[^"]*"|'[^']*'|[^\s>]*)""")
 
@@ -51,7 +51,7 @@ def replace_addresses(text: str, replacement_for: Callable[[str], str | None]) -
 
     def replace_address(match: re.Match[str]) -> str:
         prefix, escaped_address = match.groups()
-        address = html.unescape(escaped_address)
+        address = html.unescape(escaped_address).strip()  # as a browser does
         if NOT_RELATIVE.match(address):
             return match[0]
         return prefix + (replacement_for(address) or escaped_address)
@@ -59,11 +59,14 @@ def replace_addresses(text: str, replacement_for: Callable[[str], str | None]) -
     def replace_in_srcset(match: re.Match[str]) -> str:
         return re.sub(r"(^\s*|,\s*)([^\s,]+)", replace_address, match[0])
 
+    def replace_in_attribute(match: re.Match[str]) -> str:
+        attribute = match[0]  # the value of `srcdoc` has attributes of its own
+        if ADDRESS.match(attribute):
+            return ADDRESS.sub(replace_address, attribute, count=1)
+        return SRCSET.sub(replace_in_srcset, attribute)
+
     def replace_in_tag(match: re.Match[str]) -> str:
-        if not match["tag"]:
-            return match[0]
-        tag = ADDRESS.sub(replace_address, match[0])
-        return SRCSET.sub(replace_in_srcset, tag)
+        return ATTRIBUTE.sub(replace_in_attribute, match[0]) if match["tag"] else match[0]
 
     return TAG.sub(replace_in_tag, text)
 

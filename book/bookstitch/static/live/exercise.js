@@ -2,6 +2,7 @@
 // An extension may give an exercise named files (`data-file`), which all pages of the book share, and a function that judges them
 // (`data-judge`). That function gets the exercise's name and the files, and may add a picture, as HTML, to its verdict.
 // A book's own scripts hear of each verdict by the event "verdict".
+/* global livePython, liveEditor */
 (() => {
   if (!livePython) return;                             // a page from a file: task, code and solution can be read
   const { ask, end, watched, make, translate } = livePython, { Editor, button } = liveEditor;

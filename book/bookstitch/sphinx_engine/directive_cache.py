@@ -30,6 +30,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.files import files, modified_ns, paths_to_copy
 from bookstitch.stitching.build_state import Build, Page, Watched, Work, build_of, page_of
 
+CHILD = store.GENERATOR / "caching" / "child.py"
 QUOTED_CHARS = 1000
 
 
@@ -97,7 +98,7 @@ def call_in_subprocess(function_name: str, arguments: list[object], trace_log: P
     (work_folder / "request").write_text(json.dumps({"path": sys.path, "function": function_name, "arguments": arguments}), "utf8")
     # With a fixed seed, a set has the same order in every build.
     env_variables = {"PYTHONHASHSEED": "0", **os.environ, **store.tracing_variables(trace_log, [])}
-    command = [sys.executable, "-P", str(Path(__file__).with_name("child.py")), str(work_folder)]
+    command = [sys.executable, "-P", str(CHILD), str(work_folder)]
     with (work_folder / "console").open("wb") as console:
         process = subprocess.run(command, env=env_variables, stdin=subprocess.DEVNULL, stdout=console, stderr=console, check=False)
     answer = store.read(work_folder / "answer")
