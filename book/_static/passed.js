@@ -12,12 +12,11 @@
     }
   }
 
-  // A browser may refuse storage, and then there are no marks.
-  addEventListener("pageshow", () => { try { show(); } catch {} });
+  addEventListener("pageshow", () => { try { show(); } catch { /* without storage, there are no marks */ } });
   addEventListener("verdict", ({ detail }) => {
     try {
       for (const stage of detail.passed ?? []) localStorage.setItem(place(stage), "passed");
       show();
-    } catch {}
+    } catch { /* without storage, there are no marks */ }
   });
 })();

@@ -6,9 +6,10 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from bookstitch.markup import Markup, tag
-from diagram import Arrow, Card, Chip, Diagram, diamond, figure
 from recording import Recording
+from request_steps import holding
 from ring_figures import PALETTE, spaced_ring
+from sequence_chart import Chip, SequenceChart
 from shop import ORDER, PARTITION, order
 
 from durable.client.requests import Submit
@@ -53,7 +54,7 @@ def _dial(ring: HashRing, middle: Sequence[str], nodes_met: int, dead: Sequence[
 
 def way() -> Figure:
     with Recording(5, workflows=True) as run:
-        return steps(_way(run), "Which nodes store order-7, and which one runs it?", STYLE)
+        return steps(_way(run), "Which nodes store order-7, and which one runs it?", STYLE, opens_at=-1)
 
 
 def _way(run: Recording) -> Iterator[tuple[Markup, str]]:
@@ -87,7 +88,7 @@ def overview() -> Figure:
 
 def heir() -> Figure:
     with Recording(5, workflows=True) as run:
-        return steps(_heir(run), "The owner dies. Who runs order-7 now?", STYLE)
+        return steps(_heir(run), "The owner dies. Who runs order-7 now?", STYLE, opens_at=3)
 
 
 def _heir(run: Recording) -> Iterator[tuple[Markup, str]]:
@@ -131,34 +132,28 @@ def _replica_shelf(run: Recording, name: str) -> str:
 
 
 def write() -> Figure:
+    chart = SequenceChart({"client": "", FIRST: "owner", SECOND: "follower", THIRD: "follower"})
     with Recording(5, workflows=True) as run:
-        return figure("When does a write count?", _write(run))
-
-
-def _write(run: Recording) -> Iterator[tuple[Markup, str]]:
-    diagram = Diagram(diamond("client", SECOND, THIRD, FIRST))
-    client = run.client()
-
-    def draw(*arrows: Arrow) -> Markup:
-        cards = {"client": Card("is told: done" if submitted.done() else "waits")}
-        for name in REPLICAS:
-            copy = run.node(name).copy(ORDER)
-            committed = copy.commit > 0
-            chips = [Chip("committed", "good") if committed else Chip(f"{ORDER}")] if copy.last else [Chip("nothing yet", "none")]
-            cards[name] = Card("owner", chips, "owner") if name == FIRST else Card("follower", chips)
-        return diagram.draw(cards, arrows)
-
-    run.cut(FIRST, THIRD)
-    submitted = run.spawn("client", client.submit(order, workflow_id=ORDER))
-    yield draw(run.sends("client", Submit, FIRST).arrow(f"Submit {ORDER}.")), "A client sends a new order to the owner."
-    copies = [run.sends(FIRST, Append, name, lambda said: bool(said.message.entries)) for name in (SECOND, THIRD)]
-    assert [copy.arrives for copy in copies] == [True, False]
-    arrows = (copy.arrow("Write this down.") for copy in copies)
-    yield draw(*arrows), "The owner writes it down and sends it to both followers, but the copy for node-2 is lost."
-    ack = run.sends(SECOND, Ack, FIRST, lambda said: said.message.partition == PARTITION and said.message.last > 0)
-    yield draw(ack.arrow("It is on my disk.")), "Node-5 has it too, and two of the three are a majority."
-    answer = run.sends(FIRST, Response, "client")
-    run.until(submitted.done)
-    assert answer.message.fault is None
-    assert run.node(THIRD).copy(ORDER).last == 0
-    yield draw(answer.arrow("Done.")), "So the order is committed, and the client is told, without waiting for node-2."
+        client = run.client()
+        run.cut(FIRST, THIRD)
+        submitted = run.spawn("client", client.submit(order, workflow_id=ORDER))
+        chart.send(run.sends("client", Submit, FIRST).arrow(f"Submit {ORDER}."))
+        chart.caption("A client sends a new order to the owner.")
+        copies = [run.sends(FIRST, Append, name, lambda said: bool(said.message.entries)) for name in (SECOND, THIRD)]
+        assert [copy.arrives for copy in copies] == [True, False]
+        chart.note({FIRST: holding(run, FIRST)})
+        chart.send(*(copy.arrow("Write this down.") for copy in copies))
+        chart.caption("The owner writes it down and sends it to both followers, but the copy for node-2 is lost.")
+        ack = run.sends(SECOND, Ack, FIRST, lambda said: said.message.partition == PARTITION and said.message.last > 0)
+        chart.note({name: holding(run, name) for name in REPLICAS})
+        chart.send(ack.arrow("It is on my disk."))
+        chart.caption("Node-5 has it too, and two of the three are a majority.")
+        answer = run.sends(FIRST, Response, "client")
+        run.until(submitted.done)
+        assert answer.message.fault is None
+        assert run.node(FIRST).copy(ORDER).commit > 0
+        assert run.node(THIRD).copy(ORDER).last == 0
+        chart.note({FIRST: Chip("2 of 3: committed", "good")})
+        chart.send(answer.arrow("Done."))
+        chart.caption("With a majority the order is committed, and the client is told, without waiting for node-2.")
+    return chart.figure("When does a write count?")

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import msgspec
-from diagram import Arrow
+from sequence_chart import Arrow
 
 from durable.address import NodeAddress
 from durable.cluster import ClusterClient, ClusterNode
@@ -38,7 +38,7 @@ class Said:
     arrives: bool
     claims: Sequence[Claim] = ()
 
-    def arrow(self, words: str = "") -> Arrow:
+    def arrow(self, words: str) -> Arrow:
         return Arrow(self.source, self.target, words, lost=not self.arrives)
 
 

@@ -23,6 +23,7 @@ STYLE = """
 .rumour b{font-size:20px}.rumour circle{fill:#8883}.rumour text{fill:currentColor;font-size:13px;text-anchor:middle}
 .rumour path{fill:none;stroke:currentColor;stroke-width:1.4}
 .rumour-knows circle{fill:#8cd3c0}.rumour .rumour-knows text{fill:#000;font-weight:650}
+.rumour-leaver circle{fill:#666b73}.rumour .rumour-leaver text{fill:#fff;font-weight:650}
 .rumour-new circle{stroke:currentColor;stroke-width:2}
 """.replace("\n", "")
 
@@ -36,7 +37,7 @@ def rumour() -> Figure:
     swarm.leave(LEAVER)
     swarm.run(2.0)
     told = rumour_graph(sent, swarm.beliefs, LEAVER, MemberStatus.LEFT)
-    return steps(_frames(told), "Node-7 leaves. How soon does everybody know?", STYLE)
+    return steps(_frames(told), "Node-7 leaves. How soon does everybody know?", STYLE, opens_at=-1)
 
 
 def _frames(told: Any) -> Iterator[tuple[Markup, str]]:
@@ -61,23 +62,25 @@ def _place(name: str) -> tuple[float, float]:
     return round(RADIUS * sin(turn), 1), round(-RADIUS * cos(turn), 1)
 
 
-def _arrow(source: str, target: str) -> Markup:
-    """A curve that bends towards the middle, so that it stays clear of the discs in between."""
+def _arrow(source: str, target: str, is_new: bool) -> Markup:
+    """A curve that bends towards the middle, so that it stays clear of the discs in between. Older second-hand news is pale."""
     (x, y), (to_x, to_y) = ((part * (1 - (DISC + 3) / RADIUS) for part in _place(name)) for name in (source, target))
     bend = 0.3 if dist((x, y), (to_x, to_y)) < RADIUS else 0.2
     curve = f"M{x:.0f} {y:.0f}Q{(x + to_x) * bend:.0f} {(y + to_y) * bend:.0f} {to_x:.0f} {to_y:.0f}"
-    return tag("path", d=curve, marker_end="url(#head)")
+    return tag("path", d=curve, marker_end="url(#head)", opacity=None if is_new or source == LEAVER else 0.35)
 
 
 def _picture(told: Any, before: set[str], now: set[str], after_s: float) -> Markup:
     parts = [
         tag("marker", tag("path", d="M-7 -4L0 0L-7 4"), id="head", orient="auto", overflow="visible", markerUnits="userSpaceOnUse")
     ]
-    parts += [_arrow(teller, listener) for teller, listener in told.edges if listener in now - before]
+    parts += [_arrow(teller, listener, listener not in before) for teller, listener in told.edges if listener in now]
     for number in range(1, MEMBERS + 1):
         name = f"node-{number}"
         x, y = _place(name)
         look = "rumour-knows" + " rumour-new" * (name not in before) if name in now else None
+        if name == LEAVER:
+            look = "rumour-leaver"
         parts.append(tag("g", tag("circle", cx=x, cy=y, r=DISC), tag("text", number, x=x, y=round(y + 4.5, 1)), class_=look))
     count = tag("div", tag("b", f"{len(now)} of {MEMBERS}"), f" know{'s' * (len(now) == 1)}, after {after_s:g} seconds")
     return tag("div", count, tag("svg", *parts, viewBox="-155 -155 310 310", aria_hidden="true"), class_="rumour")

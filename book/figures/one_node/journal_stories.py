@@ -76,7 +76,10 @@ def checkout_frames() -> Frames:
     story.restart(address_s=60)
     yield story.show(0, "runs"), "A new process finds the unfinished journal, and runs the code again from the top."
     story.until("got receipt")
-    yield story.show(1, "replays"), "The code calls `charge` again, but this time the journal answers, and the bank hears nothing."
+    yield (
+        story.show(1, "replays"),
+        "After the kill, the code calls `charge` again. The journal answers, and the bank hears nothing.",
+    )
     yield story.until("got box").show(2, "replays"), "The journal answers for the warehouse too, and both variables are back."
     yield story.until("line 3").show(3, "runs"), "Here the journal has no answer. The replay is over, and the code waits as before."
     story.until("durable completion address")
@@ -87,7 +90,7 @@ def checkout_frames() -> Frames:
 
 
 def checkout() -> Figure:
-    return steps(checkout_frames(), "Kill it halfway, and it still finishes")
+    return steps(checkout_frames(), "Kill it halfway, and it still finishes", opens_at=7)
 
 
 def checkout_replayed() -> Figure:
@@ -108,7 +111,7 @@ def key_frames() -> Frames:
     assert story.until("asked charge").now.requests[-1].key == first, "the captions expect the same key"
     yield (
         story.show(1, "asks", note=f"{key}, again"),
-        "So it asks again, with the same key. The bank knows that key, and takes nothing.",
+        "The new process asks again, with the same key. The bank knows that key, and takes nothing.",
     )
     story.until("durable completion charge")
     yield story.show(1, "answers"), "The bank repeats its first answer, and this time the journal gets it."
@@ -118,7 +121,7 @@ def key_frames() -> Frames:
 
 
 def same_key() -> Figure:
-    return steps(key_frames(), "Killed during the charge")
+    return steps(key_frames(), "Killed during the charge", opens_at=4)
 
 
 def asked_twice() -> Figure:
@@ -150,7 +153,7 @@ def row_frames() -> Frames:
 
 
 def two_rows() -> Figure:
-    return steps(row_frames(), "First the command, then the completion")
+    return steps(row_frames(), "First the command, then the completion", opens_at=-1)
 
 
 def decision_frames() -> Frames:
@@ -206,7 +209,7 @@ def coin_frames() -> Frames:
 
 
 def coin() -> Figure:
-    return steps(coin_frames(), "A coin that falls differently")
+    return steps(coin_frames(), "A coin that falls differently", opens_at=4)
 
 
 class SagaStory(Story):
@@ -258,7 +261,7 @@ def parking_frames() -> Frames:
     parked = story.until("dropped").now.at
     yield (
         replay_picture(story.lines(), story.process, "parked"),
-        "A second later the node drops it. For a month it takes no memory.",
+        "A second later the node drops the sleeper. For a month it takes no memory.",
     )
     assert round((story.until("top").now.at - parked) / timedelta(days=1)) == 30
     yield story.show(0, "runs"), "Its timer falls due, so the node runs the code from the top, as after a crash."
@@ -269,13 +272,13 @@ def parking_frames() -> Frames:
 
 
 def parking() -> Figure:
-    return steps(parking_frames(), "A month with nothing in memory")
+    return steps(parking_frames(), "A month with nothing in memory", opens_at=1)
 
 
 CRASHES = [
     ("batched command charge", 1, "before the command is written", "finds an empty journal, and asks the bank for the first time"),
     ("durable command charge", 1, "just after the command", "finds no answer, and asks the bank for the first time"),
-    ("batched completion charge", 2, "before the completion is written", "finds the same journal as in run 2, so it asks again"),
+    ("batched completion charge", 2, "before the completion is written", "finds no answer, as in run 2, so it asks again"),
     ("durable completion charge", 1, "just after the completion", "replays the answer, and leaves the bank alone"),
 ]
 """The event after which each crash comes, how often the body then runs, and the words of its two captions."""
@@ -295,4 +298,4 @@ def crash_frames() -> Frames:
 
 
 def crashes() -> Figure:
-    return steps(crash_frames(), "Four runs, four crashes around one call")
+    return steps(crash_frames(), "Four runs, four crashes around one call", opens_at=5)

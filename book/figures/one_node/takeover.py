@@ -82,7 +82,7 @@ def host_and_guest() -> object:
     with TemporaryDirectory() as scratch:
         folder = Path(scratch, "orders.db")
         with subprocess.Popen([sys.executable, __file__, folder], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as first:
-            return steps(frames(folder, first), "The host dies, and its guest takes over")
+            return steps(frames(folder, first), "The host dies, and its guest takes over", opens_at=-1)
 
 
 if __name__ == "__main__":

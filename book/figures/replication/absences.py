@@ -34,7 +34,7 @@ def a_zombie() -> Fragment:
     run.until(lambda: run.log(NODE_1) == ["Ada", "Cy"])
     assert not run.paid("Ben")
     run.show("Node-1 adopts the new log, and its own entry 2 disappears: Ben was never told “paid”, and can try again.")
-    return figure("A frozen owner wakes up", run.frames)
+    return figure("A frozen owner wakes up", run.frames, opens_at=4)
 
 
 def r6() -> Fragment:
@@ -60,6 +60,7 @@ def r6() -> Fragment:
         "Node-1 sends Cy's payment as entry 2. Node-2 replies that it has entry 2, which is Ben's, so node-1 wrongly commits Cy's.",
         Append,
         Ack,
+        labels={NODE_1: Label("restarted without Ben", "bad")},
     )
     bad.kill(NODE_1)
     bad.heal()
@@ -76,7 +77,7 @@ def r6() -> Fragment:
     good.until(lambda: good.paid("Cy"))
     assert good.log(NODE_2) == good.log(NODE_1)
     good.show("Cy's payment becomes entry 3, and two nodes really have it.", Append, Ack)
-    return figure("R6. May a restarted owner just carry on?", bad.frames + good.frames)
+    return figure("R6. May a restarted owner just carry on?", bad.frames + good.frames, opens_at=3)
 
 
 def r7() -> Fragment:
@@ -98,7 +99,8 @@ def r7() -> Fragment:
     bad.until(lambda: bad.row(NODE_2).role == "follower")
     bad.show("Node-2 returns with an empty disk, and votes as before.", labels={NODE_2: Label("has forgotten Ben", "bad")})
     bad.until(lambda: bad.lost() == ["Ben"])
-    bad.show("Node-2 and node-3 make a majority in which nobody remembers Ben: his payment is lost.")
+    wiped = {NODE_2: Label("voted with an empty disk", "bad")}
+    bad.show("Node-2, whose disk was wiped, and node-3 make a majority that doesn't know Ben: his payment is lost.", labels=wiped)
 
     good.rewind(bad, "Back to step {step}, but this time a new disk has a new id.")
     good.replicas.wipe(NODE_2)
@@ -112,13 +114,13 @@ def r7() -> Fragment:
     good.start(NODE_1)
     good.until(lambda: good.owner() and good.log(NODE_3) == ["Ada", "Ben"])
     good.show("Node-1 comes back, its log wins the election, and Ben's payment is safe.")
-    return figure("R7. May a node with an empty disk vote?", bad.frames + good.frames)
+    return figure("R7. May a node with an empty disk vote?", bad.frames + good.frames, opens_at=3)
 
 
 class Silence(Run):
     """Shows where the time has gone since the last heartbeat, and no logs."""
 
-    STRETCHES = ("noticing", "taking turns", "the election")
+    STRETCHES = ("noticing", "waiting", "the election")
 
     def __init__(self) -> None:
         super().__init__()
@@ -157,4 +159,4 @@ def a_silence() -> Fragment:
     run.until(lambda: run.owns(NODE_2))
     assert run.now - asked < 0.05
     run.timed(f"The election itself takes {(run.now - asked) * 1000:.0f} milliseconds. Most of the time went into noticing.")
-    return figure("Where does the time go?", run.frames)
+    return figure("Where does the time go?", run.frames, opens_at=-1)

@@ -44,7 +44,7 @@ def r4() -> Fragment:
     good.show("Ben tries again, and this time the entry reaches a second node.", Append)
     good.until(lambda: good.paid("Ben"))
     good.show("Two disks have it, so it is committed, and only now is Ben told.", Ack)
-    return figure("R4. Isn't the owner's own disk enough?", bad.frames + good.frames)
+    return figure("R4. Isn't the owner's own disk enough?", bad.frames + good.frames, opens_at=4)
 
 
 class Shop(Run):
@@ -94,7 +94,10 @@ def r5() -> Fragment:
     bad.pay(NODE_2, "Ben")
     bad.until(lambda: bad.paid("Ben"))
     assert bad.charges()["Ben"] == 2
-    bad.show("Ben has had no answer and tries again, so node-2 sees a new order, and he is charged twice.", labels={NODE_2: calls})
+    bad.show(
+        "Ben tries again. Node-1 had charged him already, but node-2 sees a new order, so he is charged twice.",
+        labels={NODE_2: calls},
+    )
 
     good.rewind(bad, "Back to step {step}, but this time the call to the bank waits for the commit.")
     good.pay(NODE_1, "Ben")
@@ -113,7 +116,7 @@ def r5() -> Fragment:
         "Ben tries again, and node-2 first commits his order, then charges him once.",
         labels={NODE_2: Label("calls the bank", "good")},
     )
-    return figure("R5. Why wait for the commit?", bad.frames + good.frames)
+    return figure("R5. Why wait for the commit?", bad.frames + good.frames, opens_at=3)
 
 
 class Account(Node2Last):
@@ -172,4 +175,4 @@ def r10() -> Fragment:
     good.kill(NODE_1)
     good.until(lambda: good.owns(NODE_2))
     good.show("Node-2 takes over, and knows just what node-1 knew.", labels={NODE_2: Label("Ben has paid", "good")})
-    return figure("R10. Same log, same rows?", bad.frames + good.frames)
+    return figure("R10. Same log, same rows?", bad.frames + good.frames, opens_at=2)

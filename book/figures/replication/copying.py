@@ -66,6 +66,8 @@ class Copying:
             role = "owner" if node.owns else "follower"
             committed = sum(entry in paid for entry in node.journal)
             label = Label("Copy my journal.", "speech") if sends else None
+            if lost and not node.owns:
+                label = Label(f"{' and '.join(lost)} was overwritten", "bad")
             rows.append(Row(name, role, tuple(node.journal), committed, colour=1, label=label))
         heard = tuple(
             Label(f"{name}: told “paid”, but lost", "bad")
@@ -96,7 +98,7 @@ def split_brain() -> Fragment:
     run.deliver()
     assert run.lost() == ["Cy"]
     run.show("The network heals, and only one journal can stay: Cy's payment is lost.")
-    return figure("The network splits. What does each side do?", run.frames)
+    return figure("The network splits. What does each side do?", run.frames, opens_at=3)
 
 
 def a_majority() -> Fragment:
@@ -115,5 +117,5 @@ def a_majority() -> Fragment:
     run.deliver()
     assert run.lost() == ["Cy"]
     assert "Ben" in run.paid()
-    run.show("The network heals, the others obey their old owner, and Ben gets a majority too: Cy's payment is lost.")
-    return figure("Does a majority help?", run.frames)
+    run.show("The network heals, and the others let their old owner overwrite Cy with Ben: Cy's payment is lost.")
+    return figure("Does a majority help?", run.frames, opens_at=-1)

@@ -35,11 +35,14 @@ def overlap() -> Fragment:
     halves = (Group(FIVE[:2], "one half"), Group(FIVE[2:4], "the other half"))
     frames = [
         (_picture(THREE, [first]), "Of three nodes, any two are a majority. Here is one."),
-        (_picture(THREE, [first, second]), "Only one node is left outside it, so any other majority must use one of its nodes."),
+        (
+            _picture(THREE, [first, second]),
+            "Only one node is left outside a majority, so any other majority must use one of its nodes.",
+        ),
         (_picture(FIVE, of_five), "It is the same with five nodes: three and three make six, so at least one node is in both."),
         (_picture(FIVE[:4], halves), "Half is not enough. Two halves can decide different things, and no node would notice."),
     ]
-    return steps(frames, "Why do two majorities always overlap?", STYLE)
+    return steps(frames, "Why do two majorities always overlap?", STYLE, opens_at=1)
 
 
 def commit_meets_election() -> Fragment:
@@ -59,7 +62,7 @@ def commit_meets_election() -> Fragment:
             "Node-3's log is the best of the three, so the new owner carries on from a log that holds Ben's payment.",
         ),
     ]
-    return steps(frames, "Why does every election find a committed entry?", STYLE)
+    return steps(frames, "Why does every election find a committed entry?", STYLE, opens_at=2)
 
 
 def old_and_new() -> Fragment:

@@ -62,7 +62,7 @@ def r8() -> Fragment:
     bad.show("Nodes 2 and 3 are a majority of the old set, so they elect an owner too.")
     bad.pay(NODE_2, "Cy")
     bad.until(lambda: bad.lost() == ["Cy"])
-    bad.show("They commit Cy's payment to a log that the partition has left behind: it is lost.", Ack)
+    bad.show("Nodes 2 and 3 never heard that node-1 closed their log, and commit Cy's payment to it: it is lost.", Ack)
 
     good.rewind(bad, "Back to step {step}, but this time the old replica set must commit the closing entry.")
     good.until(lambda: "close" in good.log(NODE_7))
@@ -80,7 +80,7 @@ def r8() -> Fragment:
     good.until(lambda: good.owns(NODE_7) and not good.log(NODE_3))
     assert not good.lost()
     good.show("Only now does the new replica set begin, from a log that holds every payment, and node-3 can retire.")
-    return figure("R8. How does a partition move to other nodes?", bad.frames + good.frames)
+    return figure("R8. How does a partition move to other nodes?", bad.frames + good.frames, opens_at=6)
 
 
 class Voting(Run):
@@ -147,7 +147,7 @@ def r9() -> Fragment:
     assert bad.row(NODE_2).fact == "2, 3"
     labels = {NODE_7: Label("order: on nodes 1, 2, 7", "bad"), NODE_2: Label("order: on nodes 2, 3", "bad")}
     bad.show(
-        "The network heals, but neither list is newer, so the two sides disagree for good about who keeps Ada's order.",
+        "The network heals, but neither list of voters is newer, so the two sides disagree for good about who keeps Ada's order.",
         labels=labels,
     )
 
@@ -160,7 +160,7 @@ def r9() -> Fragment:
     good.until(lambda: good.voters(NODE_1) == good.voters(NODE_7) == "2, 3")
     agreed = {node: Label(f"order: on nodes {good.row(node).fact}", "good") for node in (NODE_7, NODE_2)}
     good.show("The network heals, and all four agree on who votes, and so on who keeps Ada's order.", labels=agreed)
-    return figure("R9. Who decides who votes?", bad.frames + good.frames)
+    return figure("R9. Who decides who votes?", bad.frames + good.frames, opens_at=5)
 
 
 def remove_node_1(run: Voting) -> None:

@@ -70,10 +70,10 @@ def stale_read() -> Fragment:
     assert run.status(NODE_1) == "waiting"
     run.answers.append(Label("then “waiting”", "bad"))
     run.show(
-        "She reloads the page. This request goes to node-1, which still takes itself for the owner, and gives her the old status.",
+        "The customer reloads. This request goes to node-1, which still takes itself for the owner, and gives her the old status.",
         labels={NODE_1: Label("Your order is waiting.", "bad")},
     )
-    return figure("Can a cancelled order come back?", run.frames)
+    return figure("Can a cancelled order come back?", run.frames, opens_at=-1)
 
 
 def confirmed_read() -> Fragment:
@@ -92,4 +92,4 @@ def confirmed_read() -> Fragment:
     assert run.status(NODE_2) == "cancelled"
     run.answers.append(Label("then “cancelled” again", "good"))
     run.show("Only now does node-2 answer, with the true status.", labels={NODE_2: Label("Your order is cancelled.", "good")})
-    return figure("How does an owner know that it still is one?", run.frames)
+    return figure("How does an owner know that it still is one?", run.frames, opens_at=1)
