@@ -3,7 +3,7 @@
 Each builds the same made-up courses four times: cold, unchanged, after an edit to the code of one notebook, and after a week is
 added. Each has its cache turned on, and a build counts only if the site shows what every notebook printed. The tiny courses give
 the generators' own costs, and the course on rivers is like a real one. Quarto takes part if it is on the PATH, and only in courses
-of up to 20 notebooks. With `--page`, each row that was measured replaces its row in the manual.
+of up to 20 notebooks. With `--page`, each row that was measured replaces its row on the page of benchmarks.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ import psutil
 
 from bench.courses import Course, RiverCourse, TinyCourse
 
-PAGE = Path(__file__).resolve().parents[2] / "book/chapters/bookstitch/results.md"
+BOOK = Path(__file__).resolve().parents[2] / "book"
+PAGES = (BOOK / "measures/generator.md", BOOK / "chapters/measures.md")  # `bench.page` copies the first into the second
 TITLES = {"bookstitch": "bookstitch", "jupyter-book": "Jupyter Book", "quarto": "Quarto"}
 QUARTO_NOTEBOOKS_MAX = 20
 BUILD_SECONDS_MAX = 3600
@@ -128,20 +129,26 @@ def rewrite_row(course: Course, generator: str, costs: list[Cost]) -> None:
     start = f"| {course.title} | {TITLES[generator]} |"
     times = " | ".join(f"{cost.cpu_s:.1f} ({cost.wall_s:.0f})" for cost in costs)
     row = f"{start} {times} | {costs[0].memory_mb:.0f} | {max(cost.load for cost in costs):.1f} |"
-    lines = [row if line.startswith(start) else line for line in PAGE.read_text("utf8").splitlines()]
-    PAGE.write_text("\n".join(lines) + "\n", "utf8")
+    for page in PAGES:
+        lines = [row if line.startswith(start) else line for line in page.read_text("utf8").splitlines()]
+        page.write_text("\n".join(lines) + "\n", "utf8")
 
 
-def main(arguments: Sequence[str]) -> int:
+def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench generator", description=__doc__)
     parser.add_argument("--sizes", type=int, nargs="*", default=[20, 200], help="the numbers of notebooks in the tiny courses")
     parser.add_argument("--rivers", action=argparse.BooleanOptionalAction, default=True, help="build the course on rivers")
-    parser.add_argument("--page", action="store_true", help="write the figures into the manual")
+    parser.add_argument("--page", action="store_true", help="write the figures into the page of benchmarks")
     parser.add_argument("--peers", nargs="+", choices=GENERATORS, default=list(GENERATORS))
     parser.add_argument("--out", type=Path, default=Path(".bench/generator.json"))
     options = parser.parse_args(arguments)
     if min(options.sizes, default=1) < 1:
         parser.error("--sizes: a course needs at least one notebook")
+    return options
+
+
+def main(arguments: Sequence[str]) -> int:
+    options = parse_options(arguments)
     if "quarto" in options.peers and not shutil.which("quarto"):
         print("quarto is left out: it is not on the PATH (conda-forge has it)")
         options.peers.remove("quarto")

@@ -134,6 +134,13 @@ def contents() -> dict[str, list[str]]:
     return {part.partition("\n")[0]: re.findall(r"(?:root|file): (\S+)", part) for part in (f"\n{front}", *parts)}
 
 
+def example(page: str, text: str) -> str:
+    """Return the first block of code that has this text, on a page of the generator's manual."""
+    [path] = [path for path in MANUAL_PAGES if path.stem == page]
+    blocks = re.findall(r"(?ms)^(`{3,})[^`\n]*\n(.*?)^\1$", path.read_text("utf8"))
+    return next(source for _, source in blocks if text in source)
+
+
 def copy_of_this_book(target: Path) -> Book:
     """This project's own book (style, configuration, chapters), without its notebooks and results."""
     target.mkdir(parents=True)

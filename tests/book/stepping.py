@@ -96,6 +96,7 @@ def step_through(page: Any, *, axe: bool = True, pictures: Path | None = None) -
         title = figure.get_attribute("aria-label")
         total = figure.locator(".steps-frame").count()
         figure.evaluate("(figure, index) => figure.dataset.stepping = index", index)
+        figure.press("Home")
         seen = []
         for number in range(1, total + 1):
             where = f"{title}, frame {number}"

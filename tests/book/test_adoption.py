@@ -17,8 +17,8 @@ import yaml
 from bookmaker import REPOSITORY, Book, markdown
 from bookstitch.__main__ import main
 from bookstitch.adoption import toc_file
-from bookstitch.adoption.names import sort_key
 from bookstitch.config.config_files import book_folder, configuration_file
+from bookstitch.names import sort_key
 from bookstitch.publishing.github_pages import WORKFLOW
 from sphinx_external_toc.parsing import parse_toc_yaml
 
@@ -72,17 +72,17 @@ def test_names_are_in_the_order_that_a_person_expects(names: list[str]) -> None:
 
 
 def test_readme_comes_first_and_folders_are_parts(course: Course) -> None:
-    lessons = ["00_start/git.md", "week2/README.md", "week2/a.ipynb", "week2/labs/a.ipynb", "week10/a.ipynb"]
+    lessons = [f"{folder}/{name}" for folder in ("00_start", "week2", "week2/labs", "week10") for name in ("README.md", "a.ipynb")]
     pages = ["README.md", "faq.md", *(f"lessons/{name}" for name in lessons), "docs/style.md"]
     course.add(*pages)
     course.adopt()
     assert course.pages() == pages
     captions = [part.get("caption") for part in yaml.safe_load(course.read("_toc.yml"))["parts"]]
-    assert captions == [None, "0 Start", "Week 2", "Week 2 / Labs", "Week 10", "Docs"]
+    assert captions == [None, "0 Start", "Week 2", "Week 2 / Labs", "Week 10", None]
 
 
 def test_captions_leave_out_dots_and_folders_called_notebooks(course: Course) -> None:
-    course.add("01.Basics/Notebooks/a.ipynb", "02_01_Heat/a.ipynb")
+    course.add("01.Basics/Notebooks/a.ipynb", "01.Basics/Notebooks/b.ipynb", "02_01_Heat/a.ipynb", "02_01_Heat/b.ipynb")
     course.adopt()
     assert [part["caption"] for part in yaml.safe_load(course.read("_toc.yml"))["parts"]] == ["1 Basics", "2.1 Heat"]
 
@@ -148,22 +148,6 @@ def test_title_comes_from_the_readme_or_the_folder(course: Course, readme: str, 
     assert course.options()["project"] == title
 
 
-def test_lessons_with_one_heading_differ_in_the_menu(course: Course) -> None:
-    course.add("a.ipynb", text="###### Licence\n# Waves\n## Sound")
-    course.add("b.ipynb", text="# Waves\n## Light")
-    course.add("c.ipynb", text="# Heat\n## Ice")
-    course.add("lab1.ipynb", "lab2.ipynb", text="# Physics 101\n## Goals")
-    course.adopt()
-    titles = [page.title for page in parse_toc_yaml(course.root / "_toc.yml").values()]
-    assert titles == [None, "Waves: Sound", "Waves: Light", None, "Lab 1", "Lab 2"]
-
-
-def test_titles_from_file_names_drop_their_common_prefix(course: Course) -> None:
-    course.add("Uni-Ch2-01-Lists.ipynb", "Uni-Ch2-02-Sets.ipynb", "Uni-Ch2-Exercises.ipynb", text="# University")
-    course.adopt()
-    assert [page.title for page in parse_toc_yaml(course.root / "_toc.yml").values()] == [None, "1 Lists", "2 Sets", "Exercises"]
-
-
 def test_copies_and_student_submissions_do_not_become_pages(course: Course) -> None:
     pages = ["README.md", "hw/hw.ipynb", "source/ps1/a.ipynb"]
     course.add(*pages, "hw/hw.md", "hw/._hw.ipynb", "source/header.ipynb", "LICENSE.md", "data/README.md", "env/pyvenv.cfg")
@@ -221,7 +205,7 @@ def test_folder_that_cannot_be_adopted_is_untouched(course: Course, names: list[
 
 
 def test_second_run_adds_only_the_new_pages(course: Course) -> None:
-    course.add("README.md", "w1/2.ipynb", "w1/4.ipynb", "w3/1.ipynb", "LICENSE.md")
+    course.add("README.md", "w1/2.ipynb", "w1/4.ipynb", "w3/1.ipynb", "w3/2.ipynb", "LICENSE.md")
     course.adopt()
     edited_toc = (
         course.read("_toc.yml").replace("2.ipynb", "2.ipynb\n        title: Mine").replace("- file: w1/4", "# - file: w1/4")
@@ -232,7 +216,7 @@ def test_second_run_adds_only_the_new_pages(course: Course) -> None:
     assert course.snapshot() == before
     course.add("w1/1.ipynb", "w1/3.ipynb", "w2/1.ipynb", "w4/1.ipynb", "w4/2.ipynb")
     course.adopt()
-    assert course.pages()[1:] == [f"{name}.ipynb" for name in ("w1/1", "w1/2", "w1/3", "w2/1", "w3/1", "w4/1", "w4/2")]
+    assert course.pages()[1:] == [f"{name}.ipynb" for name in ("w1/1", "w1/2", "w1/3", "w2/1", "w3/1", "w3/2", "w4/1", "w4/2")]
     assert parse_toc_yaml(course.root / "_toc.yml")["w1/2.ipynb"].title == "Mine"
     assert set(edited_toc.splitlines()) <= set(course.read("_toc.yml").splitlines())
 

@@ -83,10 +83,10 @@ def test_every_kind_of_output_is_rendered_and_cell_tags_are_obeyed(book: Book) -
         code("shy_input = 2; print('folded')", "hide-input"),
         code("print('never shown')", "remove-cell"),
         code("import sys; print('warn' + 'ing!', file=sys.stderr); print('result')", "remove-stderr"),
-        code("import ipywidgets as w; w.IntSlider(value=3)"),
+        code("import ipywidgets as w; s = w.IntSlider(); w.jslink((s, 'value'), (w.Play(), 'value')); s"),
         code("raise_nothing = 'last'; raise_nothing"),
     )
-    book.notebook("02-widget", code("import ipywidgets as w; w.Text('second widget')"))
+    book.notebook("02-widget", code("import ipywidgets as w; t = w.Text(); w.jslink((t, 'value'), (w.Label(), 'value')); t"))
     book.page("index", f"# Page\n\n:::{{note}}\n{marker(1)}:::\n\n{marker(2)}")
     built = book.build("-W", "--keep-going")
     assert built.status == 0, built.text

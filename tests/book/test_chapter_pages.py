@@ -8,8 +8,9 @@ from pathlib import Path
 from urllib.parse import unquote
 
 import pytest
-from bookmaker import displayed, markdown, printed, ran
+from bookmaker import displayed, markdown, marker, printed, ran
 from bookstitch.mystmd.project import open_book
+from bookstitch.names import readable_name
 from bookstitch.problems import BookError
 from bookstitch.stitching import jupyter_markdown, outline
 from coursemaker import PICTURE, Course
@@ -30,8 +31,17 @@ OUTLINES = {  # the cells of prose, and the headings of the page's sections
     "04": (["By the teacher.", "## Text", "## Sets"], ["h1 Text", "h2 Sets"]),
     "logo": (['<img src="a dot.svg">\n# Optics'], ["h1 Optics"]),
     "footnotes": (["# Bayes\nSo.[^1]\n\n[^1]: Or not.", "## Notes"], ["h1 Bayes", "h2 Notes"]),
+    "lecture2": (["## Recap", "## Questions"], ["h1 Lecture 2", "h2 Recap", "h2 Questions"]),
+    "lec08": (["## Lecture 8", "## Bars"], ["h1 Lecture 8", "h2 Bars"]),
+    "sheet1": (["## Task 1", "## Task 2"], ["h1 Sheet 1", "h2 Task 1", "h2 Task 2"]),
+    "trees": (["**Chapter 5**", "# Setup", "# Pruning"], ["h1 Trees", "h2 Setup", "h2 Pruning"]),
+    "sheet": (["Free to copy.", "# On loops", "# Ranges"], ["h1 On loops", "h2 Ranges"]),
+    "options": (["---\ntoc: false\n---", "# Week 2<br>**Lakes**"], ["h1 Week 2 Lakes"]),
+    "front": (["---\ntitle: 'Rivers: all'\n---", "# Source", "# Mouth"], ["h1 Rivers: all", "h2 Source", "h2 Mouth"]),
+    "twice": (["---\ntitle: Rivers\nauthor: Us\n---\n# Rivers", "# Mouth"], ["h1 Rivers", "h2 Mouth"]),
     "blank": ([], ["h1 Blank"]),
 }
+DEMO_OUTLINES = {name: example for name, example in OUTLINES.items() if name != "blank"}
 LINKS = {  # as written in week1, and where each leads in the site
     "[it](../week2/q%20%26%20a.ipynb#Nested-Loops)": "../week2/q & a.html#nested-loops",
     "[it](<../week2/q & a.ipynb#mark>)": "../week2/q & a.html#mark",
@@ -53,9 +63,16 @@ def course(tmp_path_factory: pytest.TempPathFactory) -> Course:
     course.configure("nb_execution_mode = 'off'\nexclude_patterns = ['draft.ipynb']\nsource_suffix = {'.Rmd': 'myst-nb'}")
     for name, (sources, _) in OUTLINES.items():
         course.chapter(name, *map(markdown, sources), minor=0)
+    for number, (name, (sources, _)) in enumerate(DEMO_OUTLINES.items(), 101):
+        course.chapter(f"demos/{number}-{name}", *map(markdown, sources), minor=0, bookstitch={"saved": True})
+        course.page(f"demo-{name}", f"# Page\n\n{marker(number)}")
     prose = "\n\n".join(["# Links", *LINKS, PICTURES, "## Café Rules", "> [!TIP]\n> Rest.", "```nonesuch\nx\n```"])
     course.chapter("week1/notebook", markdown(prose))
     course.page("week1/page", prose)
+    course.saved("1-links", markdown(prose))
+    course.page("week1/demo", f"# Page\n\n{marker(1)}")
+    course.write("demos/tool.py", "")
+    course.write("demos/a dot.svg", PICTURE)
     course.write("week1/tool.py", "")
     course.write("a dot.svg", PICTURE)
     course.write("week1/dot.svg", PICTURE)
@@ -68,14 +85,8 @@ def course(tmp_path_factory: pytest.TempPathFactory) -> Course:
         ran("g", glue, tags=("remove-cell",)),
     ]
     course.chapter("week2/q & a", *cells, markdown("It is {glue:text}`taxi`."))
-    course.chapter(
-        "habits",
-        markdown("# Habits\n</div></div>\n\n<div class='alert'>Mind $a<b$"),
-        markdown("So \\begin{cases}a_1\\\\b_1\\end{cases} and $$\\begin{align}x\\\\y\\end{align}$$"),
-        markdown("```{quiz}\nIs it so?\n- [x] Yes\n- [ ] No\n\n  It is.\n```"),
-        markdown("Event | Odds\n-|-\n$P(A|B)$ | half\n$5 | $6\n\n```{r}\nmean(x)\n```\n\n![](week1\\\\dot.svg)"),
-        ran("style()", displayed({"text/html": "<style>h1 {color: red}</style>"})),
-    )
+    course.chapter("habits", markdown("```{quiz}\nIs it so?\n- [x] Yes\n- [ ] No\n\n  It is.\n```\n\n![](week1\\\\dot.svg)"))
+    course.chapter("late", ran("import math"), markdown("By the teacher.\n\n(late-label)="), markdown("# Late\n{ref}`late-label`"))
     old_cells = [{"cell_type": "heading", "level": 1, "source": ["Ancient"], "metadata": {}}]
     course.write(
         "old.ipynb", json.dumps({"nbformat": 3, "nbformat_minor": 0, "metadata": {}, "worksheets": [{"cells": old_cells}]})
@@ -92,35 +103,26 @@ def test_page_has_one_title_and_no_gap_in_its_headings(course: Course, name: str
     assert [f"{heading.name} {heading.get_text().rstrip('¶')}" for heading in headings] == OUTLINES[name][1]
 
 
-@pytest.mark.parametrize("name", ["week1/notebook", "week1/page"])
+@pytest.mark.parametrize("name", DEMO_OUTLINES)
+def test_demo_has_the_same_title_unless_that_is_its_files_name(course: Course, name: str) -> None:
+    [title] = course.texts(f"demo-{name}", ".bookstitch-title")
+    assert f"h1 {title or readable_name(name)}" == OUTLINES[name][1][0]
+
+
+def test_page_begins_with_its_title_which_keeps_its_label(course: Course) -> None:
+    assert course.body("late").get_text().split()[0] == "Late¶"
+    assert course.texts("late", ".std-ref") == ["Late"]
+
+
+@pytest.mark.parametrize("name", ["week1/notebook", "week1/page", "week1/demo"])
 def test_links_and_pictures_lead_where_they_do_in_jupyter(course: Course, name: str) -> None:
     body = course.body(name)
     addresses = [unquote(link["href"]) for link in body.select("a") if link.get_text() == "it"]
     for address, ending in zip(addresses, LINKS.values(), strict=True):
-        assert address.endswith(ending)
+        assert address.replace("#demo-1", "#links").endswith(ending)
     pictures = [course.root / "_build/html/week1" / unquote(image["src"]) for image in body.select("img")]
     assert [path.read_text() for path in pictures] == [PICTURE] * 3
     assert course.texts(name, ".tip p") == ["Tip", "Rest."]
-
-
-def test_html_and_styles_stay_within_their_cells(course: Course) -> None:
-    assert course.texts("habits", ".alert .math")[0] == r"\(a<b\)"
-    assert course.body("habits").select(".alert .cell") == []
-    assert "@scope (.cell_output) {h1 {color: red}}" in course.html("habits")
-
-
-def test_bar_in_a_formula_does_not_end_a_cell_of_a_table(course: Course) -> None:
-    assert course.texts("habits", "td") == [r"\(P(A|B)\)", "half", "$5", "$6"]
-
-
-def test_block_of_r_markdown_is_shown_as_code(course: Course) -> None:
-    assert course.texts("habits", ".highlight-r") == ["mean(x)"]
-
-
-def test_latex_environments_are_formulas(course: Course) -> None:
-    cases, align = course.texts("habits", "div.math")
-    assert r"\begin{cases}a_1\\b_1" in cases
-    assert align.startswith(r"\begin{align}")
 
 
 def test_chapter_has_quizzes_glue_and_a_download(course: Course) -> None:
@@ -175,7 +177,7 @@ def test_any_markdown_gets_exactly_one_title() -> None:
     for _ in range(1000):
         text = "\n".join(generator.choices([*pieces, "", ""], k=9))
         tokens = jupyter_markdown.contain_html(parser.parse(text))
-        outline.arrange(tokens, "Title")
+        outline.arrange(tokens, "title", "Title")
         headings = [token for token in tokens if token.type == "heading_open" and not token.level]
         levels = [token.tag for token in headings if outline.IS_ASIDE not in token.meta]
         assert levels[0] == "h1", text

@@ -68,6 +68,13 @@ def test_the_workflow_installs_the_courses_packages_only_if_it_runs_them(course,
     assert f"{wheel}[publish]" in (course.root / "requirements.txt").read_text("utf8")
 
 
+def test_init_does_not_take_its_own_requirements_for_the_courses(course, init):
+    assert "which needs their packages" in init("--run")
+    assert "bookstitch" in (course.root / "requirements.txt").read_text("utf8")
+    course.write("environment.yml", "dependencies: [numpy]\n")
+    assert "the packages of environment.yml" in init("--run")
+
+
 def test_the_workflow_fetches_all_that_the_repository_declares(course, init, tmp_path):
     subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
     init()

@@ -17,8 +17,21 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from bookmaker import MANUAL, REPOSITORY, Book, Built, code, displayed, markdown, marker, printed, ran, write_thirteen_demos
-from bookstitch.config.config_files import create
+from bookmaker import (
+    MANUAL,
+    REPOSITORY,
+    Book,
+    Built,
+    code,
+    displayed,
+    example,
+    markdown,
+    marker,
+    printed,
+    ran,
+    write_thirteen_demos,
+)
+from bookstitch.adoption.templates import create
 from bookstitch.mystmd.tree import Node, walk
 from bookstitch.stitching.outputs import WIDGET_VIEW
 
@@ -283,7 +296,7 @@ def test_the_manual_s_book_works_as_written(tmp_path: Path) -> None:
     (root,) = set(tmp_path.iterdir()) - {tmp_path / "checkout"}
     book = MystBook(root)
     book.use_empty_theme()
-    figure, *_ = re.findall(r"^````markdown\n(.*?)^````", MANUAL, re.MULTILINE | re.DOTALL)
+    figure = example("demos", "fig-dice")
     book.page("index", f"{(root / 'index.md').read_text('utf8')}\n{figure}")
     book.built()
     page = "".join(shown(book.tree()))
@@ -309,7 +322,9 @@ def test_editable_cells_jupyterlite_and_the_pdf_are_refused(mine: MystBook) -> N
     mine.page("index", f"# Page\n\n{marker(1)}```{{demo}} 1\n:cell: 1\n:editable:\n```")
     places = [fault.partition(": an editable cell works only in Sphinx")[0] for fault in mine.faults()]
     assert places == ["demos/01-a.ipynb: cell 1", "index.md:5"]
-    for name, value in {"launch": ["jupyterlite"], "pdf": "a.pdf", "packages": ["numpy"]}.items():
+    refused_options = {"launch": ["jupyterlite"], "pdf": "a.pdf", "packages": ["numpy"]}
+    refused_options |= {"local_mathjax": True, "widget_states": 125, "editable": [1]}
+    for name, value in refused_options.items():
         mine.configure(**{name: value})
         assert re.search(f"bookstitch_{name}: .*works only in Sphinx", mine.bookstitch("execute").text)
 

@@ -179,10 +179,13 @@ def test_every_wrapped_line_is_whole_also_an_emphasised_one() -> None:
 
 
 @pytest.mark.parametrize(("language", "wraps"), [("default", True), ("ipython3", True), ("text", True), ("myst-ansi", False)])
-def test_source_and_transcripts_are_wrapped_and_what_a_cell_printed_is_not(language: str, wraps: bool) -> None:
+def test_source_and_transcripts_are_wrapped_and_what_a_cell_printed_is_not(
+    language: str, wraps: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     page = {"body": f'<div class="highlight-{language} notranslate"><div class="highlight"><pre>long\n</pre></div></div>'}
-    app = SimpleNamespace(config=SimpleNamespace(bookstitch_wrap=["default", "ipython3", "text", "myst"]))
-    on_page(app, "", "", page, None)  # type: ignore[arg-type]
+    build = SimpleNamespace(settings=SimpleNamespace(wrap=("default", "ipython3", "text", "myst")))
+    monkeypatch.setattr("bookstitch.sphinx_engine.line_wrapping.build_of", lambda _env: build)
+    on_page(SimpleNamespace(env=None), "", "", page, None)  # type: ignore[arg-type]
     assert ("bookstitch-line" in page["body"]) is wraps
 
 

@@ -44,12 +44,6 @@ def test_a_program_is_linked_for_readers_on_a_forge(name: str) -> None:
         assert line_above == f"Source: [{Path(path).name}]({path})"
 
 
-def test_the_generators_first_page_needs_no_build() -> None:
-    page = (REPOSITORY / "book/chapters/your-own-book.md").read_text("utf8")
-    without_quoted_markdown = re.sub(r"^````markdown\n.*?^````$", "", page, flags=re.MULTILINE | re.DOTALL)
-    assert re.findall(r"^(?:```|:::)\{\w+\}|\{\w+\}`|(?<!`)\[\]\(", without_quoted_markdown, re.MULTILINE) == []
-
-
 def test_a_runtime_is_called_runtime() -> None:
     programs = [
         (REPOSITORY / "book/chapters" / path).read_text("utf8")

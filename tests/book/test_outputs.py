@@ -186,7 +186,7 @@ def test_each_form_is_shown_as_in_jupyterlab(mine: Project) -> None:
         r"2 \(a\) and \(b\) 3 \begin{align}a \\ b\end{align} \[y\]",
     ):
         assert text in words(page).replace(r"\[ ", r"\[").replace(r" \]", r"\]")  # MyST 5 strips a formula, and MyST 3 does not
-    assert [text for _, text in blocks(page)] == ["loud", "quiet", "a thing", "Slider()", "KeyError: on purpose", "joined again"]
+    assert [text for _, text in blocks(page)] == ["loud", "quiet", "a thing", "KeyError: on purpose", "joined again"]
     assert 'style="color:#b22b31;text-decoration:underline">loud' in page
     assert "data:image/webp" in page
     assert "_images" not in page
@@ -260,9 +260,26 @@ def test_every_output_that_cannot_be_shown_is_named_with_a_remedy(mine: Project,
         ran("4", vega, tags=("remove-output",)),
         ran("5", displayed({"application/x-own": "1"})),
     )
-    expected = [r"cell 1: .*plotly.*renderer='iframe'", r"cell 3: .*vegalite.*enable\('html'\)", r"cell 5: .*x-own.*display it as"]
+    expected = [r"cell 3: .*vegalite.*enable\('html'\)", r"cell 5: .*x-own.*display it as"]
     for said, pattern in zip(mine.faults(), expected, strict=True):
         assert re.match(rf"demos/01-a\.ipynb: {pattern}", said)
+
+
+@pytest.mark.parametrize("data", [{outputs.PLOTLY: FIGURE}, {}])
+def test_an_old_plotly_figure_is_drawn_without_the_package(mine: Project, monkeypatch: pytest.MonkeyPatch, data: Any) -> None:
+    monkeypatch.setattr(mime_types, "find_spec", lambda _name: None)
+    old_html = '<div class="plotly-graph-div"></div><script>require(["plotly"], function(Plotly) {})</script>'
+    mine.saved("01-a", ran("1", displayed({**data, "text/html": old_html})))
+    page = mine.built()
+    assert mime_types.PLOTLY_ADDRESS in page
+    assert "require(" not in page
+
+
+def test_a_picture_is_described_in_words(mine: Project) -> None:
+    picture = displayed({"image/png": PNG})
+    described_picture = {**picture, "metadata": {"image/png": {"alt": "A dot"}}}
+    mine.saved("01-a", ran("1", picture), ran("#| caption: Rain\n2", picture, described_picture))
+    assert re.findall('<img alt="([^"]*)"', mine.built()) == ["Plot", "Rain", "A dot"]
 
 
 def test_warnings_about_outputs_name_the_notebook_for_any_builder(mine: Project, capsys: pytest.CaptureFixture[str]) -> None:

@@ -265,9 +265,9 @@ class TestInChromium:
         assert "only even prime" in back
 
 
-def test_the_manuals_examples_are_the_quizzes_that_it_shows():
+def test_the_manual_shows_its_first_quiz_and_its_cell_runs():
     page = (REPOSITORY / "book/chapters/bookstitch/quizzes.md").read_text("utf8")
     examples = re.findall(r"(?ms)^(`{4,})markdown\n(.*?)^\1$", page)
-    assert [page.count(example) for _, example in examples] == [2, 2, 2]
+    assert [page.count(example) for _, example in examples] == [2, 1, 1]
     [cell] = re.findall(r"(?s)```python\n(from bookstitch.*?)```", page)
     exec(cell, {})

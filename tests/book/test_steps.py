@@ -141,6 +141,12 @@ def test_ids_differ_between_frames_and_figures():
     assert set(re.findall(r"url\(#(.*?)\)", html)) == {name for name in ids if not name.endswith("box")}
 
 
+@pytest.mark.parametrize("opens_at", [2, -3, 0.5, "last", None])
+def test_a_figure_cannot_open_on_a_frame_that_it_lacks(opens_at):
+    with pytest.raises(ValueError, match="opens_at must be the index of a frame, from -2 to 1"):
+        steps([(1, "One."), (2, "Two.")], opens_at=opens_at)
+
+
 def travelling():
     def scene(x, *more):
         ball = tag("g", tag("circle", cx=x, cy=5, r=4, data_key="inner"), data_key="ball")
@@ -192,6 +198,16 @@ class TestInChromium:
         still.click("[value=Next]")
         assert still.evaluate("document.getAnimations().length") == 0
         assert page.locator(".steps-now").screenshot() == still.locator(".steps-now").screenshot()
+
+    @pytest.mark.parametrize(("button", "count"), [("Start", "1 / 3"), ("Play", "1 / 3"), ("Back", "2 / 3")])
+    def test_a_figure_opens_on_the_chosen_frame_and_offers_to_start(self, browser, button, count):
+        page = opened(browser, steps([(1, "One."), (2, "Two."), (3, "Three.")], opens_at=-1).html)
+        page.clock.install(time=0)
+        page.clock.pause_at(3600)
+        assert page.inner_text(".steps-now .steps-caption") == "Three."
+        page.get_by_role("button", name=button).click()
+        assert page.inner_text(".steps-count") == count
+        assert page.inner_text("[value=Next]") == "Next"
 
     def test_play_runs_to_the_end_and_stops(self, browser):
         page = opened(browser, travelling().html)

@@ -1,26 +1,32 @@
-"""Every example in a docstring of `durable` runs, and shows what it says."""
+"""Every example in a docstring of `durable` or `bookstitch` runs, and shows what it says."""
 
 from __future__ import annotations
 
 import doctest
 import importlib
 import linecache
-import pkgutil
+from collections.abc import Iterator
+from pathlib import Path
+from types import ModuleType
 
+import bookstitch
 import pytest
 
 import durable
 
-PROGRAM = "durable.__main__"
-"""To import it is to run it."""
-
 OPTIONAL = ("durable.notebook", "durable.postgres", "durable.storage.leveldb", "durable.storage.rocksdb")
 """Packages and modules that may need a dependency which is not installed."""
 
-MODULES = ["durable", *(name for _, name, _ in pkgutil.walk_packages(durable.__path__, "durable.") if name != PROGRAM)]
+
+def modules_with_examples(package: ModuleType) -> Iterator[str]:
+    """Search the files' text, because some modules run a program when they are imported, and others need a browser."""
+    folder = Path(package.__path__[0])
+    for path in sorted(folder.rglob("*.py")):
+        if ">>> " in path.read_text("utf8"):
+            yield ".".join(path.relative_to(folder.parent).with_suffix("").parts).removesuffix(".__init__")
 
 
-@pytest.mark.parametrize("name", MODULES)
+@pytest.mark.parametrize("name", [*modules_with_examples(durable), *modules_with_examples(bookstitch)])
 @pytest.mark.usefixtures("own_registrations")
 def test_the_examples_run(name: str) -> None:
     try:
