@@ -10,8 +10,8 @@ once, so a long batch is cut between writes that do not depend on each other (`P
 prefix of a journal is a journal: replay makes the missing commands again. Writes that belong together, such as a command
 and its envelope, are never separated.
 
-When a partition leaves this node, its batches may still become durable, but their effects do not happen here. Now and then
-a batch also records the time, so that the next owner's clock does not go backwards.
+When a partition leaves this node, its batches may still become durable, but of their effects only a `Report` happens here.
+Now and then a batch also records the time, so that the next owner's clock does not go backwards.
 """
 
 from __future__ import annotations
@@ -38,9 +38,14 @@ Effect = tuple[Any, ...]
 """A callable and its arguments. Every step makes one, and a tuple is the cheapest way. `Batches.after` has checked types."""
 
 
+class Report(Effect):
+    """An effect that only logs what was recorded, or tells an observer. It runs even if the partition has left this node,
+    because the next owner finds the rows written, and reports nothing."""
+
+
 class PartitionBatch:
     """The rows that a partition writes in one go, and the effects that follow when they are durable. A batch ``is_dead``
-    once its partition has left this node, and then has no effects.
+    once its partition has left this node, and then has no effects but its reports.
 
     If partitions write `together <Batches>`, one batch holds the rows of all of them, and ``partition`` is the first of
     ``partitions``.
@@ -64,6 +69,10 @@ class PartitionBatch:
         """Add a write that need not be in one piece with those before it."""
         self.cut()
         self.writes.append(write)
+
+    def report(self, tell: Callable[[*Ts], object], *args: *Ts) -> None:
+        """Add a `Report` to the effects."""
+        self.effects.append(Report((tell, *args)))
 
     def pieces(self) -> list[list[Write]]:
         """Split the writes at their cuts into pieces of at most `PIECE_BYTES`. A piece is larger only if it cannot be cut."""
@@ -226,7 +235,7 @@ class Batches:
             self.break_promise(future, error)
 
     def drop(self, partition: int, error: BaseException) -> None:
-        """The partition has left: discard the effects of its batches, and fail its barriers with ``error``."""
+        """The partition has left: keep only the reports among its batches' effects, and fail its barriers with ``error``."""
         open_batch = self._open_batches.pop(partition, None)
         self._newest_batch_in_flight.pop(partition, None)
         self._clock_row_ms.pop(partition, None)
@@ -237,7 +246,7 @@ class Batches:
             dropped_batches += [batch for batch in group if batch.partition == partition]
         for batch in dropped_batches:
             batch.is_dead = True
-            batch.effects.clear()
+            batch.effects[:] = [effect for effect in batch.effects if isinstance(effect, Report)]
         for future, promised_partition in list(self._partition_by_promise.items()):
             if promised_partition == partition:
                 self.break_promise(future, error)
