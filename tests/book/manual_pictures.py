@@ -43,7 +43,8 @@ def add_python_in_the_browser(course):
 
 def take_pictures(course, page, home):
     def visit(name):
-        page.goto(f"{home}{name}.html", wait_until="networkidle")
+        page.goto(f"{home}{name}.html")
+        page.wait_for_load_state("networkidle")
 
     def take(name, selector):
         page.add_style_tag(content=WITHOUT_SURROUNDINGS)
