@@ -100,6 +100,14 @@ class Faults:
     _tasks: list[asyncio.Task[None]] = field(default_factory=list)
     _cuts: list[Cut] = field(default_factory=list)
 
+    def __post_init__(self) -> None:
+        now = self.clock()
+        self._founding = Hit("founding", (), now, now)
+
+    def causes_of_takeovers(self) -> list[Hit]:
+        """The faults, the stalls, and the cluster's founding: its partitions are still moving when the load begins."""
+        return [self._founding, *self.hits, *self.stalls]
+
     def bag(self) -> Iterator[str]:
         """Kinds without end: each once, in a random order, then again."""
         while True:

@@ -124,7 +124,7 @@ def take_down(
     replicas = [one for node, url in urls.items() if Path(url.partition(":")[2]).exists() for one in judge.read_replicas(node, url)]
     effects = judge.read_effects(effects_file)
     found = judge.journals(replicas)
-    explained, report.bodies_again = judge.runs_are_explained(effects, [*faults.hits, *faults.stalls])
+    explained, report.bodies_again = judge.runs_are_explained(effects, faults.causes_of_takeovers())
     report.losses += load.losses
     report.losses += judge.replicas_agree(replicas)
     report.losses += judge.replicas_are_whole(replicas, sets)

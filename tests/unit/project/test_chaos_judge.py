@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from chaos import cluster_app, history, judge
-from chaos.faults import Hit
+from chaos.faults import Faults, Hit
 from chaos.history import History
 from chaos.judge import StoredReplica
 from chaos.load import Load, Told
@@ -264,6 +264,14 @@ def test_body_may_rerun_only_near_a_fault_and_in_another_process_or_epoch() -> N
     assert again == 2
     assert judge.runs_are_explained([effect(40.0), effect(41.0, epoch="2")], [hit])[0][0].endswith("Faults nearby: none")
     assert "k ran twice in one epoch of one process" in judge.runs_are_explained([effect(9.0), effect(9.5)], [hit])[0]
+
+
+@pytest.mark.parametrize(("run_times", "loss_count"), [([100.5, 101.0], 0), ([100.5, 101.0, 101.5], 1), ([120.0, 120.5], 1)])
+def test_founding_explains_one_early_rerun(run_times: list[float], loss_count: int) -> None:
+    faults = Faults(None, random.Random(1), clock=lambda: 100.0)
+    runs = [effect(at, epoch=str(epoch)) for epoch, at in enumerate(run_times)]
+    losses, _ = judge.runs_are_explained(runs, faults.causes_of_takeovers())
+    assert len(losses) == loss_count
 
 
 def replica(node: str, applied: int, log: dict[int, bytes], generation: int = 1, **rows: bytes) -> StoredReplica:
