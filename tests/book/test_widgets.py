@@ -112,6 +112,15 @@ def showing_root(folder: Path, **models: Any) -> Project:
     return project
 
 
+@pytest.mark.parametrize("kind", ["RadioButtons", "ToggleButtons", "Select"])
+def test_a_disabled_list_shows_all_its_choices(kind: str) -> None:
+    control = trees.node(kind, {"_options_labels": ["Paris", "Rome", "Oslo"], "index": 1})
+    field = BeautifulSoup(widget_controls.html_of(control), "html.parser").find("select")
+    assert list(field.stripped_strings) == ["Paris", "Rome", "Oslo"]
+    assert field["size"] == "3"
+    assert field.select_one("[selected]").text == "Rome"
+
+
 def test_a_saved_widget_is_drawn_without_a_script(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     controls = {kind: model(kind, description="<b>a</b>") for kind in trees.CONTROLS}
     area = model("Output", outputs=[printed("two\nlines"), displayed({"text/markdown": ["**bold**"]})])
@@ -188,6 +197,10 @@ interact(scaled(shared_rates), n=(0, 2));""",
     "remove-cell": "w.Label('ar' + 'gon')",
     "later": "prices['jam'] = factor = till.rate = stock[0] = shared_rates[0] = 0\nprint(calls)",
     "observe": "labelled(w.IntSlider(1, 0, 2), lambda n: f'<{n}>')",
+    "question": """def question():
+    return labelled(w.RadioButtons(options=["a", "b"], value=None), lambda choice: "right" if choice == "b" else "it is b")
+question()""",
+    "questions": "w.VBox([question(), labelled(w.Checkbox(), str)])",
     "apart": "n = w.IntSlider(1, 0, 2)\ndisplay(n, w.interactive_output(lambda n: print(6 // n), {'n': n}))",
     "assigned": """area = w.Output()
 show = area.capture()(print)
@@ -324,6 +337,13 @@ def test_the_result_follows_the_control(phone: Any, name: str, result: str) -> N
 
 
 @pytest.mark.slow
+def test_a_question_gives_no_feedback_before_a_choice(phone: Any) -> None:
+    assert phone.locator(".tag_question [aria-live]").inner_text().strip() == ""
+    assert press(phone, "question", "ArrowDown") == "it is b"
+    assert press(phone, "question", "End") == "right"
+
+
+@pytest.mark.slow
 def test_an_error_at_one_setting_is_shown_and_mentioned(phone: Any, course: Lessons) -> None:
     assert press(phone, "apart", "Home").startswith("ZeroDivisionError: ")
     assert "at some settings, a widget shows ZeroDivisionError" in course.read("_build/log")
@@ -343,6 +363,7 @@ def test_a_slider_that_has_to_reset_another_shows_that(phone: Any) -> None:
     {
         "history": "earlier moves",
         "changed": "later cells",
+        "questions": "nothing chosen",
         "dependent": "changes another",
         "outside": "outside the widget",
         "manual": "record-button",

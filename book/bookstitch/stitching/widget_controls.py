@@ -50,6 +50,9 @@ def field_html(control: Tree, attributes: dict[str, Any]) -> Markup:
     if kind in SWITCHES:
         return tag("input", type="checkbox", checked="" if value else None, **attributes)
     if kind in MENUS:
+        if kind != "Dropdown" and "values" not in control:  # a reader cannot open a disabled menu
+            values = range(len(state.get("_options_labels", ())))
+            attributes = {**attributes, "size": len(values) or None}
         options = [tag("option", label_of(control, option), selected="" if option == value else None) for option in values]
         return tag("select", *options, **attributes)
     if kind == "Textarea":

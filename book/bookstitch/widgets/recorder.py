@@ -93,7 +93,10 @@ class Recorder:
     def reproduce_first_frame(self) -> list[str]:
         """Move each control away and back, so that all callbacks have run. The result must be the one that the cell showed."""
         self.move([axis.values[axis.start - 1 if axis.start else 1] for axis in self.axes])
-        frame = self.visit([axis.authors_value for axis in self.axes])
+        authors_values = [axis.authors_value for axis in self.axes]
+        frame = self.visit(authors_values)
+        if None in authors_values and frame != list(map(appearance, self.parts(self.widget, self.widget, authors_values))):
+            raise CannotRecord("a menu starts with nothing chosen beside other controls; give it a value, or a cell of its own")
         if self.kernel.ask("drew_random_numbers"):
             return frame
         for output_area in trees.find(self.widget, "Output"):
@@ -137,6 +140,8 @@ class Recorder:
         self.move(values)
         models = self.kernel.models()
         widget = {**self.widget, "children": [trees.of_model(child["id"], models) for child in self.widget["children"]]}
+        if values == [None]:  # in Jupyter no reader can take a choice back, so the callback would treat that as a wrong answer
+            widget = self.widget
         if trees.find(widget, "Scripted", "Missing"):
             raise CannotRecord("it shows a widget of another library")
         for error in trees.errors_in(widget):
