@@ -69,6 +69,21 @@ def test_what_myst_read_rightly_keeps_its_tokens_and_lines(text: str) -> None:
     assert essence(JUPYTER.parse(text)) == essence(MYST.parse(text))
 
 
+@pytest.mark.parametrize(
+    ("text", "formulas"),
+    [
+        (r"A 3$\times$3 matrix $A$ has rank $r$.", [r"\times", "A", "r"]),
+        ("10$^3$, 2$x$ and $<$5", ["^3", "x", "<"]),
+        ("$5 and $20, or $5-$10", []),
+        ("5$ and 6$", []),
+        ("$5 if n=1, or $6", []),
+    ],
+)
+def test_a_formula_may_touch_a_digit_in_a_book_with_prices(text: str, formulas: list[str]) -> None:
+    parser = markdown_parser(CONFIG.copy(dmath_allow_digits=False), as_in_jupyter=True)
+    assert [token.content for token in flat(parser.parse(text)) if token.tag == "math"] == formulas
+
+
 def test_no_text_leaves_a_placeholder_or_moves_the_last_line() -> None:
     marks = r"$ $$ $$ \begin{align} \end{align} \\( \\) \ { } ` ``` | [ ]( ) ]: [^ ] (a) <a> < > http://a.b/ * a @ ::: :::{.a}"
     pieces = [*marks.split(), "\n", "\n", "\n\n", " ", "    ", "> ", "- ", "\0", "\r\n"]

@@ -94,7 +94,8 @@ def are_stray_dollars(text: str, formula: Formula) -> bool:
     content = text[formula.start : formula.end].strip("$")
     opens_another = content[-1:].isspace() and AMOUNT_OR_NAME.match(text, formula.end)
     if "\n" not in content:
-        return "|" in content and bool(opens_another or is_complete_row(text, formula))
+        spans_cells = "|" in content.replace(r"\|", "") and is_complete_row(text, formula)  # `\|` is the bar of a norm
+        return "|" in content and bool(opens_another or spans_cells)
     if formula.opening == "$$" and (SIGN_OF_TEX.search(content) or not line_before(text, formula.start).strip(" \t>")):
         return False
     has_only_symbols = re.search("[a-zA-Z]", content) and not re.search(r"[^\W\d_]{3}|\|", content)

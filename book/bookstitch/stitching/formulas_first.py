@@ -19,7 +19,7 @@ from markdown_it.rules_inline import StateInline
 from markdown_it.token import Token
 from mdit_py_plugins.amsmath import RE_OPEN as AMS_ENVIRONMENT
 
-from bookstitch.stitching.formula_search import LINE_END, Formula, begins_line, find_formulas, line_before
+from bookstitch.stitching.formula_search import LINE_END, SIGN_OF_TEX, Formula, begins_line, find_formulas, line_before
 
 PLACEHOLDER = re.compile("<\0([0-9]+)\0<")  # markdown-it leaves no NUL in a text, and `<` ends an address
 ESCAPED_DOLLAR = re.compile(r"\\\\\$(?!\$)")  # Markdown takes one backslash, and MathJax the other
@@ -122,8 +122,17 @@ class FormulasFirst:
 def endangered_formulas(text: str) -> Iterator[Formula]:
     """Yield the formulas that Markdown could misread. MyST's own rule, with the book's options, reads one like `$a*b$`."""
     for formula in find_formulas(text):
-        if formula.opening != "$" or re.search(r"[|\n$]", text[formula.start + 1 : formula.end - 1]):
+        content = text[formula.start + 1 : formula.end - 1]
+        neighbours = text[formula.start - 1 : formula.start] + text[formula.end : formula.end + 1]
+        # Without `dmath_allow_digits`, MyST takes the dollars of `3$\times$3` for those of prices.
+        is_mistaken_for_prices = re.search(r"\d", neighbours) and not may_lie_between_prices(content)
+        if formula.opening != "$" or re.search(r"[|\n$]", content) or is_mistaken_for_prices:
             yield formula
+
+
+def may_lie_between_prices(content: str) -> bool:
+    has_amount = bool(re.search(r"\d", content)) and not SIGN_OF_TEX.search(content)
+    return has_amount or content != content.strip()
 
 
 def margin_at(text: str, position: int) -> str:
