@@ -51,6 +51,7 @@ def test_formulas_are_found(text: str, formulas: list[str]) -> None:
         "% price in $\nThe value $\\alpha$",
         "Cost $5.\n% Secret $\\alpha$",
         "    $$\n\n# Next\n\n$$\na\n$$",
+        "a | b\n-|-\n$P(A\\|B)$ | c",
         "- df$a\n- df$b",
         "Cost ($) | Tax ($)\n-|-\n5$ | 6$",
         "    $ a=1\n    $ b=2",

@@ -32,6 +32,7 @@ OPENING_OR_VERBATIM = re.compile(
 )
 DELIMITER_ROW = re.compile(r"^[ \t>]*+((?=.*\|)(?=.*-)[ \t:|-]+)$", re.MULTILINE)  # below the head of a table
 SIGN_OF_TEX = re.compile(r"\\[a-zA-Z]|[=^]|_\{")
+NORM = re.compile(r"\\\|(.*?)\\\|")  # a lone `\|` is MyST's way to write `P(A|B)` in a table
 AMOUNT_OR_NAME = re.compile(r"[-.(]?[a-zA-Z0-9\\{$]")  # follows a dollar that opens something, instead of closing a formula
 CLOSING_BY_OPENING = {"$": "$", "$$": "$$", r"\\(": r"\\)", r"\\[": r"\\]"}
 
@@ -94,7 +95,7 @@ def are_stray_dollars(text: str, formula: Formula) -> bool:
     content = text[formula.start : formula.end].strip("$")
     opens_another = content[-1:].isspace() and AMOUNT_OR_NAME.match(text, formula.end)
     if "\n" not in content:
-        spans_cells = "|" in content.replace(r"\|", "") and is_complete_row(text, formula)  # `\|` is the bar of a norm
+        spans_cells = "|" in NORM.sub(r"\1", content) and is_complete_row(text, formula)
         return "|" in content and bool(opens_another or spans_cells)
     if formula.opening == "$$" and (SIGN_OF_TEX.search(content) or not line_before(text, formula.start).strip(" \t>")):
         return False
