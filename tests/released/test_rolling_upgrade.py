@@ -18,10 +18,10 @@ from support.postgres_servers import Schema, require, wait_for
 pytestmark = pytest.mark.slow
 TESTS = Path(__file__).parents[1]
 OLD = earlier_release.BEFORE_ENCODING_2
-PREVIOUS = earlier_release.PREVIOUS
 NEW = None
 FORGOTTEN, REMEMBERED = [["email", "name"]] * 2, [["name"], ["email"]]
 ARRAY = "array([0, 1, 2])"
+with_encoding_2 = pytest.mark.parametrize("release", [earlier_release.RELEASE_0_3, earlier_release.LATEST], ids=["0.3", "latest"])
 
 
 class Process:
@@ -163,12 +163,13 @@ def work_side_by_side(previous: Process, new: Process) -> list[str]:
     return open_ids
 
 
-def test_workers_of_the_previous_release_work_beside_new_ones_and_take_over(start) -> None:
+@with_encoding_2
+def test_workers_of_the_previous_release_work_beside_new_ones_and_take_over(start, release) -> None:
     db = Schema()
     new = start(NEW, "open", db.url).ready()
     assert new("pay_and_cancel", "prepaid") is None
     new.kill()
-    previous = start(PREVIOUS, "open", db.url, "--with-prepaid").ready()
+    previous = start(release, "open", db.url, "--with-prepaid").ready()
     assert previous("result", "prepaid") == "'refunded'"
     new = start(NEW, "open", db.url).ready()
     wait_for(lambda: db.one("select count(distinct session) from durable.partitions") == 2, "both workers own partitions")
@@ -179,8 +180,9 @@ def test_workers_of_the_previous_release_work_beside_new_ones_and_take_over(star
         assert new("finish", workflow_id) == REMEMBERED
 
 
-def test_nodes_of_the_previous_release_work_beside_new_ones_and_take_over(node) -> None:
-    previous, new, other = nodes = [node(PREVIOUS, 0), node(NEW, 1), node(NEW, 2)]
+@with_encoding_2
+def test_nodes_of_the_previous_release_work_beside_new_ones_and_take_over(node, release) -> None:
+    previous, new, other = nodes = [node(release, 0), node(NEW, 1), node(NEW, 2)]
     for process in nodes:
         process.ready()
     numbers = itertools.count()

@@ -19,8 +19,10 @@ import pytest
 
 BEFORE_ENCODING_2 = "a46d8201"
 """The commit of the last release without encoding 2."""
-PREVIOUS = "5b87bc34"
-"""The commit of the release before this one."""
+RELEASE_0_3 = "5b87bc34"
+"""The commit of the first release with encoding 2."""
+LATEST = "a1fe7c63"
+"""The commit of the newest release in ``tests/released``."""
 
 
 @cache

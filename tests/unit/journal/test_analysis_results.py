@@ -301,7 +301,7 @@ def test_previous_release_refuses_what_it_cannot_read():
     hints = [Any, float, float | None, int | float, float | dict[str, str], np.float64, np.floating, object]
     values = [(str(hint), encode_value(math.nan), hint, "nan") for hint in hints]
     values += [(name, encode_value(result), Any, repr(back(result))) for name, result in RESULTS.items()]
-    folder = earlier_release.source(earlier_release.PREVIOUS)
+    folder = earlier_release.source(earlier_release.RELEASE_0_3)
     command = [sys.executable, "-c", READ_WITH_PREVIOUS_RELEASE]
     lines = subprocess.run(command, input=pickle.dumps(values), cwd=folder, capture_output=True, check=True).stdout.decode()
     assert "refused periods" in lines
