@@ -135,6 +135,33 @@ def test_named_python_kernel_is_traced(
     assert why_due(course, "lab") == "rivers.py changed"
 
 
+REQUIRE_THE_COMPLETER = """
+import sys
+class Finder:
+    def find_spec(self, name, *_):
+        if name == "ipykernel.kernelapp":
+            import jedi
+sys.meta_path.insert(0, Finder())
+"""
+CHANGED_INTERNALS = {
+    "commands": "import ipykernel.zmqshell; del ipykernel.zmqshell.system",
+    "plots": "from IPython import InteractiveShell; del InteractiveShell.enable_matplotlib",
+    "completer": REQUIRE_THE_COMPLETER,
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("change", CHANGED_INTERNALS)
+def test_notebook_runs_in_a_kernel_whose_internals_have_changed(course: Lessons, change: str) -> None:
+    course.options = {"python": ".venv"}
+    packages = make_environment(course.root / ".venv")
+    (packages / "changed_internals.py").write_text(CHANGED_INTERNALS[change])
+    (packages / "zz-last.pth").write_text("import changed_internals")  # by its name, Python reads it after kernel.pth
+    course.chapter("lab", code("import sys; print('changed_internals' in sys.modules)"))
+    course.execute()
+    assert course.printed("lab") == "True"
+
+
 @pytest.mark.slow
 def test_notebook_runs_in_the_courses_environment_and_follows_its_packages(course: Lessons) -> None:
     course.options = {"python": ".venv", "on_error": "saved"}

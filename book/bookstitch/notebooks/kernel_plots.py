@@ -22,9 +22,8 @@ def describe(figure: Any) -> str:
     return " ".join(description.split())[:DESCRIPTION_CHARS_MAX]
 
 
-def install(shell: Any) -> None:
+def add_descriptions(shell: Any) -> None:
     format_value = shell.display_formatter.format
-    enable_matplotlib = shell.enable_matplotlib
 
     def format_with_description(value: Any, *arguments: Any, **options: Any) -> Any:
         data, metadata = format_value(value, *arguments, **options)
@@ -33,11 +32,16 @@ def install(shell: Any) -> None:
             metadata[DESCRIPTION] = description
         return data, metadata
 
+    shell.display_formatter.format = format_with_description
+
+
+def keep_plots_in_widgets(shell: Any) -> None:
+    enable_matplotlib = shell.enable_matplotlib
+
     def enable_by_full_name(*arguments: Any, **options: Any) -> Any:
         gui, backend = enable_matplotlib(*arguments, **options)
         if backend == "inline":  # ipywidgets shows a callback's plots only if the backend has its full name
             sys.modules["matplotlib"].rcParams["backend"] = "module://matplotlib_inline.backend_inline"
         return gui, backend
 
-    shell.display_formatter.format = format_with_description
     shell.enable_matplotlib = enable_by_full_name
