@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import html
 import json
 import re
@@ -11,7 +12,7 @@ import subprocess
 import sys
 import tomllib
 from email import message_from_string
-from importlib.metadata import version
+from importlib.metadata import packages_distributions, version
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -26,6 +27,7 @@ from bookstitch.problems import BookError
 from bookstitch.publishing import github_pages, notebook_links, pdf, versions
 from bookstitch.sphinx_engine import commands
 from bookstitch.stitching.outputs import PLOTLY
+from packaging.requirements import Requirement
 from sphinx.cmd.build import build_main
 from sphinxbook import Project, new_project
 
@@ -63,6 +65,28 @@ def test_the_copy_of_bookstitch_declares_what_the_project_does() -> None:
     assert metadata["Requires-Python"] == project["requires-python"]
     assert metadata.get_all("Provides-Extra") == list(extras)
     assert metadata.get_all("Requires-Dist") == project["dependencies"] + optional
+
+
+def imported_packages(path: Path) -> set[str]:
+    modules = []
+    for node in ast.walk(ast.parse(path.read_bytes())):
+        if isinstance(node, ast.Import):
+            modules += [alias.name for alias in node.names]
+        elif isinstance(node, ast.ImportFrom) and not node.level:
+            modules.append(node.module)
+    return {module.partition(".")[0] for module in modules}
+
+
+def test_the_project_declares_every_package_that_bookstitch_imports() -> None:
+    project = tomllib.loads((REPOSITORY / "book/pyproject.toml").read_text("utf8"))["project"]
+    groups = [project["dependencies"], *project["optional-dependencies"].values()]
+    declared_names = {Requirement(requirement).name for group in groups for requirement in group}
+    sources = [path for path in REPOSITORY.glob("book/bookstitch/**/*.py") if "template" not in path.parts]
+    packages = set().union(*map(imported_packages, sources)) - sys.stdlib_module_names
+    packages -= {"bookstitch", "sitecustomize", "matplotlib"}  # only a reader's browser imports Matplotlib, for a plot
+    distributions = packages_distributions()
+    needed_names = {versions.canonical_name(distributions.get(package, [package])[0]) for package in packages}
+    assert needed_names - declared_names == set()
 
 
 @pytest.mark.slow
