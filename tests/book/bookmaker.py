@@ -96,6 +96,9 @@ class Book:
         (self.root / name).parent.mkdir(parents=True, exist_ok=True)
         (self.root / name).write_text(text, "utf8")
 
+    def append(self, name: str, line: str) -> None:
+        self.write(name, (self.root / name).read_text("utf8") + f"{line}\n")
+
     def toc(self, *pages: str) -> None:
         chapters = "".join(f"  - file: {page}\n" for page in pages)
         text = "format: jb-book\nroot: index\n" + ("chapters:\n" + chapters if pages else "")

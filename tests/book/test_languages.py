@@ -23,6 +23,7 @@ from bookstitch.quiz import quiz
 from bookstitch.sphinx_engine import commands
 from bookstitch.steps import steps
 from bookstitch.stitching.translated_outputs import translated_output
+from sphinx import locale
 from sphinxbook import new_project, words
 
 PACKAGE = catalogs.LOCALES.parent
@@ -40,6 +41,7 @@ def english():
     messages.use({})
     yield
     messages.use({})
+    locale.translators.clear()  # or Sphinx would say "Figura" in the next test's book
 
 
 def calls(path):

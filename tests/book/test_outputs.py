@@ -17,6 +17,7 @@ from bookmaker import code, displayed, markdown, marker, printed, ran
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import commands, mime_types
 from bookstitch.stitching import ansi, outputs, raw_html
+from coursemaker import configure_as_init
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 from sphinx.cmd.build import build_main
@@ -25,12 +26,16 @@ from sphinxbook import Project, new_project, words
 CHROMIUM = next(filter(None, map(shutil.which, ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"])), None)
 PNG = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg=="
 WEBP = "UklGRhoAAABXRUJQVlA4TA0AAAAvAAAAEAcQERGIiP4HAA=="
+FILE_AND_CELL = r"([\w.<>-]+):(?: cell )?(\d)(?:\d{4}|, line \d+): "  # only a book with chapters spells the cell out
 FIGURE = {"data": [{"type": "bar", "y": [1, 2]}], "layout": {"title": {"text": "Harvest & more"}}}
 
 
-@pytest.fixture
-def mine(tmp_path: Path) -> Project:
-    return new_project(tmp_path)
+@pytest.fixture(params=["bare", pytest.param("init", marks=pytest.mark.slow)])
+def mine(request: pytest.FixtureRequest, tmp_path: Path) -> Project:
+    project = new_project(tmp_path)
+    if request.param == "init":
+        configure_as_init(project)
+    return project
 
 
 def stream(name: str, text: str) -> dict[str, Any]:
@@ -156,7 +161,7 @@ for _ in tqdm.tqdm(range(3), mininterval=0, bar_format="{n}/{total}"):
     pass
 JSON({"é": [1]})"""
     mine.notebook("01-a", code(program))
-    mine.write("conf.py", "extensions = ['bookstitch']\nnb_merge_streams = True\n")
+    mine.append("conf.py", "nb_merge_streams = True")
     assert blocks(mine.built()) == [
         *[("stdout", "Rain in Bern "), ("text/html", "Bern table"), ("stdout", "Rain in Graz "), ("text/html", "Graz table")],
         *[("stderr", "3/3"), ("text/plain", '{\n  "é": [\n    1\n  ]\n}')],
@@ -164,7 +169,7 @@ JSON({"é": [1]})"""
 
 
 def test_each_form_is_shown_as_in_jupyterlab(mine: Project) -> None:
-    mine.write("conf.py", "extensions = ['bookstitch']\nmyst_enable_extensions = ['colon_fence']\n")
+    mine.append("conf.py", "myst_enable_extensions = ['colon_fence']")
     mine.saved(
         "00-a",
         markdown("An opening."),
@@ -201,7 +206,7 @@ def test_a_dollar_inside_braces_does_not_end_a_formula(mine: Project) -> None:
 def test_a_markdown_output_keeps_its_text_and_its_own_links(mine: Project) -> None:
     report = '% of total\n\n(a)=\n\n+++ b/file\n\n{{ x }}\n\nRun "it" --fast... ~~now~~ $y$ [^a-z]\n\n- [x] done'
     sources = [f"[source][1]\n\n[1]: https://example.org/{name}" for name in ("first", "second")]
-    mine.write("conf.py", "extensions = ['bookstitch']\nmyst_enable_extensions = ['substitution']\n")
+    mine.append("conf.py", "myst_enable_extensions = ['substitution']\nmyst_disable_syntax = []")
     mine.saved("01-a", ran("1", *(displayed({"text/markdown": text}) for text in (report, *sources))), markdown("% a comment"))
     page = mine.built()
     assert r'% of total (a)= +++ b/file {{ x }} Run "it" --fast... now \(y\) [^a-z] done' in words(page)
@@ -212,7 +217,7 @@ def test_a_markdown_output_keeps_its_text_and_its_own_links(mine: Project) -> No
 
 
 def test_a_book_can_ask_for_myst_in_its_outputs(mine: Project) -> None:
-    mine.write("conf.py", "extensions = ['bookstitch']\nnb_render_markdown_format = 'myst'\n")
+    mine.append("conf.py", "nb_render_markdown_format = 'myst'\nmyst_disable_syntax = []")
     mine.saved("01-a", ran("1", displayed({"text/markdown": "% a comment\n\nshown"})))
     assert "1 shown" in words(mine.built())
 
@@ -246,11 +251,12 @@ def test_help_is_shown_under_its_cell(mine: Project) -> None:
 
 def test_several_main_headings_after_a_paragraph_are_parts_and_no_title(mine: Project) -> None:
     mine.saved("01-a", markdown("An opening.\n\n# Part one\n\n# Part two"))
-    assert "Demo 1 saved output 01-a.ipynb An opening. Part one¶ Part two¶" in words(mine.built())
+    assert re.search(r"Demo 1 saved output 01-a\.ipynb An opening\. Part one[¶#] Part two[¶#]", words(mine.built()))
 
 
 def test_every_output_that_cannot_be_shown_is_named_with_a_remedy(mine: Project, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mime_types, "find_spec", lambda _name: None)
+    mine.append("conf.py", "bookstitch_on_error = 'stop'")
     vega = displayed({"application/vnd.vegalite.v5+json": {}, "text/plain": "<VegaLite 5 object>"})
     mine.saved(
         "01-a",
@@ -285,14 +291,14 @@ def test_a_picture_is_described_in_words(mine: Project) -> None:
 def test_warnings_about_outputs_name_the_notebook_for_any_builder(mine: Project, capsys: pytest.CaptureFixture[str]) -> None:
     mine.saved("01-a", ran("1", stream("stderr", "\x1b[31mred")), ran("2", displayed({"text/html": "<hr>"})))
     assert build_main(["-q", "-btext", "-Dnb_output_stderr=warn", str(mine.root), str(mine.root / "_build/text")]) == 0
-    assert re.findall(r"([\w.-]+):(\d)\d{4}: ", capsys.readouterr().err) == [("01-a.ipynb", "1"), ("01-a.ipynb", "2")]
+    assert re.findall(FILE_AND_CELL, capsys.readouterr().err) == [("01-a.ipynb", "1"), ("01-a.ipynb", "2")]
     assert " red\n" in (mine.root / "_build/text/index.txt").read_text("utf8")
 
 
 def test_warnings_about_markdown_name_the_notebook_and_the_cell(mine: Project, capsys: pytest.CaptureFixture[str]) -> None:
     mine.saved("01-a", ran("1", displayed({"text/markdown": "{odd}`role`"})), markdown("[a](#nowhere)"), ran("3", printed("3")))
     assert build_main(["-q", str(mine.root), str(mine.root / "_build/html")]) == 0
-    said = re.findall(r"([\w.<>-]+):(\d)\d{4}: .*\[myst\.(\w+)\]", capsys.readouterr().err)
+    said = re.findall(FILE_AND_CELL + r".*\[myst\.(\w+)\]", capsys.readouterr().err)
     assert said == [("01-a.ipynb", "1", "role_unknown"), ("01-a.ipynb", "2", "xref_missing")]
 
 

@@ -21,7 +21,7 @@ from bookstitch.stitching import widget_controls
 from bookstitch.widgets import plan, recorder, trees
 from bookstitch.widgets.trees import FINDINGS, WIDGET_VIEW
 from bs4 import BeautifulSoup
-from coursemaker import error
+from coursemaker import configure_as_init, error
 from jupyter_client.manager import start_new_kernel
 from lessons import Lessons
 from sphinx.cmd.build import build_main
@@ -233,10 +233,11 @@ ASSIGNMENT = (
 @pytest.fixture(scope="module")
 def course(tmp_path_factory: pytest.TempPathFactory) -> Lessons:
     course = Lessons(tmp_path_factory.mktemp("widgets"), {"widget_states": 9})
-    course.configure("html_theme = 'sphinx_book_theme'", widget_states=9, assignments="student")
+    configure_as_init(course, "lesson", "sheet")
+    course.append("conf.py", "bookstitch_widget_states = 9")
+    course.page("index", "# Course")
     course.chapter("lesson", markdown("# Lesson"), code(OPENING), *(code(source, name) for name, source in SOURCE_BY_NAME.items()))
     course.chapter("sheet", markdown("# Sheet"), *map(code, ASSIGNMENT))
-    course.toc("lesson", "sheet")
     course.write("_build/log", course.build("-W").text)
     return course
 
