@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
-from support import ports, scheduling, skip_marks
+from support import ports, scheduling, short_gate, skip_marks
 
 ROOT = Path(__file__).resolve().parents[3]
 LOCKS = ROOT / ".ci" / "locks"
+GATE = (ROOT / ".ci" / "run").read_text("utf8")
 
 
 def pins_in(lock):
@@ -39,10 +40,35 @@ def test_the_main_lock_satisfies_every_requirement_of_the_project():
             assert versions[name] in requirement.specifier, "run `nox -s lock -- --no-upgrade`"
 
 
+def files_in_shares(part):
+    shares = map(scheduling.parse_share, re.findall(rf"(?m)^{part} .*--share (\S+)", GATE))
+    return sorted(file for share in shares for file in scheduling.files_of_share(ROOT, share, part))
+
+
 def test_the_gates_shares_hold_every_file_once():
-    shares = map(scheduling.parse_share, re.findall(r"--share (\S+)", (ROOT / ".ci/run").read_text()))
-    files = [file for share in shares for file in scheduling.files_of_share(ROOT, share)]
-    assert sorted(files) == sorted(ROOT.glob("tests/**/test_*.py"))
+    assert files_in_shares("slow") == sorted(ROOT.glob("tests/**/test_*.py"))
+    assert files_in_shares("short") == sorted(short_gate.files(ROOT))
+
+
+def test_the_full_gate_has_every_part_but_the_short_one():
+    parts_with_jobs = set(re.findall(r"\w+", " ".join(re.findall(r"(?m)^([a-z,]+)  +\S", GATE))))
+    [parts_of_full] = re.findall(r"full\) set -- (.*) ;;", GATE)
+    assert set(parts_of_full.split()) == parts_with_jobs - {"short"}
+
+
+def test_the_short_gate_names_only_files_that_exist():
+    assert [pattern for pattern in short_gate.FILE_PATTERNS if not any(ROOT.glob(pattern))] == []
+
+
+@pytest.mark.slow
+def test_the_short_gate_collects_each_single_test_and_no_permutation():
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "--short"]
+    lines = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout.splitlines()
+    tests = {line.removeprefix("tests/") for line in lines if "::" in line}
+    functions = {test.partition("[")[0] for test in tests}
+    assert short_gate.SINGLE_TESTS - tests - functions == set()
+    assert [test for test in tests if re.search(r"\[delayed|^peers/.*\[cluster", test)] == []
+    assert not any(test.startswith("processes/test_chaos.py") for test in tests)
 
 
 def test_the_longest_file_gets_a_worker_to_itself():

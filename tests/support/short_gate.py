@@ -1,0 +1,77 @@
+"""Names the slow tests that `.ci/run` runs for every change. `.ci/run full` runs all the others too.
+
+A change is tested for each behaviour once. Sweeps, permutations and tests whose subject is timing wait for a release, and so does
+a new slow file, unless it takes another's place here. The short gate also runs `nox -s bookstitch`, whose files are in noxfile.py.
+"""
+
+from functools import cache
+from pathlib import Path
+
+import pytest
+from mutants.bugs import BUGS
+
+FILE_NAMES_BY_FOLDER = {
+    "book": """
+        adoption build caching chapter_runs command_line generator_manual handouts mathjax native_readers preview publishing quiz
+        running written_files
+    """,
+    "contract": "*",
+    "peers": "*",
+    "postgres": """
+        backups callers encryption fence finished_work limits mishaps outage refusals requests rows sagas schema submits
+        transactions upgrade
+    """,
+    "processes": "child_programs kill program_ends saga_ledger sharing",
+    "released": "released",
+    "semantics": "*",
+    "unit/*": "blocking limiter notices refusals torn_writes",
+}
+"""These files run whole, except for their permutations. The name `kill` stands for ``test_kill.py``."""
+
+FILE_PATTERNS = [f"tests/{folder}/test_{name}.py" for folder, names in FILE_NAMES_BY_FOLDER.items() for name in names.split()]
+
+SINGLE_TESTS = {
+    *(bug.test for bug in BUGS),  # each guards a promise
+    "book/test_privacy.py::test_a_jupyter_book_holds_back_an_unlisted_page_with_its_labels_exports_and_answers",
+    "book/test_privacy.py::test_code_in_the_browser_gets_no_private_file_and_loses_one_that_becomes_private",
+    "book/test_published_assignments.py::test_solutions_are_in_the_site_only_while_the_teacher_asks",
+    # This release's programs open its courses, which are the generator's stores.
+    "released/test_released.py::test_what_a_release_with_postgres_left_behind_keeps_working[v6-check_programs.py]",
+    "unit/project/test_gate.py::test_the_short_gate_collects_each_single_test_and_no_permutation",
+    # `nox -s site` runs these on the built book.
+    "book/test_browser.py::test_every_page_loads_cleanly_has_enough_contrast_and_fits_a_phone[batch0-real]",
+    "book/test_browser.py::test_every_published_url_still_leads_to_its_page_and_section[real]",
+    "book/test_browser.py::test_the_slider_of_a_demo_works_without_a_kernel[real]",
+    "book/test_browser.py::test_every_figure_draws_in_the_browser_what_the_build_drew[book/chapters/02-changing-code.html-real]",
+}
+
+
+@cache
+def whole_files(root: Path) -> set[Path]:
+    return {path for pattern in FILE_PATTERNS for path in root.glob(pattern)}
+
+
+@cache
+def files(root: Path) -> set[Path]:
+    """Return the files that have a test of the short gate."""
+    return whole_files(root) | {root / "tests" / test.partition("::")[0] for test in SINGLE_TESTS}
+
+
+def includes(item: pytest.Item) -> bool:
+    test = item.nodeid.removeprefix("tests/")
+    if test in SINGLE_TESTS:
+        return True
+    is_listed = item.path in whole_files(item.config.rootpath) or test.partition("[")[0] in SINGLE_TESTS
+    return is_listed and not is_permutation(item)
+
+
+def is_permutation(item: pytest.Item) -> bool:
+    """Whether a test repeats another with the delayed log, on a cluster, or with a release's programs instead of its stores."""
+    words = text_parameters(item)
+    is_peer_on_cluster = item.path.parent.name == "peers" and "cluster" in words
+    return is_peer_on_cluster or "delayed" in words or "check_programs.py" in words
+
+
+def text_parameters(item: pytest.Item) -> set[str]:
+    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    return {parameter for parameter in parameters if isinstance(parameter, str)}
