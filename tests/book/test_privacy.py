@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -112,6 +113,51 @@ def test_a_public_folder_keeps_its_hidden_files_private(course):
     assert reason_for(course, "data/.env", public=["data"]) == privacy.HIDDEN
     assert reason_for(course, "data/submitted/a.txt", public=["data"]) == privacy.GRADING
     assert reason_for(course, "data/.env", public=["data/.env"]) is None
+
+
+@pytest.mark.parametrize(
+    ("name", "options", "reason"),
+    [
+        ("data/key.csv", {"public": ["data/"], "private": ["data/key.csv"]}, privacy.CHOSEN),
+        ("data/rain.csv", {"public": ["data/"], "private": ["data/key.csv"]}, None),
+        ("data/key.csv", {"public": ["data/"], "private": ["data/"]}, privacy.CHOSEN),
+        ("data/key.csv", {"public": ["data/*"], "private": ["data/", "data/key.csv"]}, privacy.CHOSEN),
+        ("env/setup.txt", {"private": [".env"]}, None),
+        ("to-key.csv", {"private": ["data/key.csv"]}, privacy.CHOSEN),
+        ("to-readme.md", {"private": ["to-*"]}, privacy.CHOSEN),
+        ("to-readme.md", {}, None),
+        (".demos/plot.svg", {}, privacy.HIDDEN),
+        (".demos/plot.svg", {"notebooks": ".demos"}, None),
+        ("../kit/table.csv", {"sources": ["../kit/tools.py"]}, None),
+        ("../grades.csv", {"sources": ["../kit"]}, privacy.OUTSIDE),
+        ("nbgrader/feedback/ann.html", {}, privacy.GRADING),
+        ("feedback/form.html", {}, None),
+        ("otter/autograder/tests.zip", {}, privacy.GRADING),
+        ("autograder/manual.pdf", {}, None),
+    ],
+)
+def test_each_rule_holds_back_its_own_files_and_no_others(course, name, options, reason):
+    for neighbour in ("data/key.csv", "../kit/tools.py", "nbgrader/source/week1/task.ipynb", "otter/student/task.ipynb"):
+        course.write(neighbour, "")
+    course.write(".gitignore", "rain.csv")
+    (course.root / "to-key.csv").symlink_to("data/key.csv")
+    (course.root / "to-readme.md").symlink_to("README.md")
+    assert reason_for(course, name, **options) == reason
+
+
+def test_a_book_behind_a_hidden_link_keeps_its_own_rules(course, tmp_path):
+    course.write(".gitignore", "rain.csv")
+    (course.root / "to-key.csv").symlink_to("data/key.csv")
+    (tmp_path / ".link").symlink_to(course.root)
+    linked_course = Course(tmp_path / ".link")
+    assert reason_for(linked_course, "to-key.csv", private=["/data/key.csv"]) == privacy.CHOSEN
+    assert reason_for(linked_course, "data/rain.csv", public=["data/"]) is None
+
+
+def test_a_withheld_file_is_private_and_its_neighbour_is_not(course):
+    withheld = {course.root / "answer.csv": privacy.ANSWER}
+    settings = replace(Settings.make(course.root, course.root / "_build", {}), withheld=withheld)
+    assert privacy.why_private(settings, [course.root / "answer.csv", course.root / "task.csv"]) == withheld
 
 
 # --- the routes
