@@ -10,6 +10,7 @@ from pydantic.alias_generators import to_camel
 from support.memory_nodes import in_virtual_time, open_node
 
 import durable
+from durable.journal.values import marks, optional_fields
 from durable.storage import InMemoryStore
 
 pytestmark = pytest.mark.usefixtures("own_registrations")
@@ -96,3 +97,46 @@ async def test_real_change_still_diverges(first_release, second_release):
 async def test_submit_with_another_input_is_shown_the_difference():
     with pytest.raises(durable.WorkflowAlreadyExists, match=r'…x+","pieces":1}, not …x+","pieces":2}'):
         await result_across(lambda: release("large", {}), lambda: release("large", {}, pieces=2))
+
+
+def noted(data, *unset_paths):
+    return marks.to_stored(marks.add_note(data, marks.UNSET, unset_paths))
+
+
+@pytest.mark.parametrize(
+    ("data", "other_data", "are_same"),
+    [
+        pytest.param(b'{"tips":[1]}', b'{"tips":[1,2]}', False, id="longer list"),
+        pytest.param(b'{"tips":[]}', b'{"tips":{}}', False, id="list and mapping"),
+        pytest.param(b'{"part.of":1,"sum":1}', b'{"part.of":1,"sum":2}', False, id="key like a wrapper's"),
+        pytest.param(noted(b'{"sum":1,"tip":5}', "line.tip"), b'{"sum":1}', False, id="unset in an excluded model"),
+        pytest.param(noted(b'{"line":{"tip":5},"sum":1}', "tip"), b'{"line":{},"sum":1}', False, id="unset in the outer model"),
+        pytest.param(noted(b'{"lines":[]}', "lines.0.tip"), b'{"lines":[]}', True, id="item that is not written"),
+        pytest.param(noted(b'{"lines":"tea"}', "lines.0.tip"), b'{"lines":"tea"}', True, id="list written as text"),
+        pytest.param(noted(b'{"a":{"root":1,"tip":0}}', "root.0.tip"), b'{"a":{"root":1}}', True, id="field named root"),
+    ],
+)
+def test_comparison_overlooks_only_the_fields_that_a_note_names(data, other_data, are_same):
+    assert optional_fields.are_same_but_for_unset(data, other_data) is are_same
+    assert optional_fields.are_same_but_for_unset(other_data, data) is are_same
+
+
+def test_field_that_is_set_to_its_default_differs_only_if_set_fields_are_compared():
+    data = b'{"tip":0}'
+    assert optional_fields.are_same_but_for_unset(noted(data, "tip"), data)
+    assert not optional_fields.are_same_but_for_unset(noted(data, "tip"), data, compare_set_fields=True)
+
+
+def test_earlier_form_lacks_an_unset_field_inside_a_list():
+    data = noted(b'{"lines":[{"sum":1,"tip":0},{"sum":2,"tip":0}]}', "lines.0.tip")
+    assert list(optional_fields.earlier_forms(data)) == [b'{"lines":[{"sum":1},{"sum":2,"tip":0}]}']
+
+
+def test_only_an_unset_field_that_the_model_forbids_is_dropped():
+    line_class = pydantic.create_model("Line", __config__=CONFIGS["forbid"], pieces=(int, 2), price=(int, 0))
+    line = {"pieces": 1, "price": "free", "tip": 5, "gift_note": None}
+    with pytest.raises(pydantic.ValidationError) as refusal:
+        line_class(**line)
+    assert not optional_fields.drop_forbidden(line, ["gift_note"], ValueError("not pydantic's"))
+    assert optional_fields.drop_forbidden(line, ["pieces", "price", "gift_note"], refusal.value)
+    assert line == {"pieces": 1, "price": "free", "tip": 5}
