@@ -108,7 +108,8 @@ class SagaWaits:
         if not _is_timeout_of_transaction(call, answer):
             self._doubtful_numbers.discard(call.sequence_number)
         if answer.error is not None and call.sequence_number in call.machine.sagas.by_step:
-            has_siblings = self._execution.running_calls or self._execution.inbox
+            # A transaction in doubt counts even while it waits for its retry.
+            has_siblings = self._execution.running_calls or self._execution.inbox or self._doubtful_numbers
             if has_siblings or _is_timeout_of_transaction(call, answer):
                 answer.on_recorded = _kept_until_leaving
                 self._has_kept_failure = True
@@ -367,9 +368,13 @@ class SagaWaits:
         self._settled_numbers.discard(number)
         self._overdue_numbers.discard(number)
         self._deadlines_s.pop(number, None)
-        if _is_transaction(call) and number in call.machine.sagas.by_step:
-            self._doubtful_numbers.add(number)
+        self.on_attempt(call)
         return False
+
+    def on_attempt(self, call: CallOperation) -> None:
+        """A call is about to begin, or has had an attempt before a replay. A transaction may then commit without an answer."""
+        if _is_transaction(call) and call.sequence_number in call.machine.sagas.by_step:
+            self._doubtful_numbers.add(call.sequence_number)
 
     def _cancel_doomed_children(self, call: CallOperation) -> None:
         """If the code cancels a child right after the rollback, do that now. The wait would let it complete, and undo nothing."""
