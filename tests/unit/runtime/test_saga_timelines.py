@@ -1,0 +1,248 @@
+"""When a saga undoes its steps, to the second, in virtual time. `semantics.test_saga_waits` has the steps in threads."""
+
+import asyncio
+from contextlib import suppress
+from unittest.mock import Mock
+
+import pytest
+from support.memory_nodes import in_virtual_time, open_node
+
+from durable import FunctionTimeout, RetryPolicy, current_call, function, workflow
+from durable.storage import InMemoryStore
+
+pytestmark = pytest.mark.usefixtures("own_registrations")
+EVENTS = []
+LEDGER = {}
+"""The JSON that each committed transaction has returned, by its idempotency key."""
+LATE_RETRY = RetryPolicy(initial_delay=3600, max_delay=3600)
+
+
+@function("timeline-note")
+async def note(event: str) -> None:
+    EVENTS.append(f"{event} {asyncio.get_running_loop().time():.0f}")
+
+
+@function("timeline-charge")
+async def charge(duration_s: int, clean_up_s: int = 0) -> None:
+    try:
+        await asyncio.sleep(duration_s)
+        await note.body("charge")
+    except asyncio.CancelledError:
+        await asyncio.sleep(clean_up_s)
+        raise
+
+
+@function("timeline-decline")
+async def decline(duration_s: int) -> None:
+    await asyncio.sleep(duration_s)
+    raise LookupError("sold out")
+
+
+@function("timeline-withdraw")
+async def withdraw(duration_s: int) -> None:
+    """A transaction that commits at once, and only once. Its answer is slow."""
+    key = current_call().idempotency_key
+    if key not in LEDGER:
+        LEDGER[key] = b"null"
+        await note.body("withdraw")
+        await asyncio.sleep(duration_s)
+
+
+withdraw.look_up_commit = lambda engine, call: LEDGER.get(call.idempotency_key)
+
+
+@workflow("timeline-charges")
+async def charges(ctx, duration_s: int) -> None:
+    await ctx.call(charge, duration_s)
+
+
+async def pay(ctx, saga, *call, **options):
+    await ctx.call(*call, **options)
+    saga.on_rollback(note, "refund")
+    await ctx.call(note, "ship")
+    await ctx.receive("never")
+
+
+def beside_a_failure(failure_s, *call, **options):
+    return lambda ctx, saga: asyncio.gather(ctx.call(decline, failure_s), pay(ctx, saga, *call, **options))
+
+
+async def timeline(block, *actions, **config):
+    """Run ``block(ctx, saga)`` in a saga, take one action every ten seconds, and return what has happened in which second."""
+
+    @workflow("timeline-order")
+    async def order(ctx) -> None:
+        async with ctx.saga() as saga:
+            saga.on_rollback(note, "undo")
+            await block(ctx, saga)
+
+    EVENTS.clear()
+    LEDGER.clear()
+    store = InMemoryStore.open()
+    config = {"drain": 5, **config}
+    node = await open_node(store, **config)
+    await node.submit(order, workflow_id="order")
+    for action in actions:
+        await asyncio.sleep(10)
+        if action == "restart":
+            await node.close()
+            node = await open_node(store, **config)
+        elif action == "send":
+            await node.handle("order").send("stop")
+        else:
+            await getattr(node.handle("order"), action)()
+    await asyncio.sleep(100)
+    await node.close()
+    return ", ".join(EVENTS)
+
+
+@pytest.mark.parametrize(
+    ("timeout", "drain", "events"),
+    [
+        (60, 5, "charge 20, refund 20, undo 20"),
+        (61, 5, "undo 5"),
+        (None, 5, "undo 5"),
+        (None, 30, "charge 20, refund 20, undo 20"),
+        (None, 0, "undo 1"),
+    ],
+)
+@in_virtual_time
+async def test_timeout_of_up_to_a_minute_extends_the_wait_beyond_drain(timeout, drain, events):
+    assert await timeline(beside_a_failure(0, charge, 20, timeout=timeout), drain=drain) == events
+
+
+@pytest.mark.parametrize(
+    ("failure_s", "charge_s", "actions", "events"),
+    [
+        (12, 12, [], "charge 12, refund 12, undo 12"),
+        (12, 14, ["pause", "resume"], "charge 14, refund 20, undo 20"),
+        (12, 14, ["pause", "cancel"], "charge 14, refund 20, undo 20"),
+        (14, 12, ["pause", "restart", "resume"], "charge 12, refund 30, undo 30"),
+        (8, 12, ["pause", "cancel"], "charge 12, refund 20, undo 20"),
+        (8, 12, ["restart"], "charge 12, refund 12, undo 12"),
+    ],
+)
+@in_virtual_time
+async def test_step_beside_a_failure_is_refunded_and_nothing_is_shipped(failure_s, charge_s, actions, events):
+    assert await timeline(beside_a_failure(failure_s, charge, charge_s), *actions) == events
+
+
+@pytest.mark.parametrize(
+    ("failure_s", "actions", "refund_s"),
+    [
+        (1, [], 2),
+        (12, [], 12),
+        (12, ["cancel"], 10),
+        (12, ["pause", "resume"], 20),
+        (12, ["pause", "restart", "resume"], 42),
+        (16, ["restart", "pause", "restart", "resume"], 56),
+    ],
+)
+@in_virtual_time
+async def test_transaction_that_has_committed_and_waits_for_its_retry_is_refunded(failure_s, actions, refund_s):
+    block = beside_a_failure(failure_s, withdraw, 20, timeout=2, retry=LATE_RETRY)
+    assert await timeline(block, *actions) == f"withdraw 0, refund {refund_s}, undo {refund_s}"
+
+
+@in_virtual_time
+async def test_cancel_during_the_wait_lets_a_transaction_answer():
+    assert await timeline(beside_a_failure(8, withdraw, 12), "cancel") == "withdraw 0, refund 12, undo 12"
+
+
+@pytest.mark.parametrize("actions", [["pause", "resume"], ["pause", "restart", "resume"]])
+@in_virtual_time
+async def test_transaction_that_times_out_after_its_commit_has_succeeded(actions):
+    events = await timeline(lambda ctx, saga: pay(ctx, saga, withdraw, 20, timeout=12), *actions)
+    assert events == f"withdraw 0, ship {10 * len(actions)}"
+
+
+@pytest.mark.parametrize("is_database_down", [False, True])
+@in_virtual_time
+async def test_log_names_a_transaction_only_if_its_look_up_fails(is_database_down, monkeypatch, caplog):
+    monkeypatch.setattr(withdraw, "look_up_commit", Mock(return_value=None, side_effect=OSError if is_database_down else None))
+    assert await timeline(lambda ctx, saga: pay(ctx, saga, withdraw, 20), "cancel") == "withdraw 0, undo 10"
+    assert ("cannot be looked up" in caplog.text) == is_database_down
+
+
+@pytest.mark.parametrize(("timeout", "events"), [(None, "tidy 10, undo 13"), (8, "tidy 8, undo 11")])
+@in_virtual_time
+async def test_only_the_compensation_waits_for_an_async_step_to_clean_up(timeout, events):
+    async def block(ctx, saga):
+        try:
+            await ctx.call(charge, 20, clean_up_s=3, timeout=timeout)
+        finally:
+            await ctx.call(note, "tidy")
+
+    assert await timeline(block, "cancel") == events
+
+
+@in_virtual_time
+async def test_step_that_a_held_failure_abandons_is_cancelled_at_once():
+    async def block(ctx, saga):
+        ctx.call(charge, 4)
+        await ctx.first(step=ctx.call(charge, 3), failure=ctx.call(decline, 1))
+
+    assert await timeline(block) == "charge 4, undo 4"
+
+
+@in_virtual_time
+async def test_held_message_is_received_once():
+    async def block(ctx, saga):
+        with suppress(LookupError):
+            async with ctx.saga():
+                ctx.call(charge, 12)
+                await ctx.receive("stop")
+                raise LookupError("stopped")
+        await ctx.receive("stop")
+        await ctx.call(note, "second stop")
+
+    assert await timeline(block, "send", "send") == "charge 12, second stop 20"
+
+
+@in_virtual_time
+async def test_branch_cleans_up_during_the_rollback():
+    async def branch(ctx):
+        try:
+            await ctx.call(decline, 3)
+        finally:
+            await ctx.call(note, "tidy")
+
+    async def block(ctx, saga):
+        saga.on_rollback(charge, 4)
+        await asyncio.gather(ctx.call(decline, 1), branch(ctx))
+
+    assert await timeline(block) == "tidy 3, charge 7, undo 7"
+
+
+@in_virtual_time
+async def test_inner_saga_does_not_wait_for_a_step_of_the_outer_one():
+    async def block(ctx, saga):
+        with suppress(FunctionTimeout):
+            await ctx.call(charge, 20, clean_up_s=3, timeout=1)
+        async with ctx.saga() as inner_saga:
+            inner_saga.on_rollback(note, "release")
+            await ctx.call(decline, 1)
+
+    assert await timeline(block) == "release 2, undo 4"
+
+
+@in_virtual_time
+async def test_work_that_a_timer_would_cancel_goes_on_if_the_transaction_has_won():
+    async def block(ctx, saga):
+        work = asyncio.gather(ctx.call(charge, 8), ctx.start(charges, 9))
+        withdrawal = ctx.call(withdraw, 20)
+        await ctx.first(withdrawal=withdrawal, timer=ctx.sleep(5))
+        if withdrawal.cancelled():
+            work.cancel()
+        await work
+
+    assert await timeline(block) == "withdraw 0, charge 8, charge 9"
+
+
+@in_virtual_time
+async def test_saga_keeps_its_slot_while_it_waits_for_a_running_step():
+    async def block(ctx, saga):
+        ctx.start(charges, 1, detached=True)
+        await asyncio.gather(ctx.call(decline, 1), ctx.call(charge, 4))
+
+    assert await timeline(block, max_concurrent_workflows=1) == "charge 4, undo 4, charge 5"
