@@ -234,7 +234,7 @@ async def test_work_that_a_timer_would_cancel_goes_on_if_the_transaction_has_won
         await ctx.first(withdrawal=withdrawal, timer=ctx.sleep(5))
         if withdrawal.cancelled():
             work.cancel()
-        await work
+        await ctx.receive("never")
 
     assert await timeline(block) == "withdraw 0, charge 8, charge 9"
 
