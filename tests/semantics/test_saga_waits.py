@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import pytest
 from support import skip_marks
-from support.memory_nodes import PATIENCE_S, asynchronous, held, open_node, until
+from support.memory_nodes import PATIENCE_S, Gate, asynchronous, held, open_node, until
 
 from durable import (
     Call,
@@ -498,8 +498,10 @@ async def test_results_that_pile_up_during_the_wait_are_not_computed_again(monke
     assert EVENTS.count("begin") == 20
 
 
+@pytest.mark.usefixtures("own_registrations")
+@pytest.mark.parametrize("status", [Status.FAILED, Status.CANCELLED])
 @asynchronous
-async def test_wait_that_ends_before_the_log_has_caught_up_wakes_the_execution():
+async def test_wait_that_ends_before_the_log_has_caught_up_wakes_the_execution(status, caplog):
     @function("waits-flaky", retry=RetryPolicy(initial_delay=3600, max_delay=3600))
     def flaky() -> None:
         charge.body()
@@ -517,10 +519,56 @@ async def test_wait_that_ends_before_the_log_has_caught_up_wakes_the_execution()
     async with await open_node(log=log, drain=PATIENCE_S) as node:
         handle = await begun(node, gives_up)
         log.hold()
-        sending = asyncio.create_task(handle.send("stop"))
+        sending = asyncio.create_task(handle.send("stop") if status is Status.FAILED else handle.cancel())
         await saga_is_waiting(node)
         MAY_END.set()
         await until(lambda: not node._engine.live["order"].has_held_event)
         log.release()
         await sending
-        assert await ending(handle) is Status.FAILED
+        assert await ending(handle) is status
+    assert "AttributeError" not in caplog.text
+
+
+@asynchronous
+async def test_cancelled_saga_needs_no_slot_to_wait_or_to_end():
+    gate = Gate()
+
+    @function("waits-at-gate")
+    async def wait_at_gate() -> None:
+        await gate.wait()
+
+    @workflow("waits-one-step")
+    async def one_step(ctx: Context, how: str) -> None:
+        async with ctx.saga():
+            await ctx.call(wait_at_gate if how == "gate" else charge)
+
+    async with await open_node(drain=PATIENCE_S, max_concurrent_workflows=1) as node:
+        handle = await begun(node, one_step)
+        await handle.cancel()
+        await node.submit(one_step, "gate")
+        await gate.entered()
+        MAY_END.set()
+        assert await ending(handle) is Status.CANCELLED
+        gate.open()
+
+
+@asynchronous
+async def test_result_that_outlasts_the_wait_does_not_reach_the_next_run(monkeypatch):
+    monkeypatch.setattr(saga_waits, "CLEAN_UP_S", 0.01)
+
+    @workflow("waits-next-run")
+    async def goes_on(ctx: Context, how: str) -> str:
+        if how != "next run":
+            with suppress(LookupError):
+                async with ctx.saga():
+                    await ctx.first(step=ctx.call(charge), failure=ctx.call(fail))
+            ctx.continue_as_new("next run")
+        return await ctx.receive("stop")
+
+    async with await open_node() as node:
+        handle = await begun(node, goes_on)
+        await until(lambda: node._engine.live["order"].run == 1)
+        MAY_END.set()
+        await until(lambda: "order" not in node._engine.runner.stragglers)
+        await handle.send("stop", "message")
+        assert await handle == "message"
