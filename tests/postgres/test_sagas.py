@@ -1,10 +1,11 @@
 """A transaction that commits gets its compensation, whatever arrives during the commit."""
 
+import asyncio
 from contextlib import nullcontext, suppress
 
 import pytest
 from support import postgres_servers
-from support.memory_nodes import PATIENCE_S, asynchronous, held, open_node, until
+from support.memory_nodes import PATIENCE_S, Gate, asynchronous, held, open_node, until
 
 import durable
 
@@ -115,3 +116,37 @@ async def test_cancel_after_a_crash_undoes_a_transaction_only_if_it_has_committe
         with pytest.raises(durable.WorkflowCancelled):
             await node.handle("order")
     assert bank.amounts() == ([-30, 30] if has_committed else [])
+
+
+@asynchronous
+async def test_commit_that_waits_for_its_retry_is_undone_if_a_sibling_fails_in_a_pause(bank):
+    gate = Gate()
+
+    @durable.function("sagas-decline")
+    async def decline() -> None:
+        await gate.wait()
+        raise LookupError("sold out")
+
+    @durable.workflow("sagas-sibling")
+    async def order(ctx: durable.Context) -> None:
+        async with ctx.saga() as saga:
+            withdrawal = ctx.call(bank.add, -30, retry=durable.RetryPolicy(initial_delay=3600, max_delay=3600))
+            failure = ctx.call(decline)
+            await ctx.first(withdrawal=withdrawal, failure=asyncio.shield(failure))
+            saga.on_rollback(bank.add, 30)
+            await failure
+
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await node.submit(order, workflow_id="order")
+        await until(bank.is_committing)
+        running_calls = node._engine.live["order"].running_calls
+        node._engine.runner.time_out_attempt(running_calls[0], 1)
+        bank.let_commit()
+        await until(bank.amounts)
+        await handle.pause()
+        gate.open()
+        await until(lambda: not running_calls)
+        await handle.resume()
+        with pytest.raises(durable.WorkflowFailed, match="sold out"):
+            await handle
+    assert bank.amounts() == [-30, 30]
