@@ -356,7 +356,6 @@ LEFT_OPEN = """
     import sys, threading, time
     import durable
     from durable.runtime import thread
-    thread.EXIT_GRACE_S = 0.1
     begun, main = threading.Event(), threading.main_thread()
 
     @durable.function(once=True)
@@ -368,6 +367,7 @@ LEFT_OPEN = """
     @durable.function
     async def blocks() -> str:
         if "first" in sys.argv:
+            thread.EXIT_GRACE_S = 0.1  # only this run waits in vain; the others need their time to close
             begun.set()
             time.sleep(3600)
         return "went on"
