@@ -137,8 +137,10 @@ def test_a_workflow_whose_owner_is_killed_goes_on_elsewhere_in_a_higher_epoch(tm
         await client.submit("failover-gated", GATE, workflow_id="w")
         owner = await bench.at_the_gate("w")
         assert bench.owner("w")[0] == owner
-        (first,) = {line.value for line in bench.lines("w", 0)}
+        # An unplanned election may have run step 0 twice before it was recorded.
+        recorded_value = (await client.handle("w").journal())[0].output
         before = await client.handle("w").metadata()
+        lines_of_first_step = bench.lines("w", 0)
         await bench.cluster.kill(owner)
         heir = await bench.at_the_gate("w", runs=2)
         bench.open_gate()
@@ -149,8 +151,8 @@ def test_a_workflow_whose_owner_is_killed_goes_on_elsewhere_in_a_higher_epoch(tm
         assert str(after.owner) == heir
         assert after.epoch > before.epoch
         assert after.incarnation == before.incarnation
-        assert result[0] == first, "what was recorded is not done again"
-        assert len(bench.lines("w", 0)) == 2, "what was recorded is not done again"
+        assert result[0] == recorded_value, "what was recorded is not done again"
+        assert bench.lines("w", 0) == lines_of_first_step, "what was recorded is not done again"
         lost, kept = [line for line in bench.lines("w", 1) if line.word == "began"]
         assert result[1] == kept.value != lost.value
         assert lost.epoch != kept.epoch
