@@ -105,14 +105,14 @@ class Deployment:
                 ClusterNode(config, NodeStorage.make(store, self._config(number).keyring), node_config=self._config(number))
             )
         seeds = [await node.start() for node in self.workers]
+        for node in self.workers:  # before the founding, whose elections a busy machine would keep upsetting
+            shared = node._host.core.shared
+            shared.tuning = _Patient(**asdict(shared.tuning))
         await asyncio.gather(*(node.join(seeds=seeds) for node in self.workers))
         self.address = ",".join(map(str, seeds))
         async with asyncio.timeout(PATIENCE_S):
             while not self._is_balanced():
                 await asyncio.sleep(0.02)
-        for node in self.workers:  # from now on, no partition moves
-            shared = node._host.core.shared
-            shared.tuning = _Patient(**asdict(shared.tuning))
 
     def _is_balanced(self) -> bool:
         """Whether every partition is owned by the node that the ring prefers, so that none is about to move."""
