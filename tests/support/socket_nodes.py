@@ -29,6 +29,7 @@ from durable.runtime.local_desk import LocalDesk
 from durable.storage import InMemoryStore
 from durable.storage.log import LocalLog
 from durable.world import SystemClock, SystemEntropy
+from support.memory_nodes import run_unpaused
 from support.rpc_endpoints import RpcNode
 
 
@@ -148,9 +149,7 @@ async def socket_cluster(*names: str, rpc_timeout_s: float = 10.0) -> AsyncItera
                 await node.stop()
 
 
-def in_socket_cluster(
-    *names: str, patience_s: float = 30.0, **how: Any
-) -> Callable[[Callable[[SocketCluster], Awaitable[None]]], Callable[[], None]]:
+def in_socket_cluster(*names: str, **how: Any) -> Callable[[Callable[[SocketCluster], Awaitable[None]]], Callable[[], None]]:
     """A test that is given a `SocketCluster`."""
 
     def decorate(test: Callable[[SocketCluster], Awaitable[None]]) -> Callable[[], None]:
@@ -159,7 +158,7 @@ def in_socket_cluster(
                 await test(made)
 
         def sync() -> None:
-            asyncio.run(asyncio.wait_for(run(), patience_s))
+            run_unpaused(run())
 
         sync.__name__ = test.__name__
         sync.__doc__ = test.__doc__

@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import functools
-import selectors
-import time
-from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from support.memory_nodes import PATIENCE_S, until
+from support.memory_nodes import asynchronous, until
 from support.rpc_endpoints import RpcNode, ScriptedDesk, rpc_nodes
 from support.socket_nodes import SocketCluster, in_socket_cluster
 
@@ -222,31 +218,6 @@ async def test_remote_executor_submits_to_the_given_node(cluster: SocketCluster)
 # --- one script a case: what is followed, and what is said at the end ---------------------------------------------------
 
 
-class Stopwatch(selectors.DefaultSelector):
-    """Counts only the time that an event loop has asked to sleep."""
-
-    slept_s = 0.0
-
-    def select(self, timeout: float | None = None) -> Any:
-        began = time.perf_counter()
-        events = super().select(timeout)
-        self.slept_s += min(time.perf_counter() - began, timeout or 0.0)
-        return events
-
-
-def unpaused(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """An async test with real sockets, whose short timeouts a pause of the machine does not use up."""
-
-    @functools.wraps(test)
-    def run(*args: Any, **kwargs: Any) -> None:
-        loop = asyncio.SelectorEventLoop(stopwatch := Stopwatch())
-        loop.time = lambda: stopwatch.slept_s  # type: ignore[method-assign]
-        with asyncio.Runner(loop_factory=lambda: loop) as runner:
-            runner.run(asyncio.wait_for(test(*args, **kwargs), PATIENCE_S))
-
-    return run
-
-
 def remote(caller: RpcNode, others: dict[str, NodeAddress], **how: Any) -> RemoteDesk:
     ring = PartitionRing()
     for name in others:
@@ -292,7 +263,7 @@ NO_QUORUM = NoQuorum(3, 1, 2, 0.01)
 UNKNOWN = OutcomeUnknown("written, not kept", "id-1")
 
 
-@unpaused
+@asynchronous
 async def test_request_that_was_never_recorded_raises_no_quorum() -> None:
     error = await end_of(raising(NO_QUORUM), submits)
     assert isinstance(error, NoQuorum), "as the owner said it"
@@ -305,7 +276,7 @@ async def test_request_that_was_never_recorded_raises_no_quorum() -> None:
     assert isinstance(error.__cause__, NotOwner)
 
 
-@unpaused
+@asynchronous
 @pytest.mark.slow
 async def test_request_that_may_have_been_recorded_raises_outcome_unknown_with_its_id() -> None:
     for script in ([UNKNOWN], [UNKNOWN, NO_QUORUM], [UNKNOWN, NotOwner(3)], [StoreClosed("it closes"), NotOwner(3)]):
@@ -319,12 +290,12 @@ async def test_request_that_may_have_been_recorded_raises_outcome_unknown_with_i
     assert len(desk.asked) > 2
 
 
-@unpaused
+@asynchronous
 async def test_overloaded_is_retried_once_an_earlier_try_may_have_been_recorded() -> None:
     assert await end_of(raising(UNKNOWN, Overloaded("full"), None), submits) is None
 
 
-@unpaused
+@asynchronous
 async def test_too_many_clients_error_reaches_the_caller(monkeypatch: pytest.MonkeyPatch) -> None:
     async def full(*_: object) -> None:
         raise TooManyClients("too many clients")
@@ -333,7 +304,7 @@ async def test_too_many_clients_error_reaches_the_caller(monkeypatch: pytest.Mon
     assert isinstance(await end_of(raising(None), submits), TooManyClients)
 
 
-@unpaused
+@asynchronous
 async def test_only_the_latest_silent_nodes_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(request_retries, "DOUBTS_MAX", 2)
     doubts = request_retries.Doubts()
@@ -342,7 +313,7 @@ async def test_only_the_latest_silent_nodes_are_remembered(monkeypatch: pytest.M
     assert [name for name in "abc" if doubts.is_doubted(NodeId(name))] == ["a", "c"]
 
 
-@unpaused
+@asynchronous
 async def test_an_owner_whose_address_is_unknown_ends_as_no_quorum() -> None:
     async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (caller,):
         with pytest.raises(NoQuorum) as caught:
@@ -367,13 +338,13 @@ async def test_the_methods_of_the_first_release_still_steer_and_fork(cluster: So
     assert await node.client.handle("copy") == 21
 
 
-@unpaused
+@asynchronous
 async def test_read_never_raises_outcome_unknown() -> None:
     assert isinstance(await end_of(raising(NO_QUORUM), looks), NoQuorum)
     assert isinstance(await end_of(ScriptedDesk(lambda *_: asyncio.sleep(60)), looks), Unanswered)
 
 
-@unpaused
+@asynchronous
 async def test_unanswered_submit_raises_outcome_unknown() -> None:
     desk = ScriptedDesk(lambda *_: asyncio.sleep(60))
     error = await end_of(desk, submits)
@@ -382,14 +353,14 @@ async def test_unanswered_submit_raises_outcome_unknown() -> None:
     assert len(desk.asked) >= 2, "asked again, with the same id"
 
 
-@unpaused
+@asynchronous
 async def test_request_is_retried_unchanged_until_it_is_answered() -> None:
     desk = raising(StoreClosed("it closes"), NotOwner(3), UNKNOWN, NO_QUORUM, None)
     assert await end_of(desk, submits) is None
     assert [asked[:5] for asked in desk.asked] == [("submit", "w", None, b"1", "id-1")] * 5
 
 
-@unpaused
+@asynchronous
 async def test_definite_errors_are_not_retried_except_an_overloaded_read() -> None:
     for error in (WorkflowAlreadyExists("taken"), WorkflowNotFound("none"), Overloaded("full")):
         desk = raising(error)
@@ -400,14 +371,14 @@ async def test_definite_errors_are_not_retried_except_an_overloaded_read() -> No
     assert len(desk.asked) == 2, "who only looks can wait"
 
 
-@unpaused
+@asynchronous
 async def test_read_that_ends_overloaded_raises_overloaded_rather_than_no_quorum() -> None:
     for script in ([Overloaded("full")], [NO_QUORUM, Overloaded("full")]):
         assert isinstance(await end_of(raising(*script), looks), Overloaded), script
     assert isinstance(await end_of(raising(UNKNOWN, Overloaded("full")), submits), OutcomeUnknown)
 
 
-@unpaused
+@asynchronous
 async def test_no_quorum_error_of_a_read_does_not_say_nothing_was_accepted() -> None:
     for script in (NO_QUORUM, NotOwner(3)):
         asked = await end_of(raising(script), looks)
@@ -422,7 +393,7 @@ async def test_no_quorum_error_of_a_read_does_not_say_nothing_was_accepted() -> 
         assert type(asked.__cause__) is type(submitted.__cause__)
 
 
-@unpaused
+@asynchronous
 async def test_a_fork_of_unknown_outcome_names_the_id_to_fork_to_again() -> None:
     rows = [Start("w", 1, b"1", 5, "3.11", b"12345678")]
     lost = ScriptedDesk(lambda name, *_: rows if name == "rows_before" else asyncio.sleep(60))
@@ -439,7 +410,7 @@ async def test_a_fork_of_unknown_outcome_names_the_id_to_fork_to_again() -> None
         assert all(one == asked[0] for one in asked), "the very same request, also with the id given"
 
 
-@unpaused
+@asynchronous
 async def test_request_that_reaches_no_node_raises_no_quorum() -> None:
     async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (a,):
         with pytest.raises(NoQuorum):
@@ -448,7 +419,7 @@ async def test_request_that_reaches_no_node_raises_no_quorum() -> None:
             await remote(a, {}).cancel("x")
 
 
-@unpaused
+@asynchronous
 async def test_silent_owner_is_skipped_until_it_answers_again() -> None:
     speaks = asyncio.Event()
 
@@ -477,7 +448,7 @@ async def test_silent_owner_is_skipped_until_it_answers_again() -> None:
         assert len(second.asked) == before
 
 
-@unpaused
+@asynchronous
 async def test_a_posted_envelope_is_never_of_unknown_outcome() -> None:
     from durable.journal.entries import Address, Envelope, EnvelopeKind
 
@@ -486,7 +457,7 @@ async def test_a_posted_envelope_is_never_of_unknown_outcome() -> None:
     assert isinstance(error, Unanswered), "the engine tries again after an error of the cluster"
 
 
-@unpaused
+@asynchronous
 async def test_result_is_read_from_the_local_replica() -> None:
     done = StatusRow("w", Status.COMPLETED, b"12345678", 0, 1, 2, "node-9", b"7")
     async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (a,):
@@ -494,7 +465,7 @@ async def test_result_is_read_from_the_local_replica() -> None:
         assert await desk.outcome("x", None) == done
 
 
-@unpaused
+@asynchronous
 async def test_request_moves_on_when_the_local_desk_hangs() -> None:
     local = ScriptedDesk(lambda *_: asyncio.sleep(60))
     other = raising(None)
@@ -506,7 +477,7 @@ async def test_request_moves_on_when_the_local_desk_hangs() -> None:
         assert len(local.asked) == len(other.asked) == 1
 
 
-@unpaused
+@asynchronous
 @pytest.mark.slow
 async def test_cluster_wide_requests_back_off_when_a_node_is_overloaded() -> None:
     full = raising(Overloaded("full"))

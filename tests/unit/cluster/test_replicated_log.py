@@ -9,6 +9,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from support.memory_nodes import run_unpaused
 from support.store_engines import FailingStore
 
 from durable.cluster.membership.member import NodeId
@@ -100,12 +101,11 @@ class Net:
 
 def with_net(body: Callable[[Net], Awaitable[None]]) -> None:
     async def run() -> None:
-        async with asyncio.timeout(20):
-            net = Net()
-            await body(net)
-            await net.close()
+        net = Net()
+        await body(net)
+        await net.close()
 
-    asyncio.run(run())
+    run_unpaused(run())
 
 
 def test_committed_append_is_readable_on_the_owner_and_reaches_the_replicas() -> None:

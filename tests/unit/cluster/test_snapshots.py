@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from itertools import pairwise
 
 import pytest
+from support.memory_nodes import run_unpaused
 
 from durable.cluster import snapshots
 from durable.cluster.membership.member import NodeId
@@ -64,7 +65,7 @@ def with_sender(link: SlowLink, body: Callable[[SnapshotSender, InMemoryStore], 
             await body(sender, store)
             sender.close()
 
-    asyncio.run(run())
+    run_unpaused(run())
 
 
 @pytest.fixture(autouse=True)

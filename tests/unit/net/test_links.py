@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.memory_nodes import asynchronous, turns, until
+from support.memory_nodes import asynchronous, run_unpaused, turns, until
 
 from durable.address import NodeAddress
 from durable.cluster.local.faulty_transport import FaultyTransport
@@ -96,7 +96,7 @@ def between(body: Body, seal: Callable[[], Sealer] = Unsealed, **how: Any) -> No
             await a.transport.close()
             await b.transport.close()
 
-    asyncio.run(run())
+    run_unpaused(run())
 
 
 @pytest.mark.parametrize("seal", [Unsealed, key])

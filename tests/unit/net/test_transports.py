@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
+from support.memory_nodes import run_unpaused
 
 import durable.testing
 from durable.address import NodeAddress
@@ -67,7 +68,7 @@ def between(body: Callable[..., Awaitable[None]], seals: Callable[[], tuple[Seal
             await b.close()
             await b.close()
 
-    asyncio.run(run())
+    run_unpaused(run())
 
 
 async def counted(dropped: Any, reason: str, times: int = 1) -> None:
