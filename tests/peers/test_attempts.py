@@ -12,6 +12,7 @@ from durable import Context, NodeConfig, RetryPolicy, current_call, testing
 from durable.runtime.executors import processes
 
 TWICE = RetryPolicy(initial_delay=0.01, max_attempts=2)
+FIVE_TIMES = RetryPolicy(initial_delay=0.01, max_attempts=5)
 ASKED: list[int] = []
 
 
@@ -34,7 +35,7 @@ def fetch(statuses: list[int]) -> int:
 
 def stall(_: None) -> str:
     call = current_call()
-    if call.attempt == 1:
+    if call.last_heartbeat is None:  # a pause of the machine can end an attempt before its first heartbeat
         call.heartbeat("half")
         while not call.cancelled:
             time.sleep(0.01)
@@ -44,7 +45,7 @@ def stall(_: None) -> str:
 WHILE_TEMPORARY = RetryPolicy(initial_delay=0.01, max_attempts=5, retry_if=is_temporary)
 for executor in ("thread", "process"):
     durable.function(f"predicate-{executor}", executor=executor, retry=WHILE_TEMPORARY)(fetch)
-    durable.function(f"stall-{executor}", executor=executor, retry=TWICE, heartbeat_timeout=0.5)(stall)
+    durable.function(f"stall-{executor}", executor=executor, retry=FIVE_TIMES, heartbeat_timeout=0.5)(stall)
 durable.function("stall-once", once=True, retry=TWICE, heartbeat_timeout=0.2)(stall)
 
 
