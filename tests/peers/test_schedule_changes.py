@@ -9,6 +9,8 @@ from support.deployments import PATIENCE_S, deployed, until
 
 import durable
 from durable import Context, NodeConfig
+from durable.runtime.local_desk import LocalDesk
+from durable.runtime.sharing import guest
 
 RARELY = "0 0 29 2 *"
 
@@ -37,6 +39,22 @@ def test_a_change_for_which_a_paused_schedule_has_no_room_is_refused(tmp_path):
         with pytest.raises(durable.MailRefused):
             store.client.schedule("full", report, "cy", cron=RARELY)
         assert store.client.trigger("full").result(PATIENCE_S) == "bob"
+
+
+def test_a_guest_triggers_the_changed_plan_although_the_host_answers_late(tmp_path, monkeypatch):
+    reply_to = LocalDesk.reply_to
+
+    async def late_reply_to(*arguments):
+        await asyncio.sleep(0.2)
+        return await reply_to(*arguments)
+
+    with deployed("folder", tmp_path) as store:
+        store.client.schedule("late", report, "ada", cron=RARELY)
+        store.client.handle("schedule:late").pause()
+        store.client.schedule("late", report, "bob", cron=RARELY)
+        monkeypatch.setattr(guest, "GRACE_S", 0.01)
+        monkeypatch.setattr(LocalDesk, "reply_to", late_reply_to)
+        assert store.client.trigger("late").result(PATIENCE_S) == "bob"
 
 
 def test_concurrent_requests_can_end_and_recreate_one_schedule(store):

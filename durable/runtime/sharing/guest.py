@@ -21,7 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from durable.client import downgrades
-from durable.client.requests import SLICE_S, A, Request, Submit, Wait
+from durable.client.requests import SLICE_S, A, ReplyTo, Request, Submit, Wait
 from durable.errors import DurableError, NotRegistered, OutcomeUnknown, Overloaded, StoreClosed, Unanswered, Unreachable
 from durable.journal.entries import ENCODING
 from durable.net.rpc.client_endpoint import LinksOnly
@@ -104,7 +104,9 @@ class Guest(LinksOnly):
     async def ask(self, request: Request[A], began_at: float) -> A:
         """Ask the host. The timeout of a wait counts from ``began_at``."""
         answer: A
-        if isinstance(request, Wait):
+        # A schedule's latest plan is read this way. None must then mean that there is no reply, and not that the host is slow.
+        is_plain_read = isinstance(request, ReplyTo) and request.timeout_s == 0
+        if isinstance(request, Wait) and not is_plain_read:
             deadline = None if request.timeout_s is None else began_at + request.timeout_s
             answer = await self._wait_in_slices(request, deadline)
         else:
