@@ -433,3 +433,13 @@ async def test_saga_takes_back_the_slot_that_it_has_lent_to_its_children():
         await ctx.call(charge, 4)
 
     assert await timeline(block, max_concurrent_workflows=1) == "charge 3, charge 4, release 4, charge 8, charge 9"
+
+
+@pytest.mark.parametrize("actions", [["pause", "resume"], ["restart"]])
+@in_virtual_time
+async def test_compensation_registered_before_a_transaction_runs_if_a_branch_ends_in_a_pause_or_a_stop(actions):
+    async def block(ctx, saga):
+        saga.on_rollback(note, "refund")
+        await asyncio.gather(withdraw_in_doubt(ctx), fail_after(ctx.call(count_stock, 12)))
+
+    assert (await timeline(block, *actions)).startswith("withdraw 0, refund")
