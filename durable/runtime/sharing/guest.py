@@ -28,6 +28,7 @@ from durable.net.rpc.client_endpoint import LinksOnly
 from durable.net.rpc.endpoints import Questions
 from durable.net.rpc.frames import ANSWER, CARD
 from durable.runtime.sharing.host import Welcome
+from durable.workflows.schedules import LATEST_PLAN_KEY
 
 if TYPE_CHECKING:
     from durable.ports import Link
@@ -104,9 +105,9 @@ class Guest(LinksOnly):
     async def ask(self, request: Request[A], began_at: float) -> A:
         """Ask the host. The timeout of a wait counts from ``began_at``."""
         answer: A
-        # A schedule's latest plan is read this way. None must then mean that there is no reply, and not that the host is slow.
-        is_plain_read = isinstance(request, ReplyTo) and request.timeout_s == 0
-        if isinstance(request, Wait) and not is_plain_read:
+        # A wait answers None if the host is slow. For a schedule's plan, that would mean that the plan was never changed.
+        reads_plan = isinstance(request, ReplyTo) and request.key == LATEST_PLAN_KEY and request.timeout_s == 0
+        if isinstance(request, Wait) and not reads_plan:
             deadline = None if request.timeout_s is None else began_at + request.timeout_s
             answer = await self._wait_in_slices(request, deadline)
         else:
