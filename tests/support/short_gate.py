@@ -1,7 +1,7 @@
 """Names the slow tests that `.ci/run` runs for every change. `.ci/run full` runs all the others too.
 
-A change is tested for each behaviour once. Sweeps, permutations and tests whose subject is timing wait for a release, and so does
-a new slow file, unless it takes another's place here. The short gate also runs `nox -s bookstitch`, whose files are in noxfile.py.
+A change is tested for each main behaviour once. Sweeps, permutations and tests whose subject is timing wait for a release.
+The short gate also runs `nox -s bookstitch`, whose files are `ON_NEWEST_SPHINX` in noxfile.py.
 """
 
 from functools import cache
@@ -15,16 +15,18 @@ FILE_NAMES_BY_FOLDER = {
         adoption build caching chapter_runs command_line generator_manual handouts mathjax native_readers preview publishing quiz
         running written_files
     """,
+    "build_your_own": "checker",
     "contract": "*",
     "peers": "*",
     "postgres": """
-        backups callers encryption fence finished_work limits mishaps outage refusals requests rows sagas schema submits
-        transactions upgrade
+        backups callers django encryption fence finished_work limits mishaps move open_transactions outage refusals requests rows
+        sagas schema sqlalchemy submits transactions upgrade
     """,
-    "processes": "child_programs kill program_ends saga_ledger sharing",
+    "processes": "child_programs kill pools program_ends saga_ledger sharing",
     "released": "released",
     "semantics": "*",
-    "unit/*": "blocking limiter notices refusals torn_writes",
+    "type_checking": "*",
+    "unit/*": "blocking folder_lock limiter node notices recovery refusals torn_writes",
 }
 """These files run whole, except for their permutations. The name `kill` stands for ``test_kill.py``."""
 
@@ -35,7 +37,7 @@ SINGLE_TESTS = {
     "book/test_privacy.py::test_a_jupyter_book_holds_back_an_unlisted_page_with_its_labels_exports_and_answers",
     "book/test_privacy.py::test_code_in_the_browser_gets_no_private_file_and_loses_one_that_becomes_private",
     "book/test_published_assignments.py::test_solutions_are_in_the_site_only_while_the_teacher_asks",
-    # This release's programs open its courses, which are the generator's stores.
+    # The newest release's programs open its courses, which are the generator's stores.
     "released/test_released.py::test_what_a_release_with_postgres_left_behind_keeps_working[v6-check_programs.py]",
     "unit/project/test_gate.py::test_the_short_gate_collects_each_single_test_and_no_permutation",
     # `nox -s site` runs these on the built book.
@@ -44,6 +46,7 @@ SINGLE_TESTS = {
     "book/test_browser.py::test_the_slider_of_a_demo_works_without_a_kernel[real]",
     "book/test_browser.py::test_every_figure_draws_in_the_browser_what_the_build_drew[book/chapters/02-changing-code.html-real]",
 }
+"""Ids as pytest prints them, without the leading ``tests/``."""
 
 
 @cache

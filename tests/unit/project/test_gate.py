@@ -52,7 +52,7 @@ def test_the_gates_shares_hold_every_file_once():
 
 def test_the_full_gate_has_every_part_but_the_short_one():
     parts_with_jobs = set(re.findall(r"\w+", " ".join(re.findall(r"(?m)^([a-z,]+)  +\S", GATE))))
-    [parts_of_full] = re.findall(r"full\) set -- (.*) ;;", GATE)
+    [parts_of_full] = re.findall(r"= full \]; then set -- (.*); fi", GATE)
     assert set(parts_of_full.split()) == parts_with_jobs - {"short"}
 
 
