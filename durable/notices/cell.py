@@ -2,6 +2,7 @@
 
 A notice about what is starting is printed at once, because the cell may run for hours. The others are counted, and printed when the
 cell ends. They go to standard error even if logging is configured, unless the logger ``durable.notices`` is set above WARNING.
+The notice about resuming is an ordinary output instead, because Jupyter paints standard error red.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from durable.journal.failures import one_line
 from durable.world import SystemClock
 
 IDS_SHOWN = 3
+_RESUMING = "Resuming"
 _SECONDS_IN = {"day": 86_400, "hour": 3_600, "minute": 60}
 
 
@@ -104,6 +106,7 @@ class Notebook:
     """Follows the cells of an IPython shell. Any thread may report to it."""
 
     def __init__(self, shell: Any) -> None:
+        self._shell = shell
         self.lock = threading.RLock()
         self.cell = Cell()
         self.cell_began_ms = now_ms()
@@ -116,7 +119,7 @@ class Notebook:
             is_new = notice not in self.cell.printed
             self.cell.printed.add(notice)
         if is_new:
-            _print(notice)
+            self._print(notice)
 
     def _before_cell(self, *_: object) -> None:
         self.cell_began_ms = now_ms()
@@ -128,7 +131,18 @@ class Notebook:
         error = getattr(result, "error_in_exec", None)
         was_interrupted = isinstance(error, KeyboardInterrupt | asyncio.CancelledError)  # a cell that awaits is cancelled
         for notice in cell.notices(now_ms(), was_interrupted=was_interrupted):
-            _print(notice)
+            self._print(notice)
+
+    def _print(self, notice: str) -> None:
+        if logging.getLogger("durable.notices").getEffectiveLevel() > logging.WARNING:
+            return
+        line = f"durable: {one_line(notice)}"
+        sys.stdout.flush()  # so that the notice comes after what the cell has printed
+        if notice.startswith(_RESUMING):
+            self._shell.display_pub.publish({"text/plain": line})  # not on standard output, which the cell may be capturing
+        else:
+            sys.stderr.write(line + "\n")
+            sys.stderr.flush()
 
 
 @cache
@@ -138,13 +152,6 @@ def notebook_of(shell: Any) -> Notebook:
 
 def now_ms() -> int:
     return SystemClock().now_ms()
-
-
-def _print(notice: str) -> None:
-    if logging.getLogger("durable.notices").getEffectiveLevel() <= logging.WARNING:
-        sys.stdout.flush()  # so that the notice comes after what the cell has printed
-        sys.stderr.write(f"durable: {one_line(notice)}\n")
-        sys.stderr.flush()
 
 
 # --- words
@@ -171,7 +178,7 @@ def _how_to_stop(ids: Collection[str], standing: Standing) -> str:
 
 
 def resuming(ids: Collection[str], standing: Standing) -> str:
-    return f"Resuming {executions(ids)}, left unfinished earlier. {_how_to_stop(ids, standing)}"
+    return f"{_RESUMING} {executions(ids)}, left unfinished earlier. {_how_to_stop(ids, standing)}"
 
 
 def _still_running(ids: Collection[str], standing: Standing) -> str:

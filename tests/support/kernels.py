@@ -7,7 +7,7 @@ import re
 import sys
 import uuid
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -24,10 +24,11 @@ class Output:
     stderr: str = ""
     error: str = ""
     """The traceback, without colours."""
+    notices: list[str] = field(default_factory=list)
+    """The library's notices, whether they were displayed or went to standard error."""
 
-    @property
-    def notices(self) -> list[str]:
-        return [line.removeprefix("durable: ") for line in self.stderr.splitlines() if line.startswith("durable: ")]
+    def note(self, text: str) -> None:
+        self.notices += [line.removeprefix("durable: ") for line in text.splitlines() if line.startswith("durable: ")]
 
 
 class Kernel:
@@ -57,6 +58,9 @@ class Kernel:
                 output.error += re.sub(r"\x1b\[[\d;]*m", "", "\n".join(content["traceback"]))
             elif message["msg_type"] == "stream" and content["name"] == "stderr":
                 output.stderr += content["text"]
+                output.note(content["text"])
+            elif message["msg_type"] == "display_data":
+                output.note(content["data"].get("text/plain", ""))
             elif message["msg_type"] == "stream":
                 output.printed += content["text"]
             for text, act in on_text.items():

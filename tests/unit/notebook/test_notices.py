@@ -221,6 +221,7 @@ def test_interrupted_function_is_not_run_twice_at_once(
     assert kernel.run("print(calls)").printed == calls
     assert again.printed.endswith(result)
     assert again.notices[0] == f"Resuming 'a', left unfinished earlier. {STOP_A}"
+    assert "Resuming" not in again.stderr + again.printed
     assert again.notices[1].startswith(notice)
     assert len(again.notices) == 2
 
