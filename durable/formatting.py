@@ -7,10 +7,11 @@ run is worth a line, and two runs should read alike.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from os.path import commonprefix
 from typing import Any
 
-from durable.journal.entries import EntryType, Failure, JournalEntry, QueueWait
+from durable.journal.entries import Command, EntryType, Failure, JournalEntry, QueueWait
 from durable.journal.unawaited_operations import TIMEOUT
 from durable.journal.values.summaries import summarized
 from durable.os_compat import utc_datetime
@@ -28,6 +29,8 @@ KIND = {
     EntryType.CANCEL: "durable-bad",
 }
 """The colour class of an operation: it runs, it waits, it talks to another workflow. The others only note something."""
+ARGUMENT_CHARACTERS_MIN = 4
+"""How much of a shortened label is left to the arguments."""
 
 
 def duration(ms: float) -> str:
@@ -137,6 +140,37 @@ def label(entry: JournalEntry) -> str:
     return " ".join(part for part in (word, name(entry), arguments(entry)) if part)
 
 
+def short_label(entry: JournalEntry, characters: int, names: Collection[str] = ()) -> str:
+    """`label`, shortened. Its name is cut as by `short_name`."""
+    words = label(entry)
+    room = characters - ARGUMENT_CHARACTERS_MIN
+    if len(words) > characters and len(entry.name) > room:
+        words = words.replace(entry.name, short_name(entry.name, room, names), 1)
+    return shorten(words, characters)
+
+
+def short_name(name: str, characters: int, names: Collection[str]) -> str:
+    """Cut a long name in the middle, and keep the part that tells it from the other ``names``.
+
+    >>> short_name("sync_customer_orders_to_the_warehouse", 20, [])
+    'sync_c…the_warehouse'
+    >>> short_name("sync_customer_orders_to_the_warehouse", 20, ["sync_customer_refunds_to_the_warehouse"])
+    'sync_c…orders_to_th…'
+    """
+    if len(name) <= characters:
+        return shorten(name, characters)
+    head_length = characters // 3
+    tail_length = characters - head_length - 1
+    shared_starts = [commonprefix([name, other]) for other in names if other != name]  # noqa: RUF071  (these are no paths)
+    shared_length = max(map(len, shared_starts), default=0)
+    tail_start = len(name) - tail_length
+    if shared_length >= head_length:
+        tail_start = min(tail_start, shared_length)
+    if tail_start <= head_length + 1:
+        return shorten(name, characters)
+    return f"{name[:head_length]}…{shorten(name[tail_start:], tail_length)}"
+
+
 def failure(error: Failure) -> str:
     """``PaymentDeclined: card is empty``, without the module, which in a notebook is only noise."""
     kind = error.qualname.rpartition(".")[2]
@@ -172,6 +206,11 @@ def when(ms: int) -> str:
 def attempt(entry: JournalEntry) -> int:
     """The number of the operation's last attempt. A call that was only put off has not failed, nor has a RECEIVE."""
     return 1 if entry.set_aside else 1 + max((each.attempt for each in entry.attempts), default=0)
+
+
+def wakes_at(sleep: Command | JournalEntry) -> int:
+    """When a sleep is due, in milliseconds since 1970."""
+    return min(int(sleep.input_json) + (0 if sleep.name == "until_ms" else sleep.timestamp), 2**63)  # as its timer is cut off
 
 
 def took_ms(entry: JournalEntry) -> int | None:

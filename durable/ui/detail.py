@@ -8,10 +8,10 @@ from typing import Any
 import msgspec
 from markupsafe import Markup
 
-from durable.formatting import duration
+from durable.formatting import duration, wakes_at
 from durable.journal.entries import EntryType, Status, WorkflowMetadata
 from durable.journal.journal import Journal
-from durable.ui.formatting import badge, doing, failure, plan_of, queued, value, wakes_at, when
+from durable.ui.formatting import badge, doing, failure, plan_of, queued, value, when
 from durable.ui.lists import label_links
 from durable.ui.markup import Visit, confirming, el, join
 from durable.ui.steps import Steps

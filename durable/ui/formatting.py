@@ -9,7 +9,7 @@ from datetime import datetime
 import msgspec
 from markupsafe import Markup
 
-from durable.formatting import queue, shorten
+from durable.formatting import queue, shorten, wakes_at
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, Status, WorkflowMetadata
 from durable.journal.values.summaries import summarized
 from durable.os_compat import utc_datetime
@@ -85,10 +85,6 @@ def failure(error: Failure, *remarks: str | None, opened: bool = False) -> Marku
     lines = _OUR_FRAME.sub("", error.traceback).strip()
     traceback = el("details.trace", el("summary", "Traceback"), el("pre", lines, tabindex=0), open=opened)
     return join(el("p.message", el("b", kind_of(error)), " ", error.message), *remarks, traceback if 'File "' in lines else None)
-
-
-def wakes_at(sleep: Command | JournalEntry) -> int:
-    return min(int(sleep.input_json) + (0 if sleep.name == "until_ms" else sleep.timestamp), 2**63)  # as its timer is cut off
 
 
 def doing(step: Command | JournalEntry, now_ms: int) -> Markup:
