@@ -53,8 +53,10 @@ class PipeReply(msgspec.Struct):
 class ChildProcess:
     """A process that carries out one request at a time. The lines that it prints appear here, behind its ``name``."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, is_quiet: bool = False) -> None:
         self.name = name
+        self.printed: list[str] = []
+        self._is_quiet = is_quiet
         self._turn = asyncio.Lock()
 
     async def _start(self, module: str, *arguments: Any) -> Any:
@@ -96,7 +98,7 @@ class ChildProcess:
             reply = msgspec.json.decode(line, type=PipeReply)
             if reply.printed is None:
                 return reply
-            self._say(reply.printed)
+            self._hear(reply.printed)
         code = await self._process.wait()
         last_words = ""
         if not self._stderr.closed:
@@ -104,8 +106,13 @@ class ChildProcess:
             last_words = self._stderr.read()[-LAST_WORDS_BYTES:].decode(errors="replace")
         raise ProcessGone(f"{self.name} ended before it answered, with exit code {code}. {last_words}".strip())
 
+    def _hear(self, line: str) -> None:
+        self.printed.append(line)
+        self._say(line)
+
     def _say(self, what: str) -> None:
-        print(f"{self.name} │ {what}")  # noqa: T201
+        if not self._is_quiet:
+            print(f"{self.name} │ {what}")  # noqa: T201
 
     @property
     def alive(self) -> bool:

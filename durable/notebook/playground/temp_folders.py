@@ -46,6 +46,11 @@ def temporary_folder(name: str = "durable-data") -> str:
     return path
 
 
+def remove_folder(path: str) -> None:
+    """Remove a `temporary_folder` now, without waiting for the notebook's end."""
+    shutil.rmtree(Path(path).parent, ignore_errors=True)
+
+
 def _remove(folder: str, owner: int) -> None:
     if os.getpid() == owner:  # and not a fork of it
         kill_all()

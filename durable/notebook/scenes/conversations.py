@@ -1,0 +1,76 @@
+"""`conversation`: the rows of `durable.notebook.sequence`, drawn as a scene that marks whatever happened twice."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Mapping, Sequence
+
+from durable.formatting import shorten
+from durable.notebook.figure import Figure
+from durable.notebook.scenes import shapes
+from durable.notebook.scenes.shapes import BAND_HEIGHT, BOX_HEIGHT, CHAR_WIDTH, TOTALS_HEIGHT, WIDTH, box, label
+from durable.notebook.sequence import Arrow, Event, Note, Row, row_text
+
+NAME_WIDTH = 70
+ROW_PITCH = 30
+LOST_SHARE = 0.85
+"""How much of its way a lost arrow covers."""
+
+
+def conversation(rows: Sequence[Row], names: Sequence[str], totals: Sequence[str] = ()) -> Figure:
+    """Draw who said what to whom, from the top down. An arrow or a note that occurs more than once is red, and says "again".
+
+    Args:
+        rows: each `Arrow`, `Note` and `Event`, in order.
+        names: the participants, from left to right.
+        totals: a few counts for the last line, such as "charges: 1".
+    """
+    pitch = (WIDTH - NAME_WIDTH) / max(1, len(names) - 1)
+    lanes = {name: NAME_WIDTH / 2 + pitch * index for index, name in enumerate(names)}
+    counts = Counter(map(_identity, rows))
+    seen = set()
+    drawn = []
+    top = BOX_HEIGHT + 6
+    for row in rows:
+        identity = _identity(row)
+        words = f"again: {row.words}" if identity in seen else row.words
+        seen.add(identity)
+        match row:
+            case Event():
+                drawn.append(shapes.band(top, row.words))
+            case Note():
+                width = shapes.width_of(words)
+                x = shapes.inside(_lane(lanes, row.name), width)
+                drawn.append(box(x, top + 4, width, "twice" if counts[identity] > 1 else "safe", words, height=22))
+            case Arrow():
+                drawn.append(_arrow(row, words, lanes, top, is_repeated=counts[identity] > 1))
+        top += BAND_HEIGHT if isinstance(row, Event) else ROW_PITCH
+
+    heads = [shapes.line((x, 0), (x, top), "durable-axis") + box(x, 0, NAME_WIDTH, "grey", name) for name, x in lanes.items()]
+    height = top + (TOTALS_HEIGHT if totals else 0)
+    return shapes.scene([*heads, *drawn, shapes.totals(top, totals)], height, "\n".join([*map(row_text, rows), *totals]))
+
+
+def _identity(row: Row) -> Hashable:
+    """The same work counts as a repeat even if another participant does it."""
+    return row.words if isinstance(row, Note) else row
+
+
+def _lane(lanes: Mapping[str, float], name: str) -> float:
+    if name not in lanes:
+        raise ValueError(f"{name!r} is not among the participants, which are {', '.join(map(repr, lanes))}")
+    return lanes[name]
+
+
+def _arrow(arrow: Arrow, words: str, lanes: Mapping[str, float], top: float, is_repeated: bool) -> str:
+    start = _lane(lanes, arrow.source)
+    end = _lane(lanes, arrow.target)
+    y = top + 22
+    if arrow.lost:
+        stop = start + (end - start) * LOST_SHARE
+        way = shapes.line((start, y), (stop, y), "durable-deadline") + shapes.cross(stop, y)
+    else:
+        way = shapes.arrow((start, y), (end, y), "twice" if is_repeated else "grey")
+    words = shorten(words, int(WIDTH / CHAR_WIDTH) - 2)
+    style = "scene-halo durable-strong" if is_repeated or arrow.lost else "scene-halo"
+    return label(shapes.inside((start + end) / 2, shapes.width_of(words)), y - 7, words, style) + way

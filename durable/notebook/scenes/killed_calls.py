@@ -1,0 +1,110 @@
+"""`kill_steps`: a slider that moves the kill, and a picture of what ran beside what was recorded."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from typing import TYPE_CHECKING
+
+from durable import formatting
+from durable.journal.entries import JournalEntry
+from durable.notebook.figure import Figure, tag
+from durable.notebook.scenes import shapes
+from durable.notebook.scenes.shapes import BAND_HEIGHT, BOX_HEIGHT, TOTALS_HEIGHT, WIDTH, Look, box, heading, quoted
+from durable.notebook.steps import steps
+
+if TYPE_CHECKING:
+    from durable.notebook.kills import KilledRun
+
+TWICE_WIDTH = 42
+"""The width of the left margin, which has the label "ran twice"."""
+BODY_WIDTH = 136
+BODY_LEFT = TWICE_WIDTH + 10
+BODY_X = BODY_LEFT + BODY_WIDTH / 2
+ANSWER_WIDTH = 96
+ANSWER_X = WIDTH - 1 - ANSWER_WIDTH / 2
+ROWS_TOP = 22
+ROW_PITCH = 30
+
+
+def kill_steps(runs: Sequence[KilledRun | Figure], title: str = "Move the kill", opens_at: int | None = None) -> Figure:
+    """Put runs behind a slider, one kill at a time. The figure needs no kernel.
+
+    A run of `kill_everywhere` shows what ran beside what was recorded. Its caption names what ran twice, and gives the result.
+
+    Args:
+        runs: what `kill_everywhere` has returned, or a picture for each kill of your own, such as a `rally`. The text version of
+            a picture is its caption.
+        title: the figure's heading.
+        opens_at: the index of the run that the reader sees first. By default, that is the kill inside the last call but one.
+    """
+    if not isinstance(runs, Sequence):
+        raise TypeError(f"kill_steps takes a list of runs, as from `await kill_everywhere(...)`, not {runs!r:.80}")
+    pictures = [run if isinstance(run, Figure) else _ran_and_recorded(run) for run in runs]
+    if opens_at is None:
+        opens_at = -3 if len(runs) > 3 else -1
+    return steps([(picture, str(picture)) for picture in pictures], title, opens_at=opens_at)
+
+
+def caption(run: KilledRun, name_of: Callable[[JournalEntry], str] = formatting.label) -> str:
+    """Say where the kill came, what ran twice, and how the execution ended."""
+    moment = f"{'inside' if run.is_inside else 'before'} {quoted(name_of(run.journal[run.step]))}"
+    twice = ", ".join(quoted(name_of(run.journal[step])) for step in run.ran_twice) or "nothing"
+    if isinstance(run.result, Exception):
+        error = run.result.__cause__ or run.result
+        ending = f"Failed with {quoted(f'{type(error).__name__}: {error}', 120)}"
+    else:
+        ending = f"Result: {quoted(run.result, 120)}"
+    return f"Killed {moment}. Ran twice: {twice}. {ending}."
+
+
+def _ran_and_recorded(run: KilledRun) -> Figure:
+    names = {entry.name for entry in run.journal}
+    parts = [heading(BODY_X, 12, "What ran"), heading(ANSWER_X, 12, "What is on disk")]
+    # The call at the kill has a row on each side of it, even where its body did not run: its entry was on the disk.
+    steps_before = sorted({*run.ran_before, run.step})
+    steps_after = sorted({*run.ran_after, run.step})
+    band_top = ROWS_TOP + ROW_PITCH * len(steps_before) - 3
+    for row, step in enumerate(steps_before):
+        parts.append(_row(ROWS_TOP + ROW_PITCH * row, run.journal_at_kill[step], _look(run, step, run.ran_before), names))
+    parts.append(shapes.band(band_top, left=BODY_LEFT))
+    top_after = band_top + BAND_HEIGHT + 3
+    for row, step in enumerate(steps_after):
+        parts.append(_row(top_after + ROW_PITCH * row, run.journal[step], _look(run, step, run.ran_after), names))
+    if run.ran_twice:
+        parts.append(_twice_bracket(band_top + BAND_HEIGHT / 2))
+
+    bottom = top_after + ROW_PITCH * len(steps_after)
+    answer_count = sum(run.journal[step].completed for step in {*steps_before, *steps_after})
+    parts.append(heading(BODY_X, bottom + 12, f"runs: {len(run.ran_before) + len(run.ran_after)}"))
+    parts.append(heading(ANSWER_X, bottom + 12, f"answers: {answer_count}"))
+    return shapes.scene(parts, bottom + TOTALS_HEIGHT - 6, caption(run))
+
+
+def _look(run: KilledRun, step: int, ran: Sequence[int]) -> Look:
+    if step in run.ran_twice:
+        return "twice"
+    return "once" if step in ran else "open"
+
+
+def _row(top: float, entry: JournalEntry, look: Look, names: Collection[str]) -> str:
+    has_run = look != "open"
+    y = top + BOX_HEIGHT / 2
+    gap_left = BODY_LEFT + BODY_WIDTH + 4
+    gap_right = ANSWER_X - ANSWER_WIDTH / 2 - 3
+    characters = int(BODY_WIDTH / shapes.CHAR_WIDTH)
+    body = box(BODY_X, top, BODY_WIDTH, look, formatting.short_label(entry, characters, names) if has_run else "not begun")
+    if not entry.completed:
+        cross_x = gap_right - 9
+        lost_answer = shapes.line((gap_left, y), (cross_x - 6, y)) + shapes.cross(cross_x, y) if has_run else ""
+        return body + lost_answer + box(ANSWER_X, top, ANSWER_WIDTH, "open", "no answer")
+    answer = box(ANSWER_X, top, ANSWER_WIDTH, "grey" if entry.error else "safe", " ".join(formatting.outcome(entry)))
+    return body + (shapes.arrow((gap_left, y), (gap_right, y)) if has_run else "") + answer
+
+
+def _twice_bracket(middle: float) -> str:
+    """Join the rows above and below the kill. Only the call at the kill can run twice."""
+    reach = BAND_HEIGHT / 2 + 3 + BOX_HEIGHT / 2
+    x = TWICE_WIDTH / 2
+    path = f"M{BODY_LEFT} {middle - reach:g}H{x:g}v{2 * reach:g}H{BODY_LEFT}"
+    bracket = tag("path", d=path, class_="scene-line scene-twice", style="fill:none")
+    return bracket + box(x, middle - 17, TWICE_WIDTH, "twice", "ran", "twice", height=34)

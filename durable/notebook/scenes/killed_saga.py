@@ -1,0 +1,159 @@
+"""`saga_steps`: a saga's steps going forward and its compensations going back, with a slider that moves the kill."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import TYPE_CHECKING
+
+from durable import formatting
+from durable.journal.entries import EntryType, JournalEntry
+from durable.notebook.figure import Figure, tag
+from durable.notebook.scenes import shapes
+from durable.notebook.scenes.killed_calls import caption, kill_steps
+from durable.notebook.scenes.shapes import BOX_HEIGHT, KILL, MIDDLE, WIDTH, Look, box, heading, label
+
+if TYPE_CHECKING:
+    from durable.notebook.kills import KilledRun
+
+CALL_HEIGHT = 36
+GAP = 18
+"""The room for an arrow between two calls."""
+FORWARD_TOP = 22
+BACK_TOP = 108
+KILL_Y = (FORWARD_TOP + CALL_HEIGHT + BACK_TOP) / 2
+"""The middle of the kill's label, between the two rows."""
+BOOKED_TOP = 174
+BOOKED_HEIGHT = 86
+BOOKED_LEFT = 78
+"""Where the bookings begin, to the right of "at the kill"."""
+
+
+@dataclass(frozen=True)
+class PlacedCall:
+    entry: JournalEntry
+    part: str
+    x: float
+    width: float
+    direction: int
+    """1 for a step, which goes to the right, and -1 for a compensation."""
+
+    @property
+    def top(self) -> float:
+        return FORWARD_TOP if self.direction == 1 else BACK_TOP
+
+    @property
+    def y(self) -> float:
+        return self.top + CALL_HEIGHT / 2
+
+    @property
+    def entrance(self) -> float:
+        return self.x - self.direction * self.width / 2
+
+    @property
+    def exit(self) -> float:
+        return self.x + self.direction * self.width / 2
+
+
+def saga_steps(runs: Sequence[KilledRun], parts: Sequence[str], title: str = "Move the kill") -> Figure:
+    """Like `kill_steps`, for a saga: its steps going forward, its compensations going back, and what is still booked.
+
+    Raises `ValueError` unless every call names a part among its arguments, and each part has at most one step and one compensation.
+
+    Args:
+        runs: what `kill_everywhere` has returned. Its ``look`` must return a list of the parts that are booked.
+        parts: what the saga books, in order. A call belongs to the first of its arguments that is a part.
+        title: the figure's heading.
+    """
+    return kill_steps([_there_and_back(run, parts) for run in runs], title)
+
+
+def _there_and_back(run: KilledRun, parts: Sequence[str]) -> Figure:
+    if run.world is None:
+        raise ValueError("saga_steps shows what is still booked, so give kill_everywhere a `look` that returns those parts")
+    calls = _place(run.journal, parts)
+    placed = list(calls.values())
+    drawn = [_way(earlier, later) for earlier, later in pairwise(placed)]
+    drawn += [_call(call, ran_twice=step in run.ran_twice) for step, call in calls.items()]
+    drawn += [_kill(calls[run.step], run.is_inside), _still_booked(run, len(parts))]
+    summary = caption(run, lambda entry: f"{entry.name} {calls[entry.sequence_number].part}")
+    return shapes.scene(drawn, BOOKED_TOP + BOOKED_HEIGHT, f"{summary} Still booked: {', '.join(run.world) or 'nothing'}.")
+
+
+def _place(journal: Sequence[JournalEntry], parts: Sequence[str]) -> dict[int, PlacedCall]:
+    """Return the calls by their sequence numbers. The way back begins after a failure, or when a part comes up again."""
+    pitch = WIDTH / max(1, len(parts))
+    calls: dict[int, PlacedCall] = {}
+    direction = 1
+    taken = set()
+    for entry in journal:
+        if entry.entry_type not in (EntryType.CALL, EntryType.SIDE_EFFECT):
+            continue
+        part = _part_of(entry, parts)
+        if (part, direction) in taken:
+            direction = -1
+        if part is None or (part, direction) in taken:
+            raise ValueError(f"{formatting.label(entry)} is neither the step nor the compensation of a part; use kill_steps")
+        taken.add((part, direction))
+        calls[entry.sequence_number] = PlacedCall(entry, part, pitch * (parts.index(part) + 0.5), pitch - GAP, direction)
+        if entry.error is not None:
+            direction = -1
+    return calls
+
+
+def _part_of(entry: JournalEntry, parts: Sequence[str]) -> str | None:
+    given = formatting.plain(entry.input_json) or []
+    arguments = given.values() if isinstance(given, dict) else given
+    return next((argument for argument in arguments if argument in parts), None)
+
+
+def _way(earlier: PlacedCall, later: PlacedCall) -> str:
+    if earlier.direction == later.direction:
+        return shapes.arrow((earlier.exit + 2 * later.direction, later.y), (later.entrance, later.y))
+    turn = (earlier.x, earlier.top + CALL_HEIGHT)
+    if earlier.x == later.x:
+        return shapes.arrow(turn, (later.x, later.top))
+    return shapes.line(turn, (earlier.x, later.y)) + shapes.arrow((earlier.x, later.y), (later.entrance, later.y))
+
+
+def _call(call: PlacedCall, ran_twice: bool) -> str:
+    has_failed = call.entry.error is not None
+    look: Look = "once" if call.direction == 1 else "pale"
+    if has_failed:
+        look = "grey"
+    drawn = []
+    if ran_twice:
+        look = "twice"
+        drawn.append(box(call.x + 4 * call.direction, call.top - 5 * call.direction, call.width, look, height=CALL_HEIGHT))
+    drawn.append(box(call.x, call.top, call.width, look, call.entry.name, call.part, height=CALL_HEIGHT))
+    if has_failed:
+        corner_x = call.x + call.width / 2
+        drawn += [tag("circle", cx=f"{corner_x:g}", cy=call.top, r=9, class_="scene-paper"), shapes.cross(corner_x, call.top)]
+    if ran_twice or has_failed:
+        baseline = FORWARD_TOP - 10 if call.direction == 1 else BACK_TOP + CALL_HEIGHT + 19
+        drawn.append(heading(call.x, baseline, "ran twice" if ran_twice else "failed"))
+    return "".join(drawn)
+
+
+def _kill(call: PlacedCall, is_inside: bool) -> str:
+    """A label between the two rows. It points at a call, or cuts the way that leads to it."""
+    x = call.x if is_inside else call.entrance - call.direction * (GAP / 2 - 2)
+    edge_y = KILL_Y - call.direction * (BOX_HEIGHT / 2 - 1)
+    if is_inside:
+        mark = tag("path", d=f"M{x - 7:g} {edge_y:g}l7 {-13 * call.direction}l7 {13 * call.direction}z", class_="scene-kill")
+    else:
+        mark = shapes.line((x, edge_y), (x, call.y - call.direction * (CALL_HEIGHT / 2 + 4)), "scene-cut")
+    width = shapes.width_of(KILL) + 6
+    return mark + box(shapes.inside(x, width), KILL_Y - BOX_HEIGHT / 2, width, "kill", KILL)
+
+
+def _still_booked(run: KilledRun, part_count: int) -> str:
+    drawn = [box(MIDDLE, BOOKED_TOP, WIDTH, "grey", height=BOOKED_HEIGHT)]
+    drawn.append(label(8, BOOKED_TOP + 17, "Still booked", "durable-strong", anchor="start"))
+    pitch = (WIDTH - BOOKED_LEFT - 4) / max(4, part_count)
+    for top, when, booked in ((BOOKED_TOP + 26, "at the kill", run.world_at_kill), (BOOKED_TOP + 55, "at the end", run.world)):
+        drawn.append(label(8, top + 16, when, anchor="start"))
+        for index, part in enumerate(booked or ["nothing"]):
+            drawn.append(box(BOOKED_LEFT + pitch * (index + 0.5), top, pitch - 4, "safe" if booked else "open", part))
+    return "".join(drawn)

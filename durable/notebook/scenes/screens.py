@@ -1,0 +1,66 @@
+"""`chat_screens`: what several people had seen when a process was killed, and what they saw after it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from durable.notebook.figure import Figure
+from durable.notebook.scenes import shapes
+from durable.notebook.scenes.shapes import BAND_HEIGHT, KEY_HEIGHT, WIDTH, Look, box, heading
+
+LINES_TOP = 22
+LINE_PITCH = 23
+LINE_HEIGHT = 20
+GUTTER = 6
+Screens = Mapping[str, Sequence[str]]
+
+
+def chat_screens(at_kill: Screens, now: Screens, caught: Collection[str] = ()) -> Figure:
+    """Draw screens side by side, with the kill across them. A latecomer's screen is empty above the kill.
+
+    Args:
+        at_kill: the lines on each screen when the process was killed, by the screen's name.
+        now: the lines on each screen some time later, from the first line on.
+        caught: the lines that had been accepted at the kill, and were on no screen yet.
+    """
+    pitch = WIDTH / max(1, len(now))
+    rows_before = max(map(len, at_kill.values()), default=0) or 1
+    band_top = LINES_TOP + LINE_PITCH * rows_before
+    top_after = band_top + BAND_HEIGHT + 3
+    old_lines = {line for lines in at_kill.values() for line in lines}
+
+    def column(x: float, top: float, lines: Sequence[str], missed: Collection[str] = ()) -> list[str]:
+        boxes = []
+        for row, line in enumerate(lines):
+            look: Look = "caught" if line in caught else "pale" if line in missed else "once"
+            boxes.append(box(x, top + LINE_PITCH * row, pitch - GUTTER, look, line, height=LINE_HEIGHT))
+        return boxes
+
+    drawn = [shapes.band(band_top)]
+    bottom = top_after
+    for index, (name, lines) in enumerate(now.items()):
+        x = pitch * (index + 0.5)
+        drawn.append(heading(x, 12, f"{name}'s screen"))
+        if name in at_kill:
+            later_lines = lines[len(at_kill[name]) :]
+            drawn += column(x, LINES_TOP, at_kill[name]) + column(x, top_after, later_lines)
+        else:
+            later_lines = lines
+            drawn.append(box(x, LINES_TOP, pitch - GUTTER, "open", "not here yet", height=band_top - LINES_TOP - 3))
+            drawn += column(x, top_after, later_lines, missed=old_lines)
+        bottom = max(bottom, top_after + LINE_PITCH * len(later_lines))
+
+    keys: list[tuple[Look, str]] = []
+    if any(line in caught for lines in now.values() for line in lines):
+        keys.append(("caught", "accepted before the kill, and shown after it"))
+    if now.keys() - at_kill.keys():
+        keys.append(("pale", "said before the kill, and sent to the latecomer"))
+    drawn += [shapes.key(0, bottom + 6 + KEY_HEIGHT * row, look, words) for row, (look, words) in enumerate(keys)]
+    return shapes.scene(drawn, bottom + 6 + KEY_HEIGHT * len(keys), _summary(now))
+
+
+def _summary(screens: Screens) -> str:
+    versions = {tuple(lines) for lines in screens.values()}
+    if len(versions) == 1:
+        return f"All {len(screens)} screens show the same {len(versions.pop())} lines, in the same order."
+    return f"The screens differ: {', '.join(f'{name} has {len(lines)} lines' for name, lines in screens.items())}."

@@ -1,0 +1,214 @@
+"""`kill_everywhere` kills real processes at exact moments, labels each kill truly, and refuses what it cannot place."""
+
+import asyncio
+import os
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import cloudpickle
+import pytest
+from support import skip_marks
+from support.kernels import Kernel
+
+import durable
+from durable import Context, RetryPolicy, current_call, notebook
+from durable.notebook import kills
+from durable.notebook.playground import child_process, temp_folders
+from durable.notebook.playground import worker as worker_module
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True, scope="module")
+def as_in_a_notebook():
+    here = sys.modules[__name__]
+    cloudpickle.register_pickle_by_value(here)
+    yield
+    cloudpickle.unregister_pickle_by_value(here)
+
+
+def append(folder, workflow_id, word):
+    with Path(folder, workflow_id).open("a") as ledger:
+        ledger.write(word)
+    return word
+
+
+@durable.function
+def write_in_a_thread(folder: str, word: str) -> str:
+    return append(folder, current_call().workflow_id, word)
+
+
+@durable.function
+async def write(folder: str, word: str) -> str:
+    current_call().heartbeat(word)
+    await asyncio.sleep(0.01)
+    return append(folder, current_call().workflow_id, word)
+
+
+@durable.function(once=True)
+def write_once(folder: str, word: str) -> str:
+    return append(folder, current_call().workflow_id, word)
+
+
+def killed_everywhere(workflow, folder):
+    def ledger(workflow_id):
+        path = folder / workflow_id
+        return path.read_text() if path.exists() else ""
+
+    return asyncio.run(notebook.kill_everywhere(workflow, str(folder), look=ledger))
+
+
+@durable.workflow("kills-mixed")
+async def mixed(ctx: Context, folder: str) -> str:
+    workflow_id = ctx.workflow_id
+    ctx.state["write"] = "a key with a function's name"
+    first = await ctx.call(write_in_a_thread, folder, "a")
+    await ctx.sleep(0.05)
+    second = await ctx.side_effect("note", lambda: append(folder, workflow_id, "b"))
+    ctx.checkpoint(second)
+    third = await asyncio.wait_for(ctx.call(write, folder, "c"), 600)
+    await ctx.sleep(0.01)
+    return first + second + third
+
+
+@pytest.mark.parametrize("in_browser", [False, True], ids=["processes", "simulated"])
+def test_only_a_kill_inside_a_call_repeats_it(tmp_path, monkeypatch, in_browser):
+    monkeypatch.setattr(worker_module, "IN_BROWSER", in_browser)
+    monkeypatch.setattr(temp_folders, "IN_BROWSER", in_browser)
+    runs = killed_everywhere(mixed, tmp_path)
+    assert [run.is_inside for run in runs] == [False, True] * 3
+    assert [run.world_at_kill for run in runs] == ["", "a", "a", "ab", "ab", "abc"]
+    assert [run.world for run in runs] == ["abc", "aabc", "abc", "abbc", "abc", "abcc"]
+    assert [run.ran_twice for run in runs] == [[run.step] if run.is_inside else [] for run in runs]
+    assert not any(run.journal_at_kill[run.step].completed for run in runs)
+    assert {run.result for run in runs} == {"abc"}
+    assert not child_process._running
+
+
+@durable.workflow("kills-once")
+async def only_once(ctx: Context, folder: str) -> str:
+    return await ctx.call(write_once, folder, "a")
+
+
+def test_a_function_with_once_never_runs_twice_and_the_caption_gives_its_error(tmp_path):
+    before, inside = killed_everywhere(only_once, tmp_path)
+    assert (before.world, inside.world) == ("", "a")
+    assert before.ran_after == inside.ran_after == []
+    assert str(notebook.kill_steps([before, inside])).count("Ran twice: nothing. Failed with `OutcomeUnknown") == 2
+
+
+def process_id():
+    return os.getpid()
+
+
+@durable.workflow("kills-not-deterministic")
+async def not_deterministic(ctx: Context, folder: str) -> str:
+    return await ctx.call(write, folder, str(process_id()))
+
+
+def test_a_replay_that_diverges_is_the_result_of_its_run(tmp_path):
+    runs = killed_everywhere(not_deterministic, tmp_path)
+    assert [isinstance(run.result, durable.errors.ReplayError) for run in runs] == [True, True]
+    assert "Failed with" in str(notebook.kill_steps(runs))
+
+
+@durable.function
+def is_first_visit(folder: str) -> bool:
+    return append(folder, "visits", "x") == Path(folder, "visits").read_text()
+
+
+@durable.function(retry=RetryPolicy(initial_delay=600, max_delay=600))
+def stumble() -> None:
+    raise ConnectionError
+
+
+@durable.function
+async def hang() -> None:
+    await asyncio.Event().wait()
+
+
+@durable.workflow("kills-awkward")
+async def awkward(ctx: Context, how: tuple[str, str]) -> None:
+    kind, folder = how
+    match kind:
+        case "retry":
+            await ctx.call(stumble)
+        case "parallel":
+            await ctx.call(write, folder, "a")
+            await asyncio.gather(ctx.call(write, folder, "b"), ctx.call(hang))
+        case "message":
+            await ctx.receive("approval")
+        case "child":
+            await ctx.start(only_once, folder)
+        case "again":
+            ctx.continue_as_new(how)
+        case "given up":
+            await asyncio.wait_for(ctx.call(hang), 0.05)
+        case "many calls":
+            while True:
+                await ctx.call(write_in_a_thread, folder, "a")
+        case "long sleep":
+            await ctx.sleep(86_400)
+        case "shorter the second time":
+            if await ctx.call(is_first_visit, folder):
+                await ctx.call(write, folder, "a")
+        case "failure":
+            raise KeyError("a typo")
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason"),
+    [
+        ("retry", r"stumble\(\) has to be tried again"),
+        ("parallel", r"write\(.* and hang\(\) run side by side"),
+        ("message", "it waits for a message on 'approval'"),
+        ("child", "it involves another execution, in kills-once"),
+        ("again", "it continues as new"),
+        ("given up", r"it stops waiting for hang\(\)"),
+        ("many calls", f"it makes more than {kills.CALLS_MAX} calls"),
+        ("long sleep", f"it sleeps for more than {kills.SLEEP_S_MAX} seconds"),
+        ("shorter the second time", "one of its runs has ended without running call 2"),
+        ("nothing", "it makes no call"),
+    ],
+)
+def test_what_cannot_be_placed_is_refused_without_waiting_for_it(tmp_path, kind, reason):
+    with pytest.raises(ValueError, match=reason):
+        asyncio.run(notebook.kill_everywhere(awkward, (kind, str(tmp_path))))
+    assert not child_process._running
+
+
+def test_a_workflow_that_fails_before_its_first_call_raises_its_own_error(tmp_path):
+    with pytest.raises(durable.WorkflowFailed, match="a typo"):
+        asyncio.run(notebook.kill_everywhere(awkward, ("failure", str(tmp_path))))
+
+
+def test_a_function_is_not_taken_for_a_workflow():
+    with pytest.raises(TypeError, match=r"@durable\.workflow"):
+        asyncio.run(notebook.kill_everywhere(write))
+
+
+INTERRUPTED = """
+import os, durable
+from durable.notebook import kill_everywhere
+
+@durable.function
+def note() -> None:
+    open(f"{os.getpid()}.pid", "w").close()
+
+@durable.workflow
+async def noting(ctx):
+    for _ in range(10):
+        await ctx.call(note)
+
+await kill_everywhere(noting, look=lambda workflow_id: print("looking", flush=True))
+"""
+
+
+@skip_marks.linux
+def test_the_stop_button_leaves_no_process(tmp_path):
+    with closing(Kernel(tmp_path)) as kernel:
+        assert kernel.interrupt(INTERRUPTED, at="looking").error
+        children = kernel.run("import psutil; print(psutil.Process().children())").printed
+    assert list(tmp_path.glob("*.pid"))
+    assert children == "[]"
