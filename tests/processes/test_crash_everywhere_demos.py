@@ -76,7 +76,7 @@ def test_every_crash_resumes_to_the_same_end_under_another_hash_seed(group: str,
 def test_demo_workflow_survives_repeated_crashes(name: str, stage: Mapping[str, Staged]) -> None:
     scene = stage[name]
     given = () if scene.input is None else (scene.input,)
-    crash_everywhere(scene.workflow, *given, sends=scene.sends, reset=scene.enter, same=scene.same).check()
+    crash_everywhere(scene.workflow, *given, sends=scene.sends, reset=scene.enter).check()
 
 
 def test_an_order_that_the_hash_seed_decides_is_caught(tmp_path: Path) -> None:

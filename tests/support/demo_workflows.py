@@ -191,6 +191,10 @@ def shop(demo: Any) -> None:
     demo.asyncio = SimpleNamespace(subprocess=asyncio.subprocess, create_subprocess_exec=run)
 
 
+def companies(demo: Any) -> None:
+    demo.bookings.mkdir()
+
+
 def office(demo: Any) -> None:
     demo.address = "http://bank"
     demo.urllib = fake_urllib({"bank": demo.bank})
@@ -201,10 +205,10 @@ def open_gate(demo: ModuleType) -> None:
 
 
 WORLDS = {
-    "03-remote-commands": World(uses=("store_room", "bank"), outlives=("busy", "accounts"), prepare=shop),
-    "05-saga": World(outlives=("booked", "rooms", "cancellations")),
+    "03-remote-commands": World(uses=("store_room", "bank"), outlives=("busy", "ledger"), prepare=shop),
+    "05-saga": World(outlives=("rooms", "cancellations"), prepare=companies),
     "13-node-failure": World(prepare=open_gate),
-    "14-agent-killed": World(uses=("bank",), outlives=("accounts",), prepare=office),
+    "14-agent-killed": World(uses=("bank",), outlives=("keys",), prepare=office),
 }
 
 
@@ -226,7 +230,6 @@ class Scene:
     result: Any = None
     status: str = "COMPLETED"
     sends: tuple[Send, ...] = ()
-    same: Callable[[Any, Any], bool] | None = None
 
     @property
     def workflows(self) -> list[str]:
@@ -241,12 +244,6 @@ def chat_lines(*lines: str) -> tuple[Send, ...]:
 
 def events(*names: str) -> tuple[Send, ...]:
     return tuple(Send("events", name) for name in names)
-
-
-def equal_but_for_progress(expected: Any, got: Any) -> bool:
-    """How many pictures were left when the last process began: that is another number when one has died, by design."""
-    texts = [re.sub(r"\b(?:0|100|200|300)\b", "so many", str(value), count=1) for value in (expected, got)]
-    return texts[0] == texts[1]
 
 
 CHAT = ["room: what to cook", "ada: joins", "cem: joins", "room: closes"]
@@ -273,9 +270,9 @@ SCENES = {
         "receipt 1, but not sent: exit code 1, no such place",
     ),
     "04 a counter": Scene("04-durable-counter", "count", 4, 4),
-    "05 no flight": Scene("05-saga", "trip", "flight", "stays at home (flight: sold out)"),
-    "05 no hotel": Scene("05-saga", "trip", "hotel", "stays at home (hotel: sold out)"),
-    "05 no payment": Scene("05-saga", "trip", "payment", "stays at home (payment: sold out)"),
+    "05 no flight": Scene("05-saga", "trip", "flight", "stays at home (no flight)"),
+    "05 no hotel": Scene("05-saga", "trip", "hotel", "stays at home (no hotel)"),
+    "05 no payment": Scene("05-saga", "trip", "payment", "stays at home (no payment)"),
     "05 no problem": Scene("05-saga", "trip", "problem", "travels"),
     "05 a late booking": Scene("05-saga", "stay", "Ada", "stays at home"),
     "06 a reminder": Scene("06-durable-timer", "reminder", 3.0, "asked for 3 s, on time"),
@@ -296,13 +293,7 @@ SCENES = {
     "09 a short outage": Scene("09-automatic-retry", "pay", {"card": "good", "outage": 3}, "paid at attempt 4"),
     "09 a long outage": Scene("09-automatic-retry", "pay", AWAY, status=REFUSED),
     "09 a stolen card": Scene("09-automatic-retry", "pay", {"card": "stolen"}, status=REFUSED),
-    "10 a film": Scene(
-        "10-checkpoint-recovery",
-        "archive",
-        300,
-        "done; the last process copied 300 of 300 pictures",
-        same=equal_but_for_progress,
-    ),
+    "10 a film": Scene("10-checkpoint-recovery", "archive", 9, "archived 9 pictures"),
     "10 a mailing": Scene("10-checkpoint-recovery", "mailing", 5, 250),
     "12 an order": Scene("12-distributed-execution", "order", "a teapot", "the notebook"),
     "12 an errand": Scene(
@@ -369,7 +360,6 @@ def _staged(name: str, scene: Scene, module: ModuleType) -> Staged:
         scene.result,
         scene.status,
         scene.sends,
-        same=scene.same,
         scene=name,
         module=module,
         outlives=outlives,

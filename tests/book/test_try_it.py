@@ -1,0 +1,76 @@
+"""The exercises under "Try it", carried out as they are written. Each edits a notebook, which then runs from top to bottom."""
+
+import pytest
+from promises import blocks
+from test_notebooks import DEMOS, kernel_in
+
+pytestmark = pytest.mark.slow
+
+EXERCISES = {
+    "1 kill at an arrival": (
+        {'started="send", times=kill_at_ball': 'finished="receive", times=kill_at_ball'},
+        "1. Killed with `pong 1` in the air. Of 7 balls, 0 were lost",
+    ),
+    "1 no Bob": ({'    bob = await quiet.submit(pong, workflow_id="bob")\n': ""}, "MailRefused"),
+    "2 a bad memory": ({"old_line in history:": "old_line in history[-3:]:"}, "ben has 8 lines, cem has 6 lines"),
+    "2 appended too early": (
+        {"        history.append(line)\n": "", '"line", Line)\n': '"line", Line)\n        history.append(line)\n'},
+        "ada has 9 lines, ben has 9 lines, cem has 9 lines",
+    ),
+    "3 a key for each attempt": (
+        {"key = current_call().idempotency_key": "key = str(current_call().attempt)"},
+        "This bank checks the keys. Requests: 2. Charges: 2.",
+    ),
+    "3 busy for longer": ({"busy = [503, 503]": "busy = [503] * 50"}, "HTTP Error 503"),
+    "4 once": (
+        {"@durable.function": "@durable.function(once=True)"},
+        "Killed before `add_one(2)`. Ran twice: nothing. Failed with `OutcomeUnknown",
+    ),
+    "5 a second cancellation fails": (
+        {"missing_ok=True": ""},
+        "Killed inside `cancel hotel`. Ran twice: `cancel hotel`. Failed with `SagaRollbackFailed",
+    ),
+    "5 the hotel cannot cancel": (
+        {"part: str) -> None:\n": 'part: str) -> None:\n    assert part != "hotel"\n'},
+        "Still booked: hotel.",
+    ),
+    "5 a forgetful hotel": ({"cancellations.add(guest)": ""}, "rooms booked: 1"),
+    "6 the sleep of asyncio": ({"ctx.sleep(": "asyncio.sleep("}, "late. `later` rang"),
+    "6 two sleeps": (
+        {"await ctx.sleep(delay_s)": "await ctx.sleep(delay_s / 2); " * 2, "lunch_break(1,": "lunch_break(2,"},
+        "later: asked for 3 s, late",
+    ),
+    "10 no heartbeats": ({"saved = call.last_heartbeat or 0": "saved = 0"}, "Done twice: 1 to 8."),
+    "10 a heartbeat for each picture": ({"if picture % 3 == 0:": "if True:"}, "Done twice: 5"),
+    "10 never continues as new": ({"min(3,": "min(8,"}, "replayed from the journal: 1 to 7"),
+    "14 a key for each request": (
+        {"key = current_call().idempotency_key": "import time; key = str(time.time())"},
+        "requests to pay: 2\npayments: 2",
+    ),
+    "14 killed in the look-up": (
+        {'said="bank to agent: 12 euros taken"': 'said="agent: looks up invoice 7"'},
+        "looks up invoice 7\n-- SIGKILL, then a new process\nlooks up invoice 7",
+    ),
+    "14 killed in a decision": (
+        {'said="bank to agent: 12 euros taken"': 'said="model to agent: pay it"'},
+        "requests to pay: 1\npayments: 1",
+    ),
+}
+"""By the demo's number and a name: each text that is replaced, and what the notebook must then show."""
+
+
+@pytest.mark.parametrize("name", EXERCISES)
+def test_exercise_shows_what_it_asks_about(name, tmp_path):
+    nbformat = pytest.importorskip("nbformat", reason="the extra `book` is not installed")
+    nbclient = pytest.importorskip("nbclient", reason="the extra `book` is not installed")
+    edits, expected = EXERCISES[name]
+    [path] = DEMOS.glob(f"{int(name.split()[0]):02}-*.ipynb")
+    notebook = nbformat.read(path, as_version=4)
+    for old, new in edits.items():
+        [cell] = [cell for cell in notebook.cells if cell.cell_type == "code" and old in cell.source]
+        cell.source = cell.source.replace(old, new)
+    nbclient.NotebookClient(notebook, allow_errors=True, **kernel_in(tmp_path)).execute()
+    outputs = [output for cell in notebook.cells for output in cell.get("outputs", ())]
+    errors = [output.evalue for output in outputs if output.output_type == "error"]
+    pictures = [output.get("data", {}).get("text/html", "") for output in outputs]
+    assert any(expected in shown for shown in errors + blocks(notebook.cells) + pictures), errors + blocks(notebook.cells)
