@@ -427,6 +427,34 @@ def test_in_a_browser_the_kill_is_simulated_and_the_folder_is_in_memory(monkeypa
     assert "process 1 │ (killed: simulated, in this browser)" in capsys.readouterr().out
 
 
+@durable.function
+async def tick() -> None:
+    while True:
+        print("tick")
+        await asyncio.sleep(0)
+
+
+@durable.workflow("worker-ticking")
+async def ticking(ctx: Context) -> None:
+    await ctx.call(tick)
+
+
+def test_a_simulated_kill_ends_the_body_that_is_running(monkeypatch, capsys):
+    monkeypatch.setattr(worker_module, "IN_BROWSER", True)
+
+    async def main():
+        worker = await notebook.start_worker("memory:", ticking, quiet=True)
+        await worker.submit(ticking, workflow_id="t")
+        await worker.run_until(said="tick", times=3)
+        await worker.kill()
+        for _ in range(10):  # each turn of the loop would print a line
+            await asyncio.sleep(0)
+        assert worker.printed[:3] == ["tick"] * 3
+
+    run(main())
+    assert capsys.readouterr().out == ""
+
+
 @durable.workflow("worker-errands")
 async def errands(ctx: Context, after_a_word: bool) -> int:
     if after_a_word:
