@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import time
 from collections.abc import Mapping
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
 
 REFUSED = "append of an older epoch"
 """The name under which a node counts it (`durable.cluster.replication.follower`)."""
+POLL_S_MAX = 0.2
+"""The longest sleep of a function at a gate. Its sleeps grow, so that a short wait ends promptly and a long wait costs little."""
 
 
 def current_node() -> str:
@@ -36,18 +39,29 @@ class Gate:
         self._folder.mkdir()
 
     def __repr__(self) -> str:
-        return f"<gate, {'open' if self._opened.exists() else 'closed'}>"
+        return f"<gate, {self._state}>"
+
+    @property
+    def _state(self) -> str:
+        return "open" if self._opened.exists() else "closed"
 
     @property
     def _opened(self) -> Path:
         return self._folder / "open"
 
-    def wait(self) -> None:
-        """Block until the gate is open, or for 50 seconds. Call it in a plain `def` function, which has a thread to wait in."""
+    def wait(self, timeout: float | None = PATIENCE_S) -> None:
+        """Block until the gate is open. Call it in a plain `def` function, which has a thread to wait in.
+
+        Args:
+            timeout: after this many seconds, the function goes through although the gate is closed. Pass None, for no limit,
+                if a later cell opens the gate: the reader may take a break.
+        """
         self._note("came")
-        until = time.monotonic() + PATIENCE_S
+        until = math.inf if timeout is None else time.monotonic() + timeout
+        poll_s = 0.005
         while not self._opened.exists() and time.monotonic() < until:
-            time.sleep(0.005)
+            time.sleep(poll_s)
+            poll_s = min(poll_s * 1.05, POLL_S_MAX)
         self._note("went")
 
     def open(self) -> None:
@@ -60,7 +74,7 @@ class Gate:
             (self._folder / name).unlink(missing_ok=True)
 
     async def came(self, times: int = 1, node: str | None = None) -> list[str]:
-        """Wait until functions have arrived at the gate, and return the node of each.
+        """Wait until functions have arrived at the gate, and return the node of each. Raises `TimeoutError` after 50 seconds.
 
         Args:
             times: how many must have arrived.
@@ -82,13 +96,19 @@ class Gate:
 
     async def _seen(self, what: str, times: int, node: str | None) -> list[str]:
         lines = self._folder / what
-        async with asyncio.timeout(PATIENCE_S):
-            while True:
-                nodes = lines.read_text("utf-8").splitlines() if lines.exists() else []
-                seen = [name for name in nodes if node in (None, name)]
-                if len(seen) >= times:
-                    return seen
-                await asyncio.sleep(0.01)
+        until = time.monotonic() + PATIENCE_S
+        while True:
+            nodes = lines.read_text("utf-8").splitlines() if lines.exists() else []
+            seen = [name for name in nodes if node in (None, name)]
+            if len(seen) >= times:
+                return seen
+            if time.monotonic() >= until:
+                functions = f"functions on {node}" if node else "functions"
+                verb = "came to" if what == "came" else "went through"
+                raise TimeoutError(
+                    f"only {len(seen)} of {times} {functions} {verb} the gate within {PATIENCE_S:g} s; the gate is {self._state}"
+                )
+            await asyncio.sleep(0.01)
 
 
 async def refused_appends(cluster: LocalCluster, nodes: int = 0, than: Mapping[str, int] | None = None) -> dict[str, int]:
@@ -96,14 +116,20 @@ async def refused_appends(cluster: LocalCluster, nodes: int = 0, than: Mapping[s
 
     Args:
         cluster: a running `LocalCluster`.
-        nodes: first wait until this many nodes have refused more writes than in ``than``.
+        nodes: first wait until this many nodes have refused more writes than in ``than``. Raises `TimeoutError` after 50 seconds.
         than: an earlier answer.
     """
     before = than or {}
-    async with asyncio.timeout(PATIENCE_S):
-        while True:
-            views = [await cluster.view(node) for node in cluster.running]
-            counts = {str(view.node_id): view.dropped.get(REFUSED, 0) for view in views}
-            if sum(count > before.get(node, 0) for node, count in counts.items()) >= nodes:
-                return counts
-            await asyncio.sleep(0.02)
+    refusing_count = 0
+    try:
+        async with asyncio.timeout(PATIENCE_S):
+            while True:
+                views = [await cluster.view(node) for node in cluster.running]
+                counts = {str(view.node_id): view.dropped.get(REFUSED, 0) for view in views}
+                refusing_count = sum(count > before.get(node, 0) for node, count in counts.items())
+                if refusing_count >= nodes:
+                    return counts
+                await asyncio.sleep(0.02)
+    except TimeoutError:
+        message = f"only {refusing_count} of {nodes} nodes refused a former owner's write within {PATIENCE_S:g} s"
+        raise TimeoutError(message) from None

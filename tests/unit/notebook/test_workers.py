@@ -318,6 +318,46 @@ def test_gate_is_shared_by_processes_and_records_arrivals_and_departures():
     run(main())
 
 
+class Clock:
+    """In place of the module `time`: sleeping takes no time, and the gate opens after an hour."""
+
+    def __init__(self, gate):
+        self.gate = gate
+        self.now = 0.0
+        self.sleeps = 0
+
+    def monotonic(self):
+        return self.now
+
+    def sleep(self, seconds):
+        self.now += seconds
+        self.sleeps += 1
+        if self.now >= 3600:
+            self.gate.open()
+
+
+@pytest.mark.parametrize(("arguments", "waited_s"), [({}, 50), ({"timeout": 2}, 2), ({"timeout": None}, 3600)])
+def test_gate_holds_a_function_until_its_timeout_and_seldom_wakes_it(monkeypatch, arguments, waited_s):
+    gate = notebook.Gate()
+    clock = Clock(gate)
+    monkeypatch.setattr(cluster_gates, "time", clock)
+    gate.wait(**arguments)
+    assert clock.now == pytest.approx(waited_s, abs=0.25)
+    assert clock.sleeps < 100 + 6 * waited_s
+
+
+def test_wait_for_functions_at_a_gate_says_how_many_are_missing(monkeypatch):
+    gate = notebook.Gate()
+    gate.open()
+    gate.wait()
+    monkeypatch.setattr(cluster_gates, "PATIENCE_S", 0.05)
+    with pytest.raises(TimeoutError, match=r"only 1 of 2 functions came to the gate within 0\.05 s; the gate is open"):
+        asyncio.run(gate.came(2))
+    gate.close()
+    with pytest.raises(TimeoutError, match=r"only 0 of 1 functions on node-2 went through the gate .* is closed"):
+        asyncio.run(gate.went(node="node-2"))
+
+
 class Counting:
     """In place of a cluster: node-1 has refused one at the fifth question, and node-2 one more at each."""
 
@@ -340,7 +380,7 @@ def test_refusals_are_waited_for_and_counted_by_node(monkeypatch):
         assert await notebook.refused_appends(cluster, 1, than=before) == {"node-1": 0, "node-2": 2}
         assert await notebook.refused_appends(cluster, 2, than=before) == {"node-1": 1, "node-2": 5}
         monkeypatch.setattr(cluster_gates, "PATIENCE_S", 0.05)
-        with pytest.raises(TimeoutError):
+        with pytest.raises(TimeoutError, match=r"only 2 of 3 nodes refused a former owner's write within 0\.05 s"):
             await notebook.refused_appends(cluster, 3, than=before)
 
     asyncio.run(body())
