@@ -12,15 +12,15 @@ import random
 import select
 import signal
 import socket
-import subprocess
-import sys
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
+from support.child_processes import child
+from support.kernels import Kernel
 
 from durable.cluster import LocalCluster, MemberStatus
 from durable.errors import ClusterError
@@ -182,20 +182,38 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="a stopped process ends with its parent on Linux only")
-def test_children_end_with_their_parent_also_those_that_are_paused() -> None:
-    root = Path(__file__).resolve().parents[2]
-    parent = subprocess.Popen([sys.executable, "-c", PARENT], stdout=subprocess.PIPE, text=True, cwd=root)
-    assert parent.stdout is not None
-    children = [int(word) for word in parent.stdout.readline().split()]
-    assert len(children) == 2
-    watched = [os.pidfd_open(child) for child in children]
+on_linux = pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="a stopped process ends with its parent on Linux only")
+
+
+@contextlib.contextmanager
+def all_end(process_ids: str) -> Iterator[None]:
+    """Check that the block ends both processes, whose ids a parent has printed."""
+    watched = [os.pidfd_open(int(word)) for word in process_ids.split()]
     try:
-        parent.send_signal(signal.SIGKILL)
-        parent.wait()
+        assert len(watched) == 2
+        yield
         for descriptor in watched:
             assert select.select([descriptor], [], [], 10)[0], "a child outlived its parent"
     finally:
         for descriptor in watched:
             os.close(descriptor)
-        parent.stdout.close()
+
+
+@on_linux
+@pytest.mark.parametrize("signal_name", ["SIGKILL", "SIGINT"])
+def test_children_end_with_their_parent_also_those_that_are_paused(signal_name: str) -> None:
+    with child(PARENT) as parent, all_end(parent.line()):
+        parent.process.send_signal(getattr(signal, signal_name))
+        parent.process.wait(30)
+
+
+@on_linux
+def test_nodes_outlive_the_stop_button_and_end_with_a_killed_kernel(tmp_path: Path) -> None:
+    with contextlib.closing(Kernel(tmp_path)) as kernel:
+        kernel.run("import time; from durable.cluster import LocalCluster; cluster = LocalCluster(2); await cluster.start()")
+        stopped = kernel.interrupt("print('reading', flush=True); time.sleep(60)", at="reading")
+        assert "KeyboardInterrupt" in stopped.error
+        kernel.run("for node in cluster.nodes: await cluster.view(node)")
+        kernel.run("await cluster.pause('node-2')")
+        with all_end(kernel.run("print(*map(cluster.process_id, cluster.nodes))").printed):
+            os.kill(int(kernel.run("import os; print(os.getpid())").printed), signal.SIGKILL)

@@ -75,6 +75,7 @@ class NodeProcess:
             stdout=pipe,
             stderr=pipe,
             limit=LINE_BYTES_MAX,
+            start_new_session=True,  # Jupyter's stop button interrupts the kernel's whole process group
             env={**os.environ, "CLUSTER_NODE_ID": node_id},
         )
         child = cls(node_id, process, on_report)
