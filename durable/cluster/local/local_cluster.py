@@ -18,8 +18,8 @@ these reports, so a node that is gone still shows its last view.
 With an ``app``, the nodes run its workflows, which `submit`, `handle` and `client` can reach. Each node has its own store,
 by default in a temporary folder.
 
-**Limits.** Children end when their parent does; paused ones do so only on Linux. A paused node learns of cuts and faults
-when it is resumed. All nodes share one clock.
+**Limits.** Children end when their parent does; paused ones do so only on Linux. Ctrl-C and Jupyter's stop button reach only
+the parent. A paused node learns of cuts and faults when it is resumed. All nodes share one clock.
 """
 
 from __future__ import annotations
@@ -159,6 +159,7 @@ class LocalCluster(Observations):
         Args:
             node: the node's name.
         """
+        self._check_open()
         return msgspec.convert(await self._process(node).order("view"), NodeView)
 
     # Actions
@@ -185,6 +186,7 @@ class LocalCluster(Observations):
         Args:
             node: the new node's name; by default, the next free one.
         """
+        self._check_open()
         node_count = len(self._processes)
         # One more name than there are nodes, so at least one is free.
         candidate_names = (f"node-{number}" for number in range(node_count + 1, 2 * node_count + 2))
@@ -239,6 +241,8 @@ class LocalCluster(Observations):
         Args:
             node: the node's name.
         """
+        if self._data_folder is not None and not self._data_folder.exists():  # `close` has deleted the temporary stores
+            self._check_open()
         old_process = self._process(node)
         self._record_deed(f"{node} restarts")
         await old_process.kill()
@@ -275,6 +279,7 @@ class LocalCluster(Observations):
         await self._end_by_order(node, "leave")
 
     async def _end_by_order(self, node: str, order: str) -> None:
+        self._check_open()
         process = self._process(node)
         self._record_deed(f"{node} {order}s")
         await process.order(order)
@@ -344,6 +349,7 @@ class LocalCluster(Observations):
         Args:
             node: the client's only seed; by default, all nodes are its seeds.
         """
+        self._check_open()
         seed_names = self.running if node is None else (self._process(node).node_id,)
         addresses = [str(self._processes[name].address) for name in seed_names]
         client_fields = ("secret_key", "cluster_name", "rpc_timeout")
@@ -381,6 +387,7 @@ class LocalCluster(Observations):
             workflow_id: the execution's id.
             at: the node that asks, through `ClusterNode.handle`.
         """
+        self._check_open()
         result_json = await self._process(at).order("result", workflow_id=workflow_id)
         return ANY.decode(result_json.encode(), workflow_id)
 
@@ -395,7 +402,7 @@ class LocalCluster(Observations):
         return self._client
 
     async def close(self) -> None:
-        """Kill all nodes. It is safe to close twice."""
+        """Kill all nodes. It is safe to close twice. Their last reports stay readable; requests raise `ClusterError`."""
         try:
             self._close_listeners()
             if self._client is not None:

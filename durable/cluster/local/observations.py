@@ -207,6 +207,7 @@ class Observations:
         try:
             async with asyncio.timeout(timeout_s):
                 while not holds():
+                    self._check_open()
                     self._change_event.clear()
                     await self._change_event.wait()
         except TimeoutError:
@@ -248,11 +249,16 @@ class Observations:
 
     # Internals
 
+    def _check_open(self) -> None:
+        """Raise `ClusterError` if the cluster is closed, unless a node has been started again since."""
+        if self._is_closed and all(process.state == "gone" for process in self._processes.values()):
+            raise ClusterError("this cluster is closed; start a new LocalCluster, or run the cell that starts it again")
+
     def _process(self, node: str) -> NodeProcess:
-        try:
-            return self._processes[NodeId(node)]
-        except KeyError:
-            raise ClusterError(f"there is no {node!r}; there are {', '.join(self._processes) or 'no nodes'}") from None
+        if node not in self._processes:
+            self._check_open()  # the name may be the None that `owner` returns for a closed cluster
+            raise ClusterError(f"there is no {node!r}; there are {', '.join(self._processes) or 'no nodes'}")
+        return self._processes[NodeId(node)]
 
     def _are_connected(self, node: NodeId, peer: NodeId) -> bool:
         is_cut_one_way = (node, peer) in self._deaf_pairs or (peer, node) in self._deaf_pairs
