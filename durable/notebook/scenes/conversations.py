@@ -13,8 +13,8 @@ from durable.notebook.sequence import Arrow, Event, Note, Row, row_text
 
 NAME_WIDTH = 70
 ROW_PITCH = 30
-LOST_SHARE = 0.85
-"""How much of its way a lost arrow covers."""
+LOST_GAP = 12
+"""How far short of its target a lost arrow ends."""
 
 
 def conversation(rows: Sequence[Row], names: Sequence[str], totals: Sequence[str] = ()) -> Figure:
@@ -67,7 +67,7 @@ def _arrow(arrow: Arrow, words: str, lanes: Mapping[str, float], top: float, is_
     end = _lane(lanes, arrow.target)
     y = top + 22
     if arrow.lost:
-        stop = start + (end - start) * LOST_SHARE
+        stop = end - LOST_GAP if end > start else end + LOST_GAP
         way = shapes.line((start, y), (stop, y), "durable-deadline") + shapes.cross(stop, y)
     else:
         way = shapes.arrow((start, y), (end, y), "twice" if is_repeated else "grey")
