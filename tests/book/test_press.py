@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 import yaml
-from bookmaker import REPOSITORY, Book, code, markdown
+from bookmaker import REPOSITORY, Book, code, copy_of_this_book, markdown
 from bookstitch.markup import tag
 from bookstitch.problems import BookError
 from bookstitch.publishing import pdf
@@ -66,6 +66,16 @@ def test_a_program_is_highlighted_by_its_text_and_replaces_its_link(dice: Book, 
     dice.page("text/roll", page + "```{whole} dice.py\nsides = 8\n```\n")
     assert commands.build(dice.root, strict=True) != 0
     assert "dice.py has no line with 'sides = 8'" in "".join(capsys.readouterr())
+
+
+@pytest.mark.slow
+def test_check_passes_on_a_page_with_a_stage(tmp_path: Path) -> None:
+    book = copy_of_this_book(tmp_path / "copy")
+    book.write("_toc.yml", "format: jb-book\nroot: book/chapters/stage\n")
+    book.page("book/chapters/stage", "# Replay\n\n```{stage} 1\n```")
+    (book.root / "demos").mkdir()
+    checked = book.run("bookstitch.__main__", "check")
+    assert checked.status == 0, checked.text
 
 
 def test_a_public_address_gives_a_sitemap_and_previews(dice: Book, monkeypatch: pytest.MonkeyPatch) -> None:
