@@ -17,6 +17,7 @@ from bookstitch.notebooks.discovery import Notebook, number_of
 from bookstitch.notebooks.runner import NUMBER
 from bookstitch.sphinx_engine.links import Links
 from bookstitch.sphinx_engine.render import fill_box, render_cell
+from bookstitch.steps import at_rest
 from bookstitch.stitching.build_state import build_of
 from bookstitch.stitching.cell_selection import cut_cell
 from bookstitch.stitching.outputs import has_tag
@@ -74,6 +75,9 @@ def picture_cell(cells: list[Any]) -> Any:
     for cell in reversed(tagged_cells or cells):
         if picture_outputs := [output for output in cell.get("outputs", []) if is_picture(output.get("data", {}))]:
             cell.outputs = picture_outputs[-1:]
+            data = cell.outputs[0].data
+            if "text/html" in data:
+                data["text/html"] = at_rest(data["text/html"])
             return cut_cell([cell], {"cell": str(cell.metadata[NUMBER])}, is_executed=True)
     return None
 
