@@ -1,18 +1,14 @@
-"""Nodes that are away for a while: a frozen owner, R6, R7, and the time that it takes to miss an owner."""
+"""Nodes that are away for a while: a frozen owner, R6 and R7."""
 
 from __future__ import annotations
-
-from dataclasses import replace
-from itertools import pairwise, zip_longest
 
 from bookstitch.display import Fragment
 from drawing import Label, figure
 from recorder import NODE_1, NODE_2, NODE_3, Run, keeping, without
 
-from durable.cluster.replication.messages import Ack, Append, Heartbeat, Message, PreVote, PreVoted, Refused
+from durable.cluster.replication.messages import Ack, Append, Refused
 from durable.sim.experiments.broken_replicas import ResumesEpoch
 from durable.sim.experiments.replica_shell import Disk
-from durable.sim.experiments.replicas import Said
 
 
 def a_zombie() -> Fragment:
@@ -115,48 +111,3 @@ def r7() -> Fragment:
     good.until(lambda: good.owner() and good.log(NODE_3) == ["Ada", "Ben"])
     good.show("Node-1 comes back, its log wins the election, and Ben's payment is safe.")
     return figure("R7. May a node with an empty disk vote?", bad.frames + good.frames, opens_at=3)
-
-
-class Silence(Run):
-    """Shows where the time has gone since the last heartbeat, and no logs."""
-
-    STRETCHES = ("noticing", "waiting", "the election")
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.marks: list[float] = []
-        """When each stretch began."""
-
-    def sent(self, *kinds: type[Message]) -> list[Said]:
-        """Leave out all heartbeats but the owner's."""
-        return [said for said in super().sent(*kinds) if said.source == NODE_1 or not isinstance(said.message, Heartbeat)]
-
-    def timed(self, caption: str, *kinds: type[Message], silent_s: int = 0) -> None:
-        labels = dict.fromkeys((NODE_2, NODE_3), Label(f"{silent_s} s without a heartbeat")) if silent_s else {}
-        self.show(caption, *kinds, labels=labels)
-        seconds = [end - start for start, end in pairwise([*self.marks, self.now])]
-        times = tuple(zip_longest(self.STRETCHES, seconds, fillvalue=0.0))
-        self.frames[-1] = replace(self.frames[-1][0], times=times), caption
-
-
-def a_silence() -> Fragment:
-    run = Silence()
-    run.until(lambda: len(run.sent(Heartbeat)) == 2)
-    run.marks.append(run.now)
-    run.timed("Once a second, the owner sends its followers a heartbeat.", Heartbeat)
-    run.wait(0.1)
-    run.crash(NODE_1)
-    run.timed("Node-1 is killed, and nothing tells the others.")
-    run.wait(0.9)
-    run.timed("One missing heartbeat means little, since messages get lost.", silent_s=1)
-    run.wait(2.0)
-    assert run.owner() is None
-    run.timed("After three, the followers give up on the owner.", silent_s=3)
-    run.marks.append(run.now)
-    run.until(lambda: run.sent(PreVoted))
-    run.timed("Two candidates at once would block each other, so they take turns. Node-2 goes first.", PreVote, PreVoted)
-    run.marks.append(asked := run.now)
-    run.until(lambda: run.owns(NODE_2))
-    assert run.now - asked < 0.05
-    run.timed(f"The election itself takes {(run.now - asked) * 1000:.0f} milliseconds. Most of the time went into noticing.")
-    return figure("Where does the time go?", run.frames, opens_at=-1)
