@@ -42,6 +42,7 @@ class FiveNodes(Figure):
         for order in self.unfinished():
             self.had_two_owners |= len(self.cluster.owners(order)) > 1
             self.had_no_majority = self.had_no_majority or self.stands_still(order)
+        self.drawing.history.look()
         self.drawing.forget_old_packets()
 
     def close(self) -> None:
