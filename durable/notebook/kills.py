@@ -6,6 +6,7 @@ the moment of the kill, and whatever would make that label ambiguous is refused 
 
 from __future__ import annotations
 
+import inspect
 import itertools
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -54,7 +55,7 @@ class KilledRun:
     world: Any
     """What ``look`` returned at the end."""
     result: Any
-    """The workflow's result as plain JSON values, or the error that asking for it raised."""
+    """The workflow's result, as `Worker.result` returns it, or the error that asking for it raised."""
 
     @property
     def ran_twice(self) -> list[int]:
@@ -83,13 +84,15 @@ async def kill_everywhere(workflow: Workflow[Any, Any], *input: Any, look: Calla
         kill_steps(await kill_everywhere(sell, "a teapot"))
 
     The workflow may make 1 to 15 calls or side effects, one after another, which is 30 kills at most. It may keep state, and sleep
-    for 3 seconds in all. Anything else raises `ValueError` as soon as it happens: a retry, calls side by side, a message, a child,
-    or ``continue_as_new``. In a browser, which has no processes, the kills are simulated.
+    for 3 seconds in all. Anything else raises `ValueError` as soon as it happens: a retry, a call that times out, calls side by
+    side, a message, a child, or ``continue_as_new``. A step that takes more than 50 seconds raises `TimeoutError`. In a browser,
+    which has no processes, the kills are simulated.
 
     Args:
         workflow: the workflow.
         *input: its input, if it takes one.
         look: takes a workflow id, and returns what the outside world holds for it. It is called after each kill, and at each end.
+            It may be async.
     """
     if not isinstance(workflow, Workflow):
         raise TypeError(f"kill_everywhere takes a function that is decorated with @durable.workflow, not {workflow!r}")
@@ -103,7 +106,7 @@ async def kill_everywhere(workflow: Workflow[Any, Any], *input: Any, look: Calla
         # "After a call" is no third moment: its answer and the next call reach the disk in one write.
         for call_index, is_inside in itertools.product(range(call_count), (False, True)):
             bar.draw()
-            runs.append(await _killed_run(workflow, input, call_index, is_inside, look or (lambda workflow_id: None)))
+            runs.append(await _killed_run(workflow, input, call_index, is_inside, look))
             bar.count["done"] += 1
         bar.draw()
         return runs
@@ -122,7 +125,7 @@ async def _count_calls(workflow: Workflow[Any, Any], input: Sequence[Any]) -> in
 
 
 async def _killed_run(
-    workflow: Workflow[Any, Any], input: Sequence[Any], call_index: int, is_inside: bool, look: Callable[[str], Any]
+    workflow: Workflow[Any, Any], input: Sequence[Any], call_index: int, is_inside: bool, look: Callable[[str], Any] | None
 ) -> KilledRun:
     def is_the_moment(snapshot: Snapshot) -> bool:
         calls = _calls(snapshot)
@@ -135,17 +138,16 @@ async def _killed_run(
         async with run.process(workflow) as first:
             await first.submit(workflow, *input, workflow_id=run.workflow_id)
             at_kill = await run.advance(first, until=is_the_moment)
-        if not is_the_moment(at_kill):
-            raise _refusal(f"one of its runs has ended without running call {call_index + 1}, which the first run made")
+            if not is_the_moment(at_kill):
+                ending = shorten(repr(await run.result(first)), 200)
+                advice = "All runs must make the same calls, so keep what they change apart by ctx.workflow_id"
+                raise _refusal(f"a later run has ended before call {call_index + 1}, with {ending}. {advice}")
         journal_at_kill = read_journal(run.folder, run.workflow_id)
-        world_at_kill = look(run.workflow_id)
+        world_at_kill = await run.world(look)
 
         async with run.process(workflow) as second:
             at_end = await run.advance(second, until=_has_ended)
-            try:
-                result = await second.result(run.workflow_id)
-            except DurableError as error:
-                result = error
+            result = await run.result(second)
         return KilledRun(
             step=_calls(at_kill)[-1].sequence_number,
             is_inside=is_inside,
@@ -154,7 +156,7 @@ async def _killed_run(
             journal_at_kill=journal_at_kill,
             journal=read_journal(run.folder, run.workflow_id),
             world_at_kill=world_at_kill,
-            world=look(run.workflow_id),
+            world=await run.world(look),
             result=result,
         )
 
@@ -186,6 +188,16 @@ class _Run:
             if until(snapshot) or _has_ended(snapshot):
                 return snapshot
 
+    async def result(self, worker: Worker) -> Any:
+        try:
+            return await worker.result(self.workflow_id)
+        except DurableError as error:
+            return error
+
+    async def world(self, look: Callable[[str], Any] | None) -> Any:
+        seen = None if look is None else look(self.workflow_id)
+        return await seen if inspect.isawaitable(seen) else seen
+
 
 @asynccontextmanager
 async def _new_run() -> AsyncIterator[_Run]:
@@ -216,14 +228,16 @@ def _obstacle(snapshot: Snapshot) -> str:
             return f"it waits for a message on {entry.name!r}, and nobody would send one"
         if entry.entry_type not in (*CALLS, EntryType.SLEEP, *INSTANT):
             return f"it involves another execution, in {_named(entry)}"
-        if entry.attempts:
+        if any(attempt.has_begun for attempt in entry.attempts):  # a wait for a limit is no failure
             return f"{_named(entry)} has to be tried again"
-        if entry.sequence_number in snapshot.cancelled_steps:
+        if entry.sequence_number in snapshot.abandoned_steps:
             return f"it stops waiting for {_named(entry)}"
     calls = _calls(snapshot)
     open_calls = [call for call in calls if not call.completed]
     if len(open_calls) > 1:
         return f"{_named(open_calls[0])} and {_named(open_calls[1])} run side by side"
+    if open_calls and snapshot.status.finished:
+        return f"it ends without waiting for {_named(open_calls[0])}, which may lack its `await`"
     if len(calls) > CALLS_MAX:
         return f"it makes more than {CALLS_MAX} calls"
     if _slept_ms(snapshot.journal, is_asleep=not open_calls and not _has_ended(snapshot)) > SLEEP_S_MAX * 1000:
@@ -234,7 +248,10 @@ def _obstacle(snapshot: Snapshot) -> str:
 def _slept_ms(journal: Sequence[JournalEntry], is_asleep: bool) -> int:
     """Count the sleeps that have ended, and the one under way. The timer of a timeout is in the journal too, and never fires."""
     timers = [entry for entry in journal if entry.entry_type is EntryType.SLEEP]
-    sleeps = [timer for timer in timers if timer.completed or (is_asleep and timer is timers[-1])]
+    sleeps = [timer for timer in timers if timer.completed]
+    racing_timers = [timer for timer in timers if not timer.completed and timer.timestamp == timers[-1].timestamp]
+    if is_asleep and racing_timers:
+        sleeps.append(min(racing_timers, key=wakes_at))
     return sum(max(0, wakes_at(sleep) - sleep.timestamp) for sleep in sleeps)
 
 

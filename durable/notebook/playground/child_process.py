@@ -32,6 +32,7 @@ from durable.runtime.executors.processes import pickled_types, register_pickled_
 PATIENCE_S = 50.0
 """How long a request may take by default."""
 LAST_WORDS_BYTES = 2_000
+WAKE_S = 0.2
 _running: set[Process] = set()
 
 
@@ -82,12 +83,15 @@ class ChildProcess:
             if not self.alive:
                 raise ProcessGone(f"{self.name} has ended; start another")
             self._process.stdin.write(request)
+            waking = asyncio.create_task(_wake_the_loop())
             try:
                 async with asyncio.timeout(timeout_s):
                     reply = await self._reply()
             except BaseException:  # its late reply would be taken for that of the next request
                 await self._end()
                 raise
+            finally:
+                waking.cancel()
         if reply.error is not None:
             raise failures.rebuild_for_display(reply.error)
         return reply.value
@@ -136,6 +140,12 @@ class ChildProcess:
 
     def __repr__(self) -> str:
         return f"<{self.name}, {'alive' if self.alive else 'gone'}>"
+
+
+async def _wake_the_loop() -> None:
+    """ipykernel acts on the stop button only when its event loop next wakes."""
+    while True:  # noqa: ASYNC110
+        await asyncio.sleep(WAKE_S)
 
 
 def kill_all() -> None:

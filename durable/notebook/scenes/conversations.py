@@ -20,6 +20,8 @@ LOST_GAP = 12
 def conversation(rows: Sequence[Row], names: Sequence[str], totals: Sequence[str] = ()) -> Figure:
     """Draw who said what to whom, from the top down. An arrow or a note that occurs more than once is red, and says "again".
 
+    A note counts as a repeat whichever participant it belongs to, so that work which another node does again is marked too.
+
     Args:
         rows: each `Arrow`, `Note` and `Event`, in order.
         names: the participants, from left to right.
@@ -52,7 +54,6 @@ def conversation(rows: Sequence[Row], names: Sequence[str], totals: Sequence[str
 
 
 def _identity(row: Row) -> Hashable:
-    """The same work counts as a repeat even if another participant does it."""
     return row.words if isinstance(row, Note) else row
 
 

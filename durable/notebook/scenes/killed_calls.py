@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from durable import formatting
 from durable.journal.entries import JournalEntry
 from durable.notebook.figure import Figure, tag
 from durable.notebook.scenes import shapes
-from durable.notebook.scenes.shapes import BAND_HEIGHT, BOX_HEIGHT, TOTALS_HEIGHT, WIDTH, Look, box, heading, quoted
+from durable.notebook.scenes.shapes import BAND_HEIGHT, BOX_HEIGHT, TOTALS_HEIGHT, WIDTH, Paint, box, heading, quoted
 from durable.notebook.steps import steps
 
 if TYPE_CHECKING:
@@ -20,6 +20,7 @@ TWICE_WIDTH = 42
 BODY_WIDTH = 136
 BODY_LEFT = TWICE_WIDTH + 10
 BODY_X = BODY_LEFT + BODY_WIDTH / 2
+LABEL_CHARACTERS = int(BODY_WIDTH / shapes.CHAR_WIDTH)
 ANSWER_WIDTH = 96
 ANSWER_X = WIDTH - 1 - ANSWER_WIDTH / 2
 ROWS_TOP = 22
@@ -37,12 +38,16 @@ def kill_steps(runs: Sequence[KilledRun | Figure], title: str = "Move the kill",
         title: the figure's heading.
         opens_at: the index of the run that the reader sees first. By default, that is the kill inside the last call but one.
     """
-    if not isinstance(runs, Sequence):
-        raise TypeError(f"kill_steps takes a list of runs, as from `await kill_everywhere(...)`, not {runs!r:.80}")
+    check_runs(runs)
     pictures = [run if isinstance(run, Figure) else _ran_and_recorded(run) for run in runs]
     if opens_at is None:
         opens_at = -3 if len(runs) > 3 else -1
     return steps([(picture, str(picture)) for picture in pictures], title, opens_at=opens_at)
+
+
+def check_runs(runs: object) -> None:
+    if not isinstance(runs, Sequence) or not runs:
+        raise TypeError(f"the runs must be a list, as from `await kill_everywhere(...)`, not {runs!r:.80}")
 
 
 def caption(run: KilledRun, name_of: Callable[[JournalEntry], str] = formatting.label) -> str:
@@ -65,11 +70,16 @@ def _ran_and_recorded(run: KilledRun) -> Figure:
     steps_after = sorted({*run.ran_after, run.step})
     band_top = ROWS_TOP + ROW_PITCH * len(steps_before) - 3
     for row, step in enumerate(steps_before):
-        parts.append(_row(ROWS_TOP + ROW_PITCH * row, run.journal_at_kill[step], _look(run, step, run.ran_before), names))
+        paint = _paint(run, step, run.ran_before)
+        words = "not begun" if paint == "open" else formatting.short_label(run.journal[step], LABEL_CHARACTERS, names)
+        parts.append(_row(ROWS_TOP + ROW_PITCH * row, words, paint, run.journal_at_kill[step]))
     parts.append(shapes.band(band_top, left=BODY_LEFT))
     top_after = band_top + BAND_HEIGHT + 3
     for row, step in enumerate(steps_after):
-        parts.append(_row(top_after + ROW_PITCH * row, run.journal[step], _look(run, step, run.ran_after), names))
+        paint = _paint(run, step, run.ran_after)
+        not_run = "not run again" if step in run.ran_before else "never run"
+        words = not_run if paint == "open" else formatting.short_label(run.journal[step], LABEL_CHARACTERS, names)
+        parts.append(_row(top_after + ROW_PITCH * row, words, paint, run.journal[step]))
     if run.ran_twice:
         parts.append(_twice_bracket(band_top + BAND_HEIGHT / 2))
 
@@ -80,19 +90,18 @@ def _ran_and_recorded(run: KilledRun) -> Figure:
     return shapes.scene(parts, bottom + TOTALS_HEIGHT - 6, caption(run))
 
 
-def _look(run: KilledRun, step: int, ran: Sequence[int]) -> Look:
+def _paint(run: KilledRun, step: int, ran: Sequence[int]) -> Paint:
     if step in run.ran_twice:
         return "twice"
     return "once" if step in ran else "open"
 
 
-def _row(top: float, entry: JournalEntry, look: Look, names: Collection[str]) -> str:
-    has_run = look != "open"
+def _row(top: float, words: str, paint: Paint, entry: JournalEntry) -> str:
+    has_run = paint != "open"
     y = top + BOX_HEIGHT / 2
     gap_left = BODY_LEFT + BODY_WIDTH + 4
     gap_right = ANSWER_X - ANSWER_WIDTH / 2 - 3
-    characters = int(BODY_WIDTH / shapes.CHAR_WIDTH)
-    body = box(BODY_X, top, BODY_WIDTH, look, formatting.short_label(entry, characters, names) if has_run else "not begun")
+    body = box(BODY_X, top, BODY_WIDTH, paint, words)
     if not entry.completed:
         cross_x = gap_right - 9
         lost_answer = shapes.line((gap_left, y), (cross_x - 6, y)) + shapes.cross(cross_x, y) if has_run else ""

@@ -11,8 +11,8 @@ from durable import formatting
 from durable.journal.entries import EntryType, JournalEntry
 from durable.notebook.figure import Figure, tag
 from durable.notebook.scenes import shapes
-from durable.notebook.scenes.killed_calls import caption, kill_steps
-from durable.notebook.scenes.shapes import BOX_HEIGHT, KILL, MIDDLE, WIDTH, Look, box, heading, label
+from durable.notebook.scenes.killed_calls import caption, check_runs, kill_steps
+from durable.notebook.scenes.shapes import BOX_HEIGHT, KILL, MIDDLE, WIDTH, Paint, box, heading, label
 
 if TYPE_CHECKING:
     from durable.notebook.kills import KilledRun
@@ -59,13 +59,14 @@ class PlacedCall:
 def saga_steps(runs: Sequence[KilledRun], parts: Sequence[str], title: str = "Move the kill") -> Figure:
     """Like `kill_steps`, for a saga: its steps going forward, its compensations going back, and what is still booked.
 
-    Raises `ValueError` unless every call names a part among its arguments, and each part has at most one step and one compensation.
+    Raises `ValueError` unless the calls go through the parts in order, and then back through some of them in reverse order.
 
     Args:
         runs: what `kill_everywhere` has returned. Its ``look`` must return a list of the parts that are booked.
         parts: what the saga books, in order. A call belongs to the first of its arguments that is a part.
         title: the figure's heading.
     """
+    check_runs(runs)
     return kill_steps([_there_and_back(run, parts) for run in runs], title)
 
 
@@ -76,29 +77,30 @@ def _there_and_back(run: KilledRun, parts: Sequence[str]) -> Figure:
     placed = list(calls.values())
     drawn = [_way(earlier, later) for earlier, later in pairwise(placed)]
     drawn += [_call(call, ran_twice=step in run.ran_twice) for step, call in calls.items()]
-    drawn += [_kill(calls[run.step], run.is_inside), _still_booked(run, len(parts))]
+    drawn += [_kill(calls[run.step], run.is_inside), _still_booked(run)]
     summary = caption(run, lambda entry: f"{entry.name} {calls[entry.sequence_number].part}")
     return shapes.scene(drawn, BOOKED_TOP + BOOKED_HEIGHT, f"{summary} Still booked: {', '.join(run.world) or 'nothing'}.")
 
 
 def _place(journal: Sequence[JournalEntry], parts: Sequence[str]) -> dict[int, PlacedCall]:
-    """Return the calls by their sequence numbers. The way back begins after a failure, or when a part comes up again."""
+    """Return the calls by their sequence numbers. The way back begins when a part comes up again."""
     pitch = WIDTH / max(1, len(parts))
     calls: dict[int, PlacedCall] = {}
-    direction = 1
-    taken = set()
+    forward_columns: list[int] = []
+    back_columns: list[int] = []
     for entry in journal:
         if entry.entry_type not in (EntryType.CALL, EntryType.SIDE_EFFECT):
             continue
         part = _part_of(entry, parts)
-        if (part, direction) in taken:
-            direction = -1
-        if part is None or (part, direction) in taken:
-            raise ValueError(f"{formatting.label(entry)} is neither the step nor the compensation of a part; use kill_steps")
-        taken.add((part, direction))
-        calls[entry.sequence_number] = PlacedCall(entry, part, pitch * (parts.index(part) + 0.5), pitch - GAP, direction)
-        if entry.error is not None:
-            direction = -1
+        column = -1 if part is None else parts.index(part)
+        if not back_columns and column > max(forward_columns, default=-1):
+            forward_columns.append(column)
+        elif column in forward_columns and column < min(back_columns, default=len(parts)):
+            back_columns.append(column)
+        else:
+            raise ValueError(f"{formatting.label(entry)} is neither the next step nor the next compensation; use kill_steps")
+        direction = -1 if back_columns else 1
+        calls[entry.sequence_number] = PlacedCall(entry, parts[column], pitch * (column + 0.5), pitch - GAP, direction)
     return calls
 
 
@@ -119,14 +121,14 @@ def _way(earlier: PlacedCall, later: PlacedCall) -> str:
 
 def _call(call: PlacedCall, ran_twice: bool) -> str:
     has_failed = call.entry.error is not None
-    look: Look = "once" if call.direction == 1 else "pale"
+    paint: Paint = "once" if call.direction == 1 else "pale"
     if has_failed:
-        look = "grey"
+        paint = "grey"
     drawn = []
     if ran_twice:
-        look = "twice"
-        drawn.append(box(call.x + 4 * call.direction, call.top - 5 * call.direction, call.width, look, height=CALL_HEIGHT))
-    drawn.append(box(call.x, call.top, call.width, look, call.entry.name, call.part, height=CALL_HEIGHT))
+        paint = "twice"
+        drawn.append(box(call.x + 4 * call.direction, call.top - 5 * call.direction, call.width, paint, height=CALL_HEIGHT))
+    drawn.append(box(call.x, call.top, call.width, paint, call.entry.name, call.part, height=CALL_HEIGHT))
     if has_failed:
         corner_x = call.x + call.width / 2
         drawn += [tag("circle", cx=f"{corner_x:g}", cy=call.top, r=9, class_="scene-paper"), shapes.cross(corner_x, call.top)]
@@ -148,12 +150,12 @@ def _kill(call: PlacedCall, is_inside: bool) -> str:
     return mark + box(shapes.inside(x, width), KILL_Y - BOX_HEIGHT / 2, width, "kill", KILL)
 
 
-def _still_booked(run: KilledRun, part_count: int) -> str:
+def _still_booked(run: KilledRun) -> str:
     drawn = [box(MIDDLE, BOOKED_TOP, WIDTH, "grey", height=BOOKED_HEIGHT)]
     drawn.append(label(8, BOOKED_TOP + 17, "Still booked", "durable-strong", anchor="start"))
-    pitch = (WIDTH - BOOKED_LEFT - 4) / max(4, part_count)
+    pitch = (WIDTH - BOOKED_LEFT - 4) / max(3, len(run.world_at_kill), len(run.world))
     for top, when, booked in ((BOOKED_TOP + 26, "at the kill", run.world_at_kill), (BOOKED_TOP + 55, "at the end", run.world)):
         drawn.append(label(8, top + 16, when, anchor="start"))
         for index, part in enumerate(booked or ["nothing"]):
-            drawn.append(box(BOOKED_LEFT + pitch * (index + 0.5), top, pitch - 4, "safe" if booked else "open", part))
+            drawn.append(box(BOOKED_LEFT + pitch * (index + 0.5), top, pitch - 4, "once" if booked else "open", part))
     return "".join(drawn)

@@ -111,6 +111,6 @@ def _caught_flight(ball: Ball, top: float) -> str:
                 anchor="start" if ball.receiver else "end",
             ),
             shapes.band(band_top),
-            label(end_x - towards * 70, bottom - 10, "arrives once", anchor="end" if ball.receiver else "start"),
+            label(end_x - towards * 70, bottom - 10, "arrives after the kill", anchor="end" if ball.receiver else "start"),
         ]
     )

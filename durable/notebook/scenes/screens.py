@@ -6,11 +6,11 @@ from collections.abc import Collection, Mapping, Sequence
 
 from durable.notebook.figure import Figure
 from durable.notebook.scenes import shapes
-from durable.notebook.scenes.shapes import BAND_HEIGHT, KEY_HEIGHT, WIDTH, Look, box, heading
+from durable.notebook.scenes.shapes import BAND_HEIGHT, KEY_HEIGHT, WIDTH, Paint, box
 
-LINES_TOP = 22
+LINES_TOP = 25
 LINE_PITCH = 23
-LINE_HEIGHT = 20
+BUBBLE_HEIGHT = 20
 GUTTER = 6
 Screens = Mapping[str, Sequence[str]]
 
@@ -32,15 +32,15 @@ def chat_screens(at_kill: Screens, now: Screens, caught: Collection[str] = ()) -
     def column(x: float, top: float, lines: Sequence[str], missed: Collection[str] = ()) -> list[str]:
         boxes = []
         for row, line in enumerate(lines):
-            look: Look = "caught" if line in caught else "pale" if line in missed else "once"
-            boxes.append(box(x, top + LINE_PITCH * row, pitch - GUTTER, look, line, height=LINE_HEIGHT))
+            paint: Paint = "caught" if line in caught else "pale" if line in missed else "once"
+            boxes.append(box(x, top + LINE_PITCH * row, pitch - GUTTER, paint, line, height=BUBBLE_HEIGHT))
         return boxes
 
     drawn = [shapes.band(band_top)]
     bottom = top_after
     for index, (name, lines) in enumerate(now.items()):
         x = pitch * (index + 0.5)
-        drawn.append(heading(x, 12, f"{name}'s screen"))
+        drawn.append(box(x, 0, pitch - GUTTER, "grey", f"{name}'s screen", height=BUBBLE_HEIGHT))
         if name in at_kill:
             later_lines = lines[len(at_kill[name]) :]
             drawn += column(x, LINES_TOP, at_kill[name]) + column(x, top_after, later_lines)
@@ -50,12 +50,12 @@ def chat_screens(at_kill: Screens, now: Screens, caught: Collection[str] = ()) -
             drawn += column(x, top_after, later_lines, missed=old_lines)
         bottom = max(bottom, top_after + LINE_PITCH * len(later_lines))
 
-    keys: list[tuple[Look, str]] = []
+    keys: list[tuple[Paint, str]] = []
     if any(line in caught for lines in now.values() for line in lines):
         keys.append(("caught", "accepted before the kill, and shown after it"))
     if now.keys() - at_kill.keys():
         keys.append(("pale", "said before the kill, and sent to the latecomer"))
-    drawn += [shapes.key(0, bottom + 6 + KEY_HEIGHT * row, look, words) for row, (look, words) in enumerate(keys)]
+    drawn += [shapes.key(0, bottom + 6 + KEY_HEIGHT * row, paint, words) for row, (paint, words) in enumerate(keys)]
     return shapes.scene(drawn, bottom + 6 + KEY_HEIGHT * len(keys), _summary(now))
 
 

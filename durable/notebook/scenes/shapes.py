@@ -17,13 +17,15 @@ LINE_HEIGHT = 14
 """The distance between two lines of text in a box."""
 CHAR_WIDTH = 6.6
 """The average width of a character."""
+WIDE_CHAR_WIDTH = 7.4
+"""The same in the widest of the usual fonts, in bold."""
 BAND_HEIGHT = 36
 """The room that a `band` takes, with its margins."""
 TOTALS_HEIGHT = 24
 KEY_HEIGHT = 20
 KILL = "simulated kill" if IN_BROWSER else "SIGKILL"
 
-Look = Literal["once", "twice", "safe", "caught", "pale", "grey", "open", "kill"]
+Paint = Literal["once", "twice", "safe", "caught", "pale", "grey", "open", "kill"]
 """How a box is painted. An ``open`` box is a dashed outline, for what is missing."""
 Point = tuple[float, float]
 
@@ -70,17 +72,27 @@ def quoted(value: object, characters: int = 60) -> str:
     return f"`{words}`" if words else "''"
 
 
-def box(x: float, top: float, width: float, look: Look, *lines: str, height: float = BOX_HEIGHT) -> str:
+def box(x: float, top: float, width: float, paint: Paint, *lines: str, height: float = BOX_HEIGHT) -> str:
     """A box around a few lines of text, which are shortened to fit. ``x`` is its middle."""
     outline = {"x": f"{x - width / 2:g}", "y": f"{top:g}", "width": f"{width:g}", "height": f"{height:g}", "rx": 5}
     first_baseline = top + height / 2 + 4 - (len(lines) - 1) * LINE_HEIGHT / 2
-    characters = max(2, int(width / CHAR_WIDTH))
+    characters = max(3, int(width / CHAR_WIDTH))
     parts = [tag("rect", "", **outline)]
-    parts += [label(x, first_baseline + index * LINE_HEIGHT, shorten(line, characters)) for index, line in enumerate(lines)]
+    parts += [
+        _fitted(x, first_baseline + index * LINE_HEIGHT, shorten(line, characters), width) for index, line in enumerate(lines)
+    ]
     if any(len(line) > characters for line in lines):
         parts.append(tag("title", esc(" ".join(lines))))
     backing = tag("rect", "", **outline, class_="scene-paper")  # so that no line shines through a tinted box
-    return backing + tag("g", "".join(parts), class_=f"scene-{look}")
+    return backing + tag("g", "".join(parts), class_=f"scene-{paint}")
+
+
+def _fitted(x: float, baseline: float, words: str, box_width: float) -> str:
+    """The reader's font is unknown. Words that might not fit their box in a wide font get a fixed length."""
+    if len(words) * WIDE_CHAR_WIDTH <= box_width - 4:
+        return label(x, baseline, words)
+    length = min(box_width - 6, len(words) * CHAR_WIDTH * 0.94)
+    return text(f"{x:g}", f"{baseline:g}", words, textLength=f"{length:.0f}", lengthAdjust="spacingAndGlyphs")
 
 
 def width_of(words: str, most: float = WIDTH) -> float:
@@ -99,20 +111,20 @@ def label(x: float, baseline: float, words: str, style: str | None = None, ancho
 
 
 def heading(x: float, baseline: float, words: str) -> str:
-    return label(x, baseline, words, "durable-strong")
+    return label(inside(x, len(words) * WIDE_CHAR_WIDTH), baseline, words, "durable-strong")
 
 
 def line(start: Point, end: Point, style: str = "scene-line") -> str:
     return tag("path", d=f"M{start[0]:g} {start[1]:g}L{end[0]:g} {end[1]:g}", class_=style)
 
 
-def arrow(start: Point, end: Point, look: Look = "grey") -> str:
+def arrow(start: Point, end: Point, paint: Paint = "grey") -> str:
     degrees = math.degrees(math.atan2(end[1] - start[1], end[0] - start[0]))
     length = math.dist(start, end)
     # The path is drawn along the x axis, and then turned. Its outline adds two units to the tip.
     path = f"M0 0H{length - 8:.1f}m0 -3l6 3l-6 3z"
     turn = f"translate({start[0]:g} {start[1]:g}) rotate({degrees:.1f})"
-    return tag("path", d=path, transform=turn, class_=f"scene-line scene-{look}")
+    return tag("path", d=path, transform=turn, class_=f"scene-line scene-{paint}")
 
 
 def cross(x: float, y: float) -> str:
@@ -127,9 +139,9 @@ def band(top: float, words: str = f"{KILL}, then a new process", left: float = 0
     return line((left, y), (WIDTH, y), "scene-cut") + box(middle, y - BOX_HEIGHT / 2, width, "kill", words)
 
 
-def key(left: float, top: float, look: Look, words: str) -> str:
+def key(left: float, top: float, paint: Paint, words: str) -> str:
     """Say what a colour means."""
-    return box(left + 8, top + 2, 14, look, height=14) + label(left + 20, top + 13, words, anchor="start")
+    return box(left + 8, top + 2, 14, paint, height=14) + label(left + 20, top + 13, words, anchor="start")
 
 
 def totals(top: float, phrases: Sequence[str]) -> str:

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from durable.formatting import duration, wakes_at
+from durable.formatting import duration, short_name, wakes_at
 from durable.journal.entries import EntryType, JournalEntry
 from durable.notebook.figure import Figure, tag
 from durable.notebook.scenes import shapes
@@ -15,7 +15,7 @@ from durable.notebook.sequence import DOUBT, GOOD
 
 ON_TIME_MS = 500
 """A timer that fires within this time of being due counts as on time."""
-AXIS_LEFT = 44
+NAME_CHARACTERS_MAX = 12
 AXIS_RIGHT = WIDTH - 16
 ROWS_TOP = 50
 ROW_PITCH = 58
@@ -50,14 +50,16 @@ def timer_axis(journals: Mapping[str, Sequence[JournalEntry]], dead: Sequence[tu
     timers = [_first_timer(name, journal) for name, journal in journals.items()]
     begin_ms = min(timer.set_ms for timer in timers)
     span_ms = max(1, max(timer.rang_ms for timer in timers) - begin_ms)
+    names = [short_name(name, NAME_CHARACTERS_MAX, journals) for name in journals]
+    axis_left = max(map(len, names)) * shapes.WIDE_CHAR_WIDTH + 8
     axis_y = ROWS_TOP + ROW_PITCH * len(timers)
 
     def x_of(ms: float) -> float:
-        return round(AXIS_LEFT + (AXIS_RIGHT - AXIS_LEFT) * min(1, (ms - begin_ms) / span_ms), 1)
+        return round(axis_left + (AXIS_RIGHT - axis_left) * min(1, (ms - begin_ms) / span_ms), 1)
 
     drawn = [_outage(x_of(killed), x_of(back), back - killed, axis_y) for killed, back in dead]
-    drawn += [_row(timer, ROWS_TOP + ROW_PITCH * row, x_of) for row, timer in enumerate(timers)]
-    drawn.append(shapes.line((AXIS_LEFT, axis_y), (AXIS_RIGHT, axis_y)))
+    drawn += [_row(timer, names[row], ROWS_TOP + ROW_PITCH * row, x_of) for row, timer in enumerate(timers)]
+    drawn.append(shapes.line((axis_left, axis_y), (AXIS_RIGHT, axis_y)))
     for second in range(0, span_ms // 1000 + 1, math.ceil(span_ms / 1000 / TICKS_MAX)):
         x = x_of(begin_ms + 1000 * second)
         drawn += [shapes.line((x, axis_y), (x, axis_y + 4)), label(x, axis_y + 17, f"{second} s")]
@@ -81,14 +83,14 @@ def _outage(left: float, right: float, length_ms: float, bottom: float) -> str:
     return area + kill + label(left + 6, BOX_HEIGHT + 16, f"no process for {duration(length_ms)}", anchor="start")
 
 
-def _row(timer: Timer, top: float, x_of: Callable[[float], float]) -> str:
+def _row(timer: Timer, name: str, top: float, x_of: Callable[[float], float]) -> str:
     """A bar until the timer is due, with "due" below its end, and the verdict above the moment at which it rang."""
     set_x, due_x, rang_x = map(x_of, (timer.set_ms, timer.due_ms, timer.rang_ms))
     bar_top = top + 22
     y = bar_top + BAR_HEIGHT / 2
-    drawn = [label(0, y + 4, timer.name[:6], "durable-strong", anchor="start")]
+    drawn = [label(0, y + 4, name, "durable-strong", anchor="start")]
     drawn.append(box((set_x + due_x) / 2, bar_top, due_x - set_x, "once", height=BAR_HEIGHT))
-    drawn.append(label(due_x, bar_top + BAR_HEIGHT + 14, "due"))
+    drawn.append(label(shapes.inside(due_x, shapes.width_of("timer due")), bar_top + BAR_HEIGHT + 14, "timer due"))
     if timer.is_late:
         drawn.append(shapes.line((due_x, y), (rang_x, y), "scene-line scene-caught"))
     drawn.append(shapes.line((rang_x, top + 10), (rang_x, y)))

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import sys
+import threading
 from contextlib import closing
 from pathlib import Path
 
@@ -46,13 +47,13 @@ async def write(folder: str, word: str) -> str:
     return append(folder, current_call().workflow_id, word)
 
 
-@durable.function(once=True)
+@durable.function(once=True, limit=durable.Limit(at_once=1))
 def write_once(folder: str, word: str) -> str:
     return append(folder, current_call().workflow_id, word)
 
 
 def killed_everywhere(workflow, folder):
-    def ledger(workflow_id):
+    async def ledger(workflow_id):
         path = folder / workflow_id
         return path.read_text() if path.exists() else ""
 
@@ -68,7 +69,7 @@ async def mixed(ctx: Context, folder: str) -> str:
     second = await ctx.side_effect("note", lambda: append(folder, workflow_id, "b"))
     ctx.checkpoint(second)
     third = await asyncio.wait_for(ctx.call(write, folder, "c"), 600)
-    await ctx.sleep(0.01)
+    await asyncio.wait_for(ctx.sleep(0.01), 600)
     return first + second + third
 
 
@@ -95,6 +96,7 @@ def test_a_function_with_once_never_runs_twice_and_the_caption_gives_its_error(t
     before, inside = killed_everywhere(only_once, tmp_path)
     assert (before.world, inside.world) == ("", "a")
     assert before.ran_after == inside.ran_after == []
+    assert "not run again" in notebook.kill_steps([inside]).html
     assert str(notebook.kill_steps([before, inside])).count("Ran twice: nothing. Failed with `OutcomeUnknown") == 2
 
 
@@ -114,8 +116,13 @@ def test_a_replay_that_diverges_is_the_result_of_its_run(tmp_path):
 
 
 @durable.function
-def is_first_visit(folder: str) -> bool:
-    return append(folder, "visits", "x") == Path(folder, "visits").read_text()
+def open_account(folder: str) -> None:
+    Path(folder, "account").mkdir()
+
+
+@durable.function(timeout=0.05)
+def dawdle() -> None:
+    threading.Event().wait()
 
 
 @durable.function(retry=RetryPolicy(initial_delay=600, max_delay=600))
@@ -151,8 +158,12 @@ async def awkward(ctx: Context, how: tuple[str, str]) -> None:
         case "long sleep":
             await ctx.sleep(86_400)
         case "shorter the second time":
-            if await ctx.call(is_first_visit, folder):
-                await ctx.call(write, folder, "a")
+            await ctx.call(open_account, folder)
+            await ctx.call(write, folder, "a")
+        case "timeout":
+            await ctx.call(dawdle)
+        case "forgotten await":
+            ctx.call(hang)
         case "failure":
             raise KeyError("a typo")
 
@@ -168,7 +179,9 @@ async def awkward(ctx: Context, how: tuple[str, str]) -> None:
         ("given up", r"it stops waiting for hang\(\)"),
         ("many calls", f"it makes more than {kills.CALLS_MAX} calls"),
         ("long sleep", f"it sleeps for more than {kills.SLEEP_S_MAX} seconds"),
-        ("shorter the second time", "one of its runs has ended without running call 2"),
+        ("shorter the second time", "a later run has ended before call 2, with .*FileExistsError"),
+        ("timeout", r"it stops waiting for dawdle\(\)"),
+        ("forgotten await", r"it ends without waiting for hang\(\)"),
         ("nothing", "it makes no call"),
     ],
 )
@@ -189,26 +202,33 @@ def test_a_function_is_not_taken_for_a_workflow():
 
 
 INTERRUPTED = """
-import os, durable
+import asyncio, os, time, durable
 from durable.notebook import kill_everywhere
 
 @durable.function
-def note() -> None:
-    open(f"{os.getpid()}.pid", "w").close()
+def take_for_ever() -> None:
+    open("begun", "w").close()
+    time.sleep(600)
 
 @durable.workflow
-async def noting(ctx):
-    for _ in range(10):
-        await ctx.call(note)
+async def slow(ctx):
+    await ctx.call(take_for_ever)
 
-await kill_everywhere(noting, look=lambda workflow_id: print("looking", flush=True))
+async def announce():
+    while not os.path.exists("begun"):
+        await asyncio.sleep(0.01)
+    print("it has begun", flush=True)
+
+announcing = asyncio.create_task(announce())
+await kill_everywhere(slow)
 """
 
 
 @skip_marks.linux
-def test_the_stop_button_leaves_no_process(tmp_path):
+def test_the_stop_button_ends_a_long_body_and_leaves_no_process(tmp_path):
     with closing(Kernel(tmp_path)) as kernel:
-        assert kernel.interrupt(INTERRUPTED, at="looking").error
+        # A worker's patience outlasts the test's, so only the button can end the cell.
+        kernel.run("from durable.notebook import Worker; Worker._request.__kwdefaults__['timeout_s'] = 600")
+        assert "CancelledError" in kernel.interrupt(INTERRUPTED, at="it has begun").error
         children = kernel.run("import psutil; print(psutil.Process().children())").printed
-    assert list(tmp_path.glob("*.pid"))
     assert children == "[]"

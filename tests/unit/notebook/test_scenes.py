@@ -29,10 +29,10 @@ def entry(kind, name, given=None, output=None, *, step=0, is_open=False, error=N
 
 
 def boxes(figure):
-    """Return each box that has words, as its look and those words."""
+    """Return each box that has words, as its paint and those words."""
     groups = ElementTree.fromstring(figure.html).iter("g")
     found = [(group.get("class").removeprefix("scene-"), " ".join(text.text for text in group.iter("text"))) for group in groups]
-    return [(look, words) for look, words in found if words]
+    return [(paint, words) for paint, words in found if words]
 
 
 def frame(figure):
@@ -68,7 +68,7 @@ def test_kill_inside_a_call_draws_that_call_twice_with_one_answer():
 
 def test_kill_before_a_call_draws_nothing_twice():
     drawn = boxes(frame(notebook.kill_steps([killed([("add", 0)], 0, False)])))
-    assert [look for look, _ in drawn] == ["open", "open", "kill", "once", "safe"]
+    assert [paint for paint, _ in drawn] == ["open", "open", "kill", "once", "safe"]
 
 
 def test_users_text_is_neither_markup_nor_a_formula():
@@ -79,25 +79,34 @@ def test_users_text_is_neither_markup_nor_a_formula():
 
 
 @pytest.mark.parametrize(
-    ("calls", "failing", "looks"),
+    ("calls", "failing", "paints"),
     [
         (["book flight", "book hotel", "cancel flight"], 1, ["once", "grey", "pale"]),
         (["book flight", "book hotel", "cancel hotel", "cancel flight"], 1, ["once", "grey", "pale", "pale"]),
         (["book flight", "book hotel", "cancel hotel", "cancel flight"], None, ["once", "once", "pale", "pale"]),
         (["book flight", "book hotel"], None, ["once", "once"]),
+        (["book flight", "book hotel"], 0, ["grey", "once"]),
     ],
-    ids=["a step fails", "compensation before its step", "the code raises", "nothing fails"],
+    ids=["a step fails", "compensation before its step", "the code raises", "nothing fails", "an optional step fails"],
 )
-def test_saga_turns_back_where_its_compensations_begin(calls, failing, looks):
+def test_saga_turns_back_where_its_compensations_begin(calls, failing, paints):
     run = killed([call.split() for call in calls], 1, False, failing=failing, world_at_kill=["flight"])
     drawn = boxes(frame(notebook.saga_steps([run], PARTS)))
-    assert drawn == [*zip(looks, calls, strict=True), ("kill", "SIGKILL"), ("safe", "flight"), ("open", "nothing")]
+    assert drawn == [*zip(paints, calls, strict=True), ("kill", "SIGKILL"), ("once", "flight"), ("open", "nothing")]
 
 
-@pytest.mark.parametrize("calls", [[("mail", "ada")], [("book", "hotel")] * 3])
+@pytest.mark.parametrize(
+    "calls",
+    [
+        ["mail ada"],
+        ["book hotel"] * 3,
+        ["book hotel", "book flight"],
+        ["book flight", "book hotel", "confirm flight", "confirm hotel"],
+    ],
+)
 def test_saga_with_a_call_that_has_no_place_is_refused(calls):
-    with pytest.raises(ValueError, match="neither the step nor the compensation"):
-        notebook.saga_steps([killed(calls, 0, True)], PARTS)
+    with pytest.raises(ValueError, match="is neither the next step nor the next compensation"):
+        notebook.saga_steps([killed([call.split() for call in calls], 0, True)], PARTS)
 
 
 def sent(*balls):
@@ -121,7 +130,8 @@ def test_rally_counts_balls_that_were_lost_or_doubled():
 
 def test_screens_mark_the_caught_line_and_the_latecomers_history():
     figure = notebook.chat_screens({"ada": ["hi"]}, {"ada": ["hi", "soup"], "cem": ["hi", "soup"]}, caught=["soup"])
-    assert boxes(figure)[1:] == [("once", "hi"), ("caught", "soup"), ("open", "not here yet"), ("pale", "hi"), ("caught", "soup")]
+    assert boxes(figure)[1:4] == [("grey", "ada's screen"), ("once", "hi"), ("caught", "soup")]
+    assert boxes(figure)[4:] == [("grey", "cem's screen"), ("open", "not here yet"), ("pale", "hi"), ("caught", "soup")]
 
 
 def test_screens_with_the_same_lines_in_another_order_differ():
@@ -137,14 +147,20 @@ def test_timer_that_fell_due_in_the_outage_is_late():
     assert str(figure) == "No process ran for 1.5 s. `soon` rang 1.2 s late. `later` rang on time."
 
 
+def test_timers_with_long_names_can_be_told_apart():
+    journals = {f"reminder-{number}": [entry("SLEEP", "delay_ms", 400, ended_at=400)] for number in (1, 2)}
+    texts = [text.text for text in ElementTree.fromstring(notebook.timer_axis(journals).html).iter("text")]
+    assert set(journals) <= set(texts)
+
+
 def test_timer_that_has_not_rung_is_refused():
     with pytest.raises(ValueError, match="'soon' has no sleep that has ended"):
         notebook.timer_axis({"soon": [entry("SLEEP", "delay_ms", 400, is_open=True)]})
 
 
 def test_work_strip_gives_each_piece_its_fate():
-    looks = [look for look, _ in boxes(notebook.work_strip([1, 2, 3], [3, 4], replayed=[2]))]
-    assert looks == ["once", "once", "twice", "open", "kill", "safe", "pale", "twice", "once"]
+    paints = [paint for paint, _ in boxes(notebook.work_strip([1, 2, 3], [3, 4], replayed=[2]))]
+    assert paints == ["once", "once", "twice", "open", "kill", "safe", "pale", "twice", "once"]
 
 
 def test_conversation_marks_only_what_happens_twice():
