@@ -69,7 +69,7 @@ class History:
         """An arrow for each request that has reached the bank, and what the bank did."""
         charges = [(body, body.did) for body in self.cluster.bank.bodies(order) if body.step == "charge" and body.did is not None]
         for index, (body, at_s) in enumerate(charges):
-            words = "charged" if index == 0 else "charged again" if body.is_new else "same key: no charge"
+            words = "charged" if index == 0 else "new key: charged again" if body.is_new else "same key: no charge"
             if (share := self._share(at_s)) >= 0:
                 lanes_above = len(NAMES) - NAMES.index(body.node)
                 yield tag("u", style=f"left:{share:.1%};--lanes:{lanes_above}")
