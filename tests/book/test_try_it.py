@@ -42,14 +42,14 @@ EXERCISES = {
     ),
     "10 no heartbeats": ({"saved = call.last_heartbeat or 0": "saved = 0"}, "Done twice: 1 to 8."),
     "10 a heartbeat for each picture": ({"if picture % 3 == 0:": "if True:"}, "Done twice: 5"),
-    "10 never continues as new": ({"min(3,": "min(8,"}, "replayed from the journal: 1 to 7"),
+    "10 never continues as new": ({"min(3,": "min(8,"}, "answered from the journal: 1 to 7"),
     "14 a key for each request": (
         {"key = current_call().idempotency_key": "import time; key = str(time.time())"},
         "requests to pay: 2\npayments: 2",
     ),
     "14 killed in the look-up": (
         {'said="bank to agent: 12 euros taken"': 'said="agent: looks up invoice 7"'},
-        "looks up invoice 7\n-- SIGKILL, then a new process\nlooks up invoice 7",
+        "looks up invoice 7\n-- SIGKILL, before the agent records that\nlooks up invoice 7",
     ),
     "14 killed in a decision": (
         {'said="bank to agent: 12 euros taken"': 'said="model to agent: pay it"'},

@@ -58,6 +58,7 @@ def definitions(notebook: Path) -> str:
     names = set(world_of(notebook).uses)
     while True:
         names |= {name for part in wanted for name in part.reads}
+        names -= set(world_of(notebook).replaces)
         more = {part for part in parts if part.binds & names} - wanted
         if not more:
             return "\n\n".join(part.source for part in parts if part in wanted) + "\n"
@@ -149,12 +150,14 @@ class World:
     """What a notebook has around its workflows.
 
     ``uses`` names definitions that only the world calls, ``outlives`` the variables that stand for something outside: a crash
-    does not change them. ``prepare`` puts in place what the notebook starts and a test has not.
+    does not change them. ``prepare`` puts in place what the notebook starts and a test has not, and ``replaces`` names
+    those variables.
     """
 
     uses: tuple[str, ...] = ()
     outlives: tuple[str, ...] = ()
     prepare: Callable[[ModuleType], None] = _as_it_is
+    replaces: tuple[str, ...] = ()
 
 
 def fake_urllib(answering: Mapping[str, Callable[[str, Any], tuple[int, Any] | None]]) -> SimpleNamespace:
@@ -208,7 +211,7 @@ WORLDS = {
     "03-remote-commands": World(uses=("store_room", "bank"), outlives=("busy", "ledger"), prepare=shop),
     "05-saga": World(outlives=("rooms", "cancellations"), prepare=companies),
     "13-node-failure": World(prepare=open_gate),
-    "14-agent-killed": World(uses=("bank",), outlives=("keys",), prepare=office),
+    "14-agent-killed": World(uses=("bank",), outlives=("keys",), prepare=office, replaces=("address",)),
 }
 
 

@@ -26,7 +26,7 @@ FILE_NAMES_BY_FOLDER = {
     "released": "released",
     "semantics": "*",
     "type_checking": "*",
-    "unit/*": "blocking folder_lock limiter node notices recovery refusals torn_writes",
+    "unit/*": "blocking folder_lock kills limiter node notices recovery refusals torn_writes",
 }
 """These files run whole, except for their permutations. The name `kill` stands for ``test_kill.py``."""
 

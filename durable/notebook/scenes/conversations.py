@@ -70,8 +70,12 @@ def _arrow(arrow: Arrow, words: str, lanes: Mapping[str, float], top: float, is_
     if arrow.lost:
         stop = end - LOST_GAP if end > start else end + LOST_GAP
         way = shapes.line((start, y), (stop, y), "durable-deadline") + shapes.cross(stop, y)
+    elif arrow.refused:
+        stop = end - LOST_GAP / 2 if end > start else end + LOST_GAP / 2
+        way = shapes.arrow((start, y), (stop, y)) + shapes.cross(end, y)
+        words = f"refused: {words}"
     else:
         way = shapes.arrow((start, y), (end, y), "twice" if is_repeated else "grey")
     words = shorten(words, int(WIDTH / CHAR_WIDTH) - 2)
-    style = "scene-halo durable-strong" if is_repeated or arrow.lost else "scene-halo"
+    style = "scene-halo durable-strong" if is_repeated or arrow.lost or arrow.refused else "scene-halo"
     return label(shapes.inside((start + end) / 2, shapes.width_of(words)), y - 7, words, style) + way

@@ -32,7 +32,7 @@ def work_strip(before: Sequence[int], after: Sequence[int], noun: str = "piece",
     twice = [piece for piece in pieces if piece in before and piece in after]
     fates: list[tuple[Paint, str, list[int]]] = [
         ("safe", "saved, and skipped", [piece for piece in pieces if piece not in after and piece not in replayed]),
-        ("pale", "not run, but replayed from the journal", [piece for piece in pieces if piece not in after and piece in replayed]),
+        ("pale", "answered from the journal", [piece for piece in pieces if piece not in after and piece in replayed]),
         ("twice", "done twice", twice),
         ("once", "new", [piece for piece in pieces if piece not in before]),
     ]
@@ -44,7 +44,9 @@ def work_strip(before: Sequence[int], after: Sequence[int], noun: str = "piece",
     keys_top = top_after + HEADING_HEIGHT + PIECE_HEIGHT + 10
     drawn = [_strip(0, f"Each {noun} in the first process", pieces, paints_before), shapes.band(band_top)]
     drawn.append(_strip(top_after, f"Each {noun} in the second process", pieces, paints_after))
-    keys = [(paint, f"{words}: {_listed(members)}") for paint, words, members in fates if members or paint == "twice"]
+    keys = [(paint, f"{words}: {_listed(members)}") for paint, words, members in fates if members]
+    if not twice:
+        keys.append(("open", "done twice: nothing"))
     drawn += [shapes.key(0, keys_top + KEY_HEIGHT * row, paint, words) for row, (paint, words) in enumerate(keys)]
 
     moment = f"after {noun} {before[-1]}" if before else f"before the first {noun}"

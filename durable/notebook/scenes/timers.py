@@ -90,7 +90,7 @@ def _row(timer: Timer, name: str, top: float, x_of: Callable[[float], float]) ->
     y = bar_top + BAR_HEIGHT / 2
     drawn = [label(0, y + 4, name, "durable-strong", anchor="start")]
     drawn.append(box((set_x + due_x) / 2, bar_top, due_x - set_x, "once", height=BAR_HEIGHT))
-    drawn.append(label(shapes.inside(due_x, shapes.width_of("timer due")), bar_top + BAR_HEIGHT + 14, "timer due"))
+    drawn.append(shapes.line((due_x, y), (due_x, y + BAR_HEIGHT)) + label(due_x, y + BAR_HEIGHT + 12, "due"))
     if timer.is_late:
         drawn.append(shapes.line((due_x, y), (rang_x, y), "scene-line scene-caught"))
     drawn.append(shapes.line((rang_x, top + 10), (rang_x, y)))

@@ -171,6 +171,12 @@ def test_conversation_marks_only_what_happens_twice():
     assert f"again: {HOSTILE}" in "".join(ElementTree.fromstring(figure.html).itertext())
 
 
+def test_refused_arrow_says_so_and_is_not_called_lost():
+    figure = notebook.conversation([Arrow("zombie", "heir", "answer", refused=True)], ["zombie", "heir"])
+    assert "refused: answer" in figure.html
+    assert str(figure) == "zombie -> heir  answer  (refused)"
+
+
 def test_conversation_names_an_unknown_participant():
     with pytest.raises(ValueError, match="'bnak' is not among the participants"):
         notebook.conversation([Arrow("shop", "bnak", "pay")], ["shop", "bank"])
