@@ -19,6 +19,8 @@ CHAR_WIDTH = 6.6
 """The average width of a character."""
 WIDE_CHAR_WIDTH = 7.4
 """The same in the widest of the usual fonts, in bold."""
+NARROW_CHAR_WIDTH = 6.0
+"""The same in the narrowest."""
 BAND_HEIGHT = 36
 """The room that a `band` takes, with its margins."""
 TOTALS_HEIGHT = 24
@@ -91,7 +93,7 @@ def _fitted(x: float, baseline: float, words: str, box_width: float) -> str:
     """The reader's font is unknown. Words that might not fit their box in a wide font get a fixed length."""
     if len(words) * WIDE_CHAR_WIDTH <= box_width - 4:
         return label(x, baseline, words)
-    length = min(box_width - 6, len(words) * CHAR_WIDTH * 0.94)
+    length = min(box_width - 6, len(words) * NARROW_CHAR_WIDTH)
     return text(f"{x:g}", f"{baseline:g}", words, textLength=f"{length:.0f}", lengthAdjust="spacingAndGlyphs")
 
 
