@@ -81,7 +81,9 @@ async def kill_everywhere(workflow: Workflow[Any, Any], *input: Any, look: Calla
         async def sell(ctx: durable.Context, item: str) -> str:
             return await ctx.call(charge, item)
 
-        kill_steps(await kill_everywhere(sell, "a teapot"))
+        runs = await kill_everywhere(sell, "a teapot")
+        print([run.result for run in runs])
+        kill_steps(runs)
 
     The workflow may make 1 to 15 calls or side effects, one after another, which is 30 kills at most. It may keep state, and sleep
     for 3 seconds in all. Anything else raises `ValueError` as soon as it happens: a retry, a call that times out, calls side by
