@@ -161,7 +161,7 @@ def short_name(name: str, characters: int, names: Collection[str]) -> str:
         return shorten(name, characters)
     head_length = characters // 3
     tail_length = characters - head_length - 1
-    shared_starts = [commonprefix([name, other]) for other in names if other != name]  # noqa: RUF071  (these are no paths)
+    shared_starts = [commonprefix([name, other]) for other in names if other != name]  # noqa: RUF071  (these are not paths)
     shared_length = max(map(len, shared_starts), default=0)
     tail_start = len(name) - tail_length
     if shared_length >= head_length:

@@ -105,7 +105,7 @@ async def kill_everywhere(workflow: Workflow[Any, Any], *input: Any, look: Calla
         bar.total = 2 * call_count
         bar.label = "kills"
         runs = []
-        # "After a call" is no third moment: its answer and the next call reach the disk in one write.
+        # "After a call" is not a third moment: its answer and the next call reach the disk in one write.
         for call_index, is_inside in itertools.product(range(call_count), (False, True)):
             bar.draw()
             runs.append(await _killed_run(workflow, input, call_index, is_inside, look))
@@ -230,7 +230,7 @@ def _obstacle(snapshot: Snapshot) -> str:
             return f"it waits for a message on {entry.name!r}, and nobody would send one"
         if entry.entry_type not in (*CALLS, EntryType.SLEEP, *INSTANT):
             return f"it involves another execution, in {_named(entry)}"
-        if any(attempt.has_begun for attempt in entry.attempts):  # a wait for a limit is no failure
+        if any(attempt.has_begun for attempt in entry.attempts):  # a wait for a limit is not a failure
             return f"{_named(entry)} has to be tried again"
         if entry.sequence_number in snapshot.abandoned_steps:
             return f"it stops waiting for {_named(entry)}"

@@ -39,7 +39,7 @@ def _is_anything_running():
 async def leaves_something_running(client: Any, cell: Any) -> bool:
     if KILLED in "".join(blocks([cell])):
         return True
-    # A silent request is no cell: it has no number, and does not trigger the library's notices.
+    # A silent request is not a cell: it has no number, and does not trigger the library's notices.
     question = {"answer": "_is_anything_running()"}
     reply = await client.kc.execute(LOOK_AROUND, silent=True, user_expressions=question, reply=True, timeout=RUN_S_MAX)
     answer = reply["content"]["user_expressions"]["answer"]

@@ -69,7 +69,7 @@ def scene(shapes: Iterable[str], height: float, summary: str) -> Figure:
 
 
 def quoted(value: object, characters: int = 60) -> str:
-    """Return a user's value for a caption. It is marked as code, so that a pair of dollars in it is no formula."""
+    """Return a user's value for a caption. It is marked as code, so that two dollar signs in it do not make a formula."""
     words = shorten(value, characters).replace("`", "'")
     return f"`{words}`" if words else "''"
 
