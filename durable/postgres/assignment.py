@@ -21,7 +21,6 @@ from durable.postgres.row_cache import RowCache
 from durable.postgres.worker_session import Session
 from durable.runtime.engine import Engine
 from durable.runtime.time_slices import Slices
-from durable.world import monotonic_s
 
 log = logging.getLogger("durable")
 
@@ -54,7 +53,7 @@ class Assignment:
         self._log = durable_log
         self._cache = cache
         self._engine = engine
-        self._leave_by_s = 0.0
+        self._drains = engine.calls.drains
         self._is_stopping = False
         self._timers_until_ms: dict[int, int] = {}
         """How far the timers of each partition have been read, in that partition's time."""
@@ -76,10 +75,10 @@ class Assignment:
         if session is None:
             return
         if self._is_stopping:
-            self._engine.calls.leaving_partitions.update(here)
+            self._drains.begin(here)
             await self._release(session, len(here))
             return
-        if len(here) > self._session.fair or self._engine.calls.leaving_partitions:
+        if len(here) > self._session.fair or self._drains.by_partition:
             await self._release(session, len(here) - self._session.fair)
         elif not len(here) == self._session.fair == self._session.owned:
             await self._claim(session)
@@ -114,21 +113,16 @@ class Assignment:
         """Choose ``count`` partitions, idle ones first, and begin no more functions in them. Release each as soon as its running
         functions have ended, or after `NodeConfig.drain` seconds."""
         engine = self._engine
-        leaving = self._engine.calls.leaving_partitions
-        if not leaving:
+        drains = self._drains
+        if not drains.by_partition:
             busy = engine.busy_partitions()
             running = {each.partition for each in engine.live.values() if each.running_calls}
-            leaving.update(sorted(engine.ownerships, key=lambda each: (each in running, each in busy))[:count])
-            self._leave_by_s = monotonic_s() + engine.config.drain
-        executions = [each for each in engine.live.values() if each.partition in leaving]
-        may_stay = self._is_stopping or monotonic_s() < self._leave_by_s
-        staying = {each.partition for each in executions if (each.running_calls or each.has_held_event) and may_stay}
-        for execution in executions:
-            if execution.partition not in staying:
-                engine.calls.hand_over(execution)
-        engine.batches.flush()
-        if not (going := list(leaving - staying)):
+            drains.begin(sorted(engine.ownerships, key=lambda each: (each in running, each in busy))[:count])
+        must_stay = drains.is_working if self._is_stopping else drains.must_wait
+        going = [partition for partition in drains.by_partition if not must_stay(partition)]
+        if not going:
             return
+        drains.hand_over(set(going))
         epochs = [engine.epoch(partition) for partition in going]
         self._drop(going)
         await self._log.drained()
@@ -143,7 +137,6 @@ class Assignment:
     def _drop(self, partitions: Collection[int]) -> None:
         for partition in partitions:
             self._engine.release(partition, NotOwner(partition))
-        self._engine.calls.leaving_partitions.difference_update(partitions)
         self._cache.drop(partitions)
 
     async def read_timers(self) -> None:

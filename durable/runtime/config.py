@@ -60,8 +60,9 @@ class NodeConfig:
 
     drain: float = 5.0
     """How many seconds `NodeRuntime.close` waits for running functions. Those that take longer are cancelled, and run again when
-    the store is opened; a call with ``once=True`` raises `OutcomeUnknown` instead. With 0, it does not wait. A saga waits
-    at least this long for a step that is under way, before it rolls back."""
+    the store is opened; a call with ``once=True`` raises `OutcomeUnknown` instead. With 0, it does not wait. The same holds
+    for a partition that moves to another worker or node. A saga waits at least this long for a step that is under way, before it
+    rolls back."""
     declare_schedules: bool = True
     """Whether the schedules that this process declares go into this store. Turn it off for a second store, or in tests."""
     max_crashes: int | None = None

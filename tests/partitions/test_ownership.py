@@ -372,7 +372,7 @@ def test_a_node_that_closes_during_a_hand_over_records_the_answers_that_it_has()
         await node.desk.submit("ownerships-pair", 1, b"null", "h1")
         node.engine.scheduler.close()  # the first answer stays in the inbox
         await asyncio.sleep(2)
-        node.engine.calls.leaving_partitions.add(partition)
+        node.engine.calls.drains.begin([partition])
         await node.engine.close()
         cluster.move(partition, "b")
         assert (await cluster.desk.outcome("h1", 2_000.0)).status is Status.COMPLETED

@@ -35,9 +35,12 @@ class Host(ReplicaShell):
         self.lost: list[tuple[float, int, str]] = []
         self.busy: list[int] = []
 
+    def is_idle(self, partition: int) -> bool:
+        return partition not in self.busy
+
     def start(self) -> None:
         random = Random(f"{self.name}{self.life + 1}")
-        self.boot(tuning=self.cluster.tuning, random=random, witness=self.witness, busy=lambda: self.busy, now=self.cluster.now)
+        self.boot(tuning=self.cluster.tuning, random=random, witness=self.witness, prepare_move=self.is_idle, now=self.cluster.now)
         self.owned = {}
         self.committed = {}
         self.wake(self.life)

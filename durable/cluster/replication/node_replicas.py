@@ -21,7 +21,7 @@ long   gossip interval               sends heartbeats; checks each owner's major
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -103,8 +103,8 @@ class Replication:
         random: the only source of randomness.
         rows: what the store holds under `durable.cluster.replication.disk_rows.PREFIX`.
         witness: whether this node only votes and keeps logs, and never owns a partition.
-        busy: returns the partitions with work in progress that a new owner would have to repeat. The node waits a little
-            before it gives those away.
+        prepare_move: called for a partition that is due to move, once in each gossip interval. It returns False while a new owner
+            would have to repeat work in progress. Before it returns True, it may `append` the partition's last entries.
         now: the caller's clock.
 
     Raises:
@@ -123,11 +123,11 @@ class Replication:
         random: Random,
         rows: Iterable[tuple[bytes, bytes]] = (),
         witness: bool = False,
-        busy: Callable[[], Container[int]] = tuple,
+        prepare_move: Callable[[int], bool] = lambda partition: True,
         now: float = 0.0,
     ) -> None:
         self.shared = SharedState(me, store_id, tuning, random)
-        self.shared.find_busy_partitions = busy
+        self.shared.prepare_move = prepare_move
         self.shared.now = now
         self.tuning = tuning
         stored_state = Loaded(rows)
@@ -514,13 +514,15 @@ class Replication:
             is_preferred_owner = possible_owners[:1] == [shared.me]
             if not is_preferred_owner:
                 self._change_count_at_empty_scan = -1
-            if started_count >= count_max or (not owner.has_owned_long_enough() and shared.is_electable):
+            is_new = not owner.is_move_postponed  # otherwise its calls are waiting, and it has been counted
+            if (is_new and started_count >= count_max) or (not owner.has_owned_long_enough() and shared.is_electable):
                 continue
             successors = possible_owners[:1] if shared.is_electable else possible_owners
             for node in successors:
-                if node != shared.me and owner.may_hand_over_to(node) and not owner.should_postpone_move():
+                if node != shared.me and owner.may_hand_over_to(node):
                     owner.hand_over(node)
-                    started_count += 1
+                    if is_new:
+                        started_count += 1
                     break
 
     def _build_handler_tables(self) -> tuple[dict[type, ReplicaHandler], dict[type, NodeHandler]]:

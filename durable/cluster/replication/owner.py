@@ -78,8 +78,8 @@ class Owner:
         "had_quorum_at",
         "has_majority_adopted_log",
         "in_office",
+        "is_move_postponed",
         "last_inherited_index",
-        "move_postponed_since",
         "own_match_index",
         "peers",
         "reachable_count",
@@ -120,8 +120,8 @@ class Owner:
         """When this node won the election."""
         self.had_quorum_at = now
         """When this node last knew a majority to be reachable."""
-        self.move_postponed_since: float | None = None
-        """When the owner began to postpone a hand-over or a move because of work in progress, or None."""
+        self.is_move_postponed = False
+        """Whether the last attempt at a hand-over had to wait for work in progress."""
         self.successor: NodeId | None = None
         """The node that the partition is being handed over to. Appends are refused once this is set."""
 
@@ -400,18 +400,11 @@ class Owner:
         )
         return self.replica.shared.now - self.elected_at >= required_s
 
-    def should_postpone_move(self) -> bool:
-        """Whether to keep the partition a little longer, because a new owner would have to repeat its work in progress."""
-        shared = self.replica.shared
-        if not shared.is_busy(self.replica.partition):
-            self.move_postponed_since = None
-            return False
-        if self.move_postponed_since is None:
-            self.move_postponed_since = shared.now
-        return shared.now - self.move_postponed_since < shared.handover_patience_s
-
     def hand_over(self, node: NodeId) -> None:
-        """Stop appending. Once everything is committed, `report_progress` tells ``node`` to campaign."""
+        """Stop appending, unless work is in progress. Once all is committed, `report_progress` tells ``node`` to campaign."""
+        self.is_move_postponed = not self.replica.shared.prepare_move(self.replica.partition)
+        if self.is_move_postponed:
+            return
         self.replica.shared.quiescence.mark_active(self.replica)
         self.successor = node
         self.replica.shared.dirty_replicas[self.replica.partition] = self.replica

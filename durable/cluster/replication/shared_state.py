@@ -7,7 +7,7 @@ waiting for an fsync are facts about the node, so they are kept once, here.
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
 from durable.cluster.membership.member import NodeId
@@ -62,14 +62,8 @@ class SharedState:
         """Whether this node stands for election. False if it is leaving or is a witness."""
         self.unelectable_nodes: dict[NodeId, None] = {}
         """The other nodes that have said that they do not stand for election."""
-        self.find_busy_partitions: Callable[[], Container[int]] = tuple
-        """Returns the partitions with work in progress that a new owner would have to repeat."""
-        self.handover_patience_s = tuning.handover_patience_s
-        """How long the hand-over of such a partition is postponed. A node that goes sets it to its ``drain``."""
-        self._cached_busy_partitions: Container[int] = ()
-        """The cached result of ``find_busy_partitions``."""
-        self._busy_cached_at = -1.0
-        """When that result was cached."""
+        self.prepare_move: Callable[[int], bool] = lambda partition: True
+        """See the argument of `Replication`."""
         self.effects: list[Effect] = []
         """The effects that the shell has not collected yet, in order."""
         self.last_write_mark = 0
@@ -96,13 +90,6 @@ class SharedState:
         """Whether a node is alive and willing to own a partition."""
         is_electable = self.is_electable if node == self.me else node not in self.unelectable_nodes
         return is_electable and node in self.live_nodes and node not in self.witnesses
-
-    def is_busy(self, partition: int) -> bool:
-        """Whether a partition has work in progress. The answer is cached until ``now`` changes."""
-        if self._busy_cached_at != self.now:
-            self._cached_busy_partitions = self.find_busy_partitions()
-            self._busy_cached_at = self.now
-        return partition in self._cached_busy_partitions
 
     def persist(self, writes: Sequence[Write]) -> int:
         self.last_write_mark += 1

@@ -39,7 +39,7 @@ class ReplicationTuning:
     snapshot_bytes_max: int = 1 << 30
     """How much a node may stage in memory, across all partitions. A larger snapshot is discarded and requested again."""
     handovers_max: int = 16
-    """The most partitions that a node hands over in one gossip interval."""
+    """The most partitions that a node begins to hand over in one gossip interval."""
 
     def __post_init__(self) -> None:
         for name in ("gossip_interval_s", "rpc_timeout_s", "replace_after_s"):
@@ -55,11 +55,6 @@ class ReplicationTuning:
     def owner_timeout_s(self) -> float:
         """How long an owner may be silent before it is presumed gone: three heartbeats (Raft's election timeout)."""
         return 3 * self.gossip_interval_s
-
-    @property
-    def handover_patience_s(self) -> float:
-        """How long an owner that stays postpones handing over a partition that has work in progress."""
-        return self.rpc_timeout_s / 10
 
     @property
     def planning_patience_s(self) -> float:

@@ -280,7 +280,7 @@ class Voters:
             must_move = decided_members != replica.members
             if must_move:
                 has_pending_move = True
-            if must_move and owner.have_caught_up(decided_members) and not owner.should_postpone_move():
+            if must_move and owner.have_caught_up(decided_members) and shared.prepare_move(partition):
                 owner.close_generation(ClosingEntry(voter_set.version, decided_members))
             elif received_plan is not None and owner.have_caught_up(planned_members):
                 ready_partitions.append(partition)

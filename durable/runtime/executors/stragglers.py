@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from durable.journal import keys
 from durable.workflows.machine import Pending
 
 
@@ -27,6 +28,9 @@ class Stragglers:
 
     def __contains__(self, workflow_id: str) -> bool:
         return workflow_id in self._bodies_by_id
+
+    def has_any_in(self, partition: int) -> bool:
+        return any(keys.partition_of(workflow_id) == partition for workflow_id in self._bodies_by_id)
 
     def operations_of(self, workflow_id: str) -> Iterable[Pending]:
         return self._bodies_by_id.get(workflow_id, {}).values()

@@ -90,9 +90,8 @@ def test_a_hand_over_leaves_a_partition_without_an_owner_for_less_than_twenty_mi
     assert cluster.run(1, until=cluster.all_owned) < 0.02
 
 
-@pytest.mark.parametrize(("done_after_s", "given_after_s"), [(2.0, 2.0), (100.0, 6.0)])
-def test_busy_partition_is_handed_over_when_idle_or_after_a_deadline(done_after_s: float, given_after_s: float) -> None:
-    cluster = trio(rpc_timeout_s=60.0)
+def test_busy_partition_is_handed_over_when_idle() -> None:
+    cluster = trio()
     first, second = cluster.core("a").replica_set(0)[:2]
     cluster.kill(first)
     cluster.run(3)
@@ -100,11 +99,11 @@ def test_busy_partition_is_handed_over_when_idle_or_after_a_deadline(done_after_
     cluster.start(first)
     owner = cluster.core(second).replicas[0].owner
     assert owner is not None
-    cluster.run(20, until=lambda: owner.move_postponed_since is not None)
+    cluster.run(20, until=lambda: owner.is_move_postponed)
     began = cluster.now
-    cluster.at(began + done_after_s, lambda: cluster[second].busy.clear())
+    cluster.at(began + 6, lambda: cluster[second].busy.clear())
     cluster.run(20, until=lambda: cluster.owners().get(0) == first)
-    assert given_after_s <= cluster.now - began < given_after_s + 1.5
+    assert 6 <= cluster.now - began < 7.5
 
 
 def test_an_owner_that_is_cut_off_from_its_replicas_resigns_and_another_owns_though_membership_holds_it_alive() -> None:
