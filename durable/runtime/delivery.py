@@ -44,8 +44,9 @@ from durable.errors import (
 )
 from durable.journal import failures, keys
 from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Mail, Status
-from durable.runtime import creation, manual_retry, message_acceptance, other_executions, purging
+from durable.runtime import creation, manual_retry, message_acceptance, other_executions, purging, saga_waits
 from durable.runtime.execution import Execution
+from durable.runtime.executors.runner import CLEAN_UP_S
 from durable.runtime.mailbox import Mailbox, sender_row_key
 from durable.runtime.operations import FROM_OUTSIDE, RUN_AGAIN, Answer, StoredAnswer
 from durable.runtime.other_executions import DONE, OnAnswer, Unwritten, failure_of
@@ -87,6 +88,8 @@ class PostOffice:
         """The envelopes that wait for a later turn, with their outbox keys."""
         self.held_schedule_results: dict[str, dict[bytes, Envelope]] = {}
         """For each finished run of a schedule that still has stragglers: the envelopes that report its end, by their keys."""
+        self._held_saga_results: dict[str, tuple[bytes, Envelope, asyncio.TimerHandle]] = {}
+        """For each child that `_hold_for_saga` keeps from reporting: the outbox key, the RESULT, and the wait's timer."""
 
     # --- the sender's side
 
@@ -116,6 +119,27 @@ class PostOffice:
         for outbox_key, envelope in self.held_schedule_results.pop(workflow_id, {}).items():
             now_ms = self._engine.now_ms(keys.partition_of(workflow_id))
             self.deliver(outbox_key, replace(envelope, at_ms=now_ms))
+        if workflow_id in self._held_saga_results:
+            self._release_to_saga(workflow_id)
+
+    def _hold_for_saga(self, outbox_key: bytes, result: Envelope) -> None:
+        """Keep back the result of a child that has stragglers. A parent on another node cannot inherit those, and its saga would
+        undo a step that still works."""
+        child_id = result.sender.workflow_id
+        if child_id not in self._held_saga_results:
+            wait_s = max(self._engine.config.drain, CLEAN_UP_S)
+            timer = self._engine.loop.call_later(wait_s, self._stop_waiting_for_stragglers, child_id, wait_s)
+            self._held_saga_results[child_id] = outbox_key, result, timer
+
+    def _stop_waiting_for_stragglers(self, child_id: str, wait_s: float) -> None:
+        for step in self._engine.calls.runner.stragglers.operations_of(child_id):
+            saga_waits.warn_of_step(child_id, step, f"is still under way after a wait of {wait_s:g} s")
+        self._release_to_saga(child_id)
+
+    def _release_to_saga(self, child_id: str) -> None:
+        outbox_key, result, timer = self._held_saga_results.pop(child_id)
+        timer.cancel()
+        self.deliver(outbox_key, replace(result, is_saga_step=False))  # or it would be held again
 
     def _deliver_deferred(self) -> None:
         self._time_slice = None
@@ -138,6 +162,10 @@ class PostOffice:
         receiver_partition = keys.partition_of(envelope.receiver)
         if receiver_partition in self._dropped_partitions:
             return  # `_deliver_again` will reach it after the earlier ones
+        is_step_result = envelope.is_saga_step and envelope.kind is EnvelopeKind.RESULT
+        if is_step_result and envelope.sender.workflow_id in engine.winding_down and receiver_partition not in engine.ownerships:
+            self._hold_for_saga(outbox_key, envelope)
+            return
         if (
             receiver_partition not in engine.ownerships
             or self._carrier.is_carrying_earlier(envelope)
@@ -202,6 +230,8 @@ class PostOffice:
 
     def close(self) -> None:
         self._carrier.close()
+        for _, _, timer in self._held_saga_results.values():
+            timer.cancel()
 
     # --- the receiver's side
 
@@ -325,6 +355,8 @@ class PostOffice:
                 envelope.module,
                 trace=envelope.trace,
             )
+            if envelope.is_saga_step:
+                start = replace(start, is_saga_step=True)
             execution = creation.create(engine, start, child_id, is_unused=not was_purged)
             if envelope.is_cancelled:
                 engine.answer(execution, Answer(CANCEL, on_recorded=lambda: None))

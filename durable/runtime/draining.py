@@ -60,7 +60,7 @@ class Drains:
                 engine.calls.take_back_queued(execution)
 
     def is_working(self, partition: int) -> bool:
-        """Whether a body still works in a draining partition. A straggler counts, or the next owner could undo its step too soon."""
+        """Whether a body still works in a draining partition. A straggler counts, or the next owner may undo its step too soon."""
         executions = self.by_partition[partition].working_executions
         return any(map(_is_working, executions)) or self._engine.calls.runner.stragglers.has_any_in(partition)
 

@@ -379,7 +379,7 @@ class LocalDesk:
             await asyncio.sleep(REST_POLL_S)
         if workflow_id in engine.winding_down:
             raise WorkflowError(
-                f"{workflow_id!r} still has a function running, for which a limit or a schedule waits. Nothing was changed."
+                f"{workflow_id!r} still has a function running, for which a limit, schedule or saga waits. Nothing was changed."
             )
         raise WorkflowError(
             f"{workflow_id!r} has a result or a message that has not arrived yet; its receiver may be paused. Nothing was changed."

@@ -67,6 +67,13 @@ def _is_transaction(step: Pending) -> bool:
     return isinstance(step.payload, CallWork) and step.payload.function.look_up_commit is not None
 
 
+def warn_of_step(workflow_id: str, step: Pending, problem: str) -> None:
+    log.warning(
+        "%s %r (entry %d) of execution %r %s. Its saga goes on without it, so this step may not be undone.",
+        step.entry_type.value, step.name, step.sequence_number, workflow_id, problem,
+    )  # fmt: skip
+
+
 class SagaWaits:
     """The waits of one run. Steps are keyed by their sequence numbers, which outlast a replay."""
 
@@ -439,10 +446,7 @@ class SagaWaits:
         return max(timeout_s, self._engine.config.drain, CLEAN_UP_S)
 
     def _warn(self, step: Pending, problem: str) -> None:
-        log.warning(
-            "%s %r (entry %d) of execution %r %s. Its saga goes on without it, so this step may not be undone.",
-            step.entry_type.value, step.name, step.sequence_number, self._execution.workflow_id, problem,
-        )  # fmt: skip
+        warn_of_step(self._execution.workflow_id, step, problem)
 
     def _lend_slot(self) -> None:
         if not self._has_lent_slot:

@@ -2,7 +2,8 @@
 
 A cancel or a timeout cannot stop a thread, and an async body may take its time to clean up. The execution goes on without them,
 and may finish. But its places in limits, the next run under its id, and its schedule wait until they have ended. A parent inherits
-the stragglers of an attached child on the same node. A saga waits for the stragglers of its own steps.
+the stragglers of an attached child on the same node. A saga waits for the stragglers of its own steps. So if a step is
+a child on another node, that child reports its end only when its stragglers have ended, or after `NodeConfig.drain`.
 """
 
 from __future__ import annotations
