@@ -4,8 +4,11 @@ A held event came before the results that it has waited for, and that order stan
 compensation. A result goes first if the code then registers one, shows nothing to the outside, and still hears of the event and
 rolls the same sagas back. There are two exceptions, and both keep a saga from ending half undone:
 
-- If the code registers the compensation and leaves the block, the saga may complete in spite of a cancel or a failure.
+- If the code registers the compensation and leaves the block, the saga may complete in spite of a failure.
 - A committed transaction goes first whatever follows, unless its compensation was registered before it.
+
+After a function's result, code that leaves the block would hear of a cancel too late to undo anything. So that saga is *kept open*:
+it waits once more at the end of its block. The journal says so with `CANCEL_FOLLOWS`, which stands before the result.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from durable.workflows.replayer import replay_registered
 
 @dataclass(slots=True)
 class Trial:
-    """What the code does if it gets some results, and then the event. The sets hold the sequence numbers of those results."""
+    """What the code does if it gets some results, and then the event. A result is given by its sequence number."""
 
     registering: set[int] = field(default_factory=set)
     """After these, the code registers a compensation."""
@@ -33,6 +36,12 @@ class Trial:
     """After these, the code does something that the event does not take back, such as sending a message."""
     covered: set[int] = field(default_factory=set)
     """The event alone would run a compensation that was registered for each of these steps before it began."""
+    extended_sagas: dict[int, set[int]] = field(default_factory=dict)
+    """For each result: the `SagaScope.index` of each saga that gets a compensation after it."""
+    completed_sagas: set[int] = field(default_factory=set)
+    """The `SagaScope.index` of each saga that is complete before the event."""
+    kept_open: set[int] = field(default_factory=set)
+    """The `Sagas.kept_open` with which this order was tried."""
     is_harmless: bool = False
     """Whether this order is allowed."""
 
@@ -45,16 +54,27 @@ def choose(
     ``commits`` are the transactions among those steps. ``failed_sagas`` has the `SagaScope.index` of each saga that the event
     alone rolls back.
     """
-    trial = _try_order(execution, results, event, failed_sagas)
+    trial = _try_order(execution, results, event, failed_sagas, kept_open=set())
+    if event.sequence_number == CANCEL and (kept_open := _sagas_to_keep_open(trial, commits)):
+        trial = _try_order(execution, results, event, failed_sagas, kept_open)
     if trial.registering and trial.is_harmless:
         return {result.sequence_number for result in results}, trial
     required_numbers = commits - (trial.covered - trial.registering)
     useful_numbers = required_numbers | (trial.registering - trial.visible)
     if len(required_numbers) < len(useful_numbers) < len(results):  # one branch must not cost the others their compensations
         useful_results = [result for result in results if result.sequence_number in useful_numbers]
-        if _try_order(execution, useful_results, event, failed_sagas).is_harmless:
+        if _try_order(execution, useful_results, event, failed_sagas, trial.kept_open).is_harmless:
             return useful_numbers, trial
     return required_numbers, trial
+
+
+def _sagas_to_keep_open(trial: Trial, commits: set[int]) -> set[int]:
+    """Return the sagas that get a function's compensation, and then complete. None is kept open beside a commit that has no
+    compensation, because a rollback would leave that commit standing."""
+    if commits - trial.registering - trial.covered:
+        return set()
+    function_numbers = trial.registering - commits
+    return {index for number in function_numbers for index in trial.extended_sagas[number] & trial.completed_sagas}
 
 
 def doomed_children(execution: Execution) -> set[int]:
@@ -84,34 +104,35 @@ def is_cancel_or_failure(event: Answer) -> bool:
     return event.sequence_number == CANCEL or event.error is not None
 
 
-def _try_order(execution: Execution, results: list[Answer], event: Answer, failed_sagas: set[int]) -> Trial:
-    trial = Trial()
+def _try_order(execution: Execution, results: list[Answer], event: Answer, failed_sagas: set[int], kept_open: set[int]) -> Trial:
+    trial = Trial(kept_open=kept_open)
     now_ms = execution.now_ms()
     with closing(_replay(execution)) as machine:
         sagas = machine.sagas
         sagas.newly_failed = []
+        sagas.kept_open |= kept_open
         commands_by_step = {}
-        completed_sagas: set[int] = set()
         for result in results:
             number = result.sequence_number
             open_sagas = [saga for saga in sagas.by_step.get(number, ()) if not saga.has_ended]
             if open_sagas and open_sagas[-1].index in failed_sagas and number in open_sagas[-1].covered_numbers:
                 trial.covered.add(number)
-            compensation_count = sum(saga.compensation_count for saga in open_sagas)
+            counts_before = {saga: saga.compensation_count for saga in open_sagas}
             machine.apply(Completion(number, result.output_json, now_ms))
             commands_by_step[number] = machine.take_commands()
-            if sum(saga.compensation_count for saga in open_sagas) > compensation_count:
+            trial.extended_sagas[number] = {saga.index for saga in open_sagas if saga.compensation_count > counts_before[saga]}
+            if trial.extended_sagas[number]:
                 trial.registering.add(number)
             if open_sagas and open_sagas[-1].has_ended and open_sagas[-1] not in sagas.newly_failed:
                 trial.completing.add(number)
-                completed_sagas.update(saga.index for saga in open_sagas if saga.has_ended)
+                trial.completed_sagas.update(saga.index for saga in open_sagas if saga.has_ended)
         is_heard = event.sequence_number == CANCEL or event.sequence_number in machine.pending_operations
         machine.apply(Completion(event.sequence_number, event.output_json, now_ms, event.error))
         for number, commands in commands_by_step.items():
             if any(_is_visible(machine, command.entry_type, operation, event) for command, operation in commands):
                 trial.visible.add(number)
         may_complete = trial.registering - trial.covered if is_cancel_or_failure(event) else set()
-        ends_same_sagas = failed_sagas <= completed_sagas | {saga.index for saga in sagas.newly_failed}
+        ends_same_sagas = failed_sagas <= trial.completed_sagas | {saga.index for saga in sagas.newly_failed}
         trial.is_harmless = is_heard and ends_same_sagas and trial.completing <= may_complete and not trial.visible
     return trial
 

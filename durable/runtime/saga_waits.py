@@ -18,7 +18,8 @@ A held event is not recorded, and the machine that has seen it is dropped. The a
 When the wait is over, the execution is replayed. It gets the event first, unless `durable.runtime.saga_trials` puts a result
 before it. So its journal is always that of a possible run.
 
-Both waits share one bound for each step: see `_patience_s`. None of this is stored, except for a held cancel.
+Both waits share one bound for each step: see `_patience_s`. None of this is stored, except for a held cancel and the sagas
+that are kept open for it.
 """
 
 from __future__ import annotations
@@ -31,8 +32,10 @@ from functools import partial
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
+import msgspec
+
 from durable.errors import DurableError, FunctionTimeout
-from durable.journal.entries import CANCEL, Completion, EntryType
+from durable.journal.entries import CANCEL, CANCEL_FOLLOWS, Command, Completion, EntryType
 from durable.runtime import cancellation, operations, saga_trials
 from durable.runtime.execution import Execution
 from durable.runtime.executors.runner import CLEAN_UP_S
@@ -299,7 +302,7 @@ class SagaWaits:
         ]
 
     def _choose_early_steps(self, event: Answer, results: list[Answer]) -> set[int]:
-        """Return the steps whose results go before the event."""
+        """Return the steps whose results go before the event, and keep the sagas open that those results would complete."""
         execution = self._execution
         steps = self._awaited_steps
         commits = {result.sequence_number for result in results if _is_transaction(steps[result.sequence_number])}
@@ -316,7 +319,20 @@ class SagaWaits:
                 "a saga of execution %r was interrupted in its last step, %r (entry %d). That step has succeeded, so the saga is "
                 "complete and nothing is undone.", execution.workflow_id, steps[number].name, number,
             )  # fmt: skip
+        for number in sorted(commits - early_numbers):
+            log.warning(
+                "transaction %r (entry %d) of execution %r has committed, and its saga rolls back without its result. It is undone "
+                "only if its own compensation was registered before it.", steps[number].name, number, execution.workflow_id,
+            )  # fmt: skip
+        if trial.kept_open and early_numbers:
+            self._keep_open(trial.kept_open)
         return early_numbers
+
+    def _keep_open(self, saga_indices: set[int]) -> None:
+        execution = self._execution
+        marker = Command(EntryType.PATCH, CANCEL_FOLLOWS, msgspec.json.encode(sorted(saga_indices)), execution.now_ms())
+        batch = self._engine.unload(execution)  # the replay must wait for this row
+        execution.append(marker, batch)
 
     def _release_event(self, event: Answer) -> None:
         """End the hold, and put the inbox in order: the results that the code needs first, the event, and everything else."""

@@ -97,6 +97,7 @@ async def test_saga_that_is_cancelled_in_its_last_commit_is_whole(bank, registra
             await handle
     assert bank.amounts() == ([-30, 30] if registration == "before" else [-30])
     assert ("the saga is complete" in caplog.text) == (registration != "before")
+    assert ("transaction 'sagas-add' (entry 0)" in caplog.text) == (registration == "before")
 
 
 @pytest.mark.parametrize("has_committed", [True, False])

@@ -299,19 +299,118 @@ async def test_last_step_is_undone_after_a_close_during_the_wait():
     assert EVENTS == ["begin", "charge", "refund"]
 
 
+@workflow("waits-last-after")
+async def registers_last(ctx: Context, how: str) -> None:
+    async def pay() -> None:
+        async with ctx.saga() as saga:
+            if how != "spare compensation":
+                await ctx.call(note, "reserve")
+            saga.on_rollback(note, "release")
+            payment = await ctx.call(charge)
+            saga.on_rollback(note, f"refund {payment}")
+            ctx.state["paid"] = True
+
+    if how == "nested":
+        async with ctx.saga():
+            await pay()
+            await ctx.receive("never")
+    elif how == "task group":
+        async with asyncio.TaskGroup() as group:
+            group.create_task(pay())
+            group.create_task(ctx.call(fail))
+    else:
+        await pay()
+    if how == "then send":
+        await ctx.send("warehouse", "ship")
+    elif how != "then return":
+        await ctx.call(note, "confirm")
+
+
+ALL_UNDONE = ["begin", "charge", "refund payment", "release"]
+
+
+@pytest.mark.parametrize("how", ["alone", "nested", "deadline", "paused", "spare compensation", "then send", "then return"])
 @asynchronous
-async def test_saga_whose_last_compensation_comes_after_its_step_is_complete(caplog):
-    @workflow("waits-last-after")
+async def test_last_function_whose_compensation_comes_after_it_is_undone(how, caplog):
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_last, how)
+        if how == "deadline":
+            execution = node._engine.live["order"]
+            deadlines.enforce(node._engine, execution, execution.now_ms())
+        else:
+            if how == "paused":
+                await handle.pause()
+            await handle.cancel()
+        await saga_is_waiting(node)
+        MAY_END.set()
+        assert await ending(handle) is Status.CANCELLED
+        check_replay(registers_last, await node.export("order"))
+    assert EVENTS[-4:] == ALL_UNDONE
+    assert "saga" not in "".join(caplog.messages)
+
+
+@asynchronous
+async def test_last_function_that_returns_during_a_close_is_undone():
+    store = InMemoryStore.open()
+    async with await open_node(store, drain=PATIENCE_S) as node:
+        await (await begun(node, registers_last)).cancel()
+        asyncio.get_running_loop().call_soon(MAY_END.set)
+    async with await open_node(store) as node:
+        assert await ending(node.handle("order")) is Status.CANCELLED
+    assert EVENTS[-4:] == ALL_UNDONE
+
+
+@asynchronous
+async def test_fork_from_before_the_cancel_completes_the_saga_that_was_kept_open():
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_last)
+        await handle.cancel()
+        MAY_END.set()
+        await ending(handle)
+        [state_entry] = [entry for entry in await handle.journal() if entry.name == "paid"]
+        assert await ending(await handle.fork(state_entry.sequence_number)) is Status.COMPLETED
+    assert EVENTS[-5:] == [*ALL_UNDONE, "confirm"]
+
+
+@asynchronous
+async def test_saga_completes_if_a_failure_outside_it_interrupts_its_last_function(caplog):
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_last, "task group")
+        await saga_is_waiting(node)
+        MAY_END.set()
+        assert await ending(handle) is Status.FAILED
+    assert EVENTS == ["reserve", "begin", "charge"]
+    assert "the saga is complete and nothing is undone" in caplog.text
+
+
+@pytest.mark.usefixtures("own_registrations")
+@pytest.mark.parametrize("has_compensation", [True, False])
+@asynchronous
+async def test_last_function_beside_a_commit_ends_whole_or_undone(has_compensation):
+    @function("waits-withdraw")
+    async def withdraw() -> None:
+        await asyncio.Event().wait()
+
+    withdraw.look_up_commit = lambda engine, call: b"null"
+
+    @workflow("waits-last-two")
     async def pays(ctx: Context, how: str) -> None:
         async with ctx.saga() as saga:
-            saga.on_rollback(note, await ctx.call(charge))
+            await ctx.call(note, "reserve")
+            await asyncio.gather(take_step(ctx, saga, withdraw, has_compensation), take_step(ctx, saga, charge, True))
+
+    async def take_step(ctx, saga, step, has_compensation):
+        await ctx.call(step)
+        if has_compensation:
+            saga.on_rollback(note, "undo")
 
     async with await open_node(drain=PATIENCE_S) as node:
         handle = await begun(node, pays)
         await handle.cancel()
+        await until(lambda: not node._engine.live["order"].saga_waits._look_ups)
         MAY_END.set()
-        assert await ending(handle) is Status.COMPLETED
-    assert "the saga is complete and nothing is undone" in caplog.text
+        assert await ending(handle) is (Status.CANCELLED if has_compensation else Status.COMPLETED)
+    assert EVENTS.count("undo") == (2 if has_compensation else 0)
 
 
 @workflow("waits-gathers-child")
