@@ -32,6 +32,8 @@ class Trial:
     """After these, the code registers a compensation."""
     completing: set[int] = field(default_factory=set)
     """After these, a saga around the step is complete."""
+    raising: set[int] = field(default_factory=set)
+    """After these, a saga begins to roll back."""
     visible: set[int] = field(default_factory=set)
     """After these, the code does something that the event does not take back, such as sending a message."""
     covered: set[int] = field(default_factory=set)
@@ -48,24 +50,27 @@ class Trial:
 
 def choose(
     execution: Execution, results: list[Answer], event: Answer, commits: set[int], failed_sagas: set[int]
-) -> tuple[set[int], Trial]:
-    """Return the steps whose results go before the event, and the trial of all results. Raises what a replay raises.
+) -> tuple[list[Answer], Trial]:
+    """Return the results that go before the event, in order, and the trial of all results. Raises what a replay raises.
 
-    ``commits`` are the transactions among those steps. ``failed_sagas`` has the `SagaScope.index` of each saga that the event
+    ``commits`` are the transactions among their steps. ``failed_sagas`` has the `SagaScope.index` of each saga that the event
     alone rolls back.
     """
     trial = _try_order(execution, results, event, failed_sagas, kept_open=set())
+    if trial.raising and len(results) > 1:  # a compensation that is registered during the rollback would never run
+        results = sorted(results, key=lambda result: result.sequence_number in trial.raising)
+        trial = _try_order(execution, results, event, failed_sagas, kept_open=set())
     if event.sequence_number == CANCEL and (kept_open := _sagas_to_keep_open(trial, commits)):
         trial = _try_order(execution, results, event, failed_sagas, kept_open)
     if trial.registering and trial.is_harmless:
-        return {result.sequence_number for result in results}, trial
+        return results, trial
     required_numbers = commits - (trial.covered - trial.registering)
     useful_numbers = required_numbers | (trial.registering - trial.visible)
     if len(required_numbers) < len(useful_numbers) < len(results):  # one branch must not cost the others their compensations
         useful_results = [result for result in results if result.sequence_number in useful_numbers]
         if _try_order(execution, useful_results, event, failed_sagas, trial.kept_open).is_harmless:
-            return useful_numbers, trial
-    return required_numbers, trial
+            return useful_results, trial
+    return [result for result in results if result.sequence_number in required_numbers], trial
 
 
 def _sagas_to_keep_open(trial: Trial, commits: set[int]) -> set[int]:
@@ -118,7 +123,10 @@ def _try_order(execution: Execution, results: list[Answer], event: Answer, faile
             if open_sagas and open_sagas[-1].index in failed_sagas and number in open_sagas[-1].covered_numbers:
                 trial.covered.add(number)
             counts_before = {saga: saga.compensation_count for saga in open_sagas}
+            failed_count = len(sagas.newly_failed)
             machine.apply(Completion(number, result.output_json, now_ms))
+            if len(sagas.newly_failed) > failed_count:
+                trial.raising.add(number)
             commands_by_step[number] = machine.take_commands()
             trial.extended_sagas[number] = {saga.index for saga in open_sagas if saga.compensation_count > counts_before[saga]}
             if trial.extended_sagas[number]:

@@ -62,6 +62,10 @@ def _kept_until_leaving() -> None:
     """Like `_kept_for_code`, but `SagaWaits.leave` lets the answer be recorded."""
 
 
+def _kept_behind_transaction() -> None:
+    """Like `_kept_until_leaving`, but the answer is recorded then even if a transaction is still in doubt."""
+
+
 def _is_timeout_of_transaction(step: Pending, answer: Answer) -> bool:
     return _is_transaction(step) and answer.error is not None and answer.error.qualname == FunctionTimeout.__name__
 
@@ -91,7 +95,7 @@ class SagaWaits:
         """The steps for which that event is held."""
         self._failed_sagas: set[int] = set()
         """The `SagaScope.index` of each saga that this event rolls back."""
-        self._doubtful_numbers: set[int] = set()
+        self._doubtful_steps: dict[int, Pending] = {}
         """The transactions that may have committed without an answer."""
         self._settled_numbers: set[int] = set()
         """The steps for whose latest attempt an event has been held. That happens once, or two results could hold each other."""
@@ -108,6 +112,8 @@ class SagaWaits:
         self._has_lent_slot = False
         self._has_kept_failure = False
         """Whether a step has failed since the code last got an event, and that failure is not recorded."""
+        self._has_kept_answer = False
+        """The same, for an answer that is `_kept_behind_transaction`. Later answers must not overtake it."""
 
     # --- an event waits
 
@@ -116,16 +122,20 @@ class SagaWaits:
         if self._execution.machine is None:
             self._put_behind(answer)
         if not _is_timeout_of_transaction(call, answer):
-            self._doubtful_numbers.discard(call.sequence_number)
+            self._doubtful_steps.pop(call.sequence_number, None)
         if answer.error is not None and call.sequence_number in call.machine.sagas.by_step:
             # A transaction in doubt counts even while it waits for its retry.
-            has_siblings = self._execution.running_calls or self._execution.inbox or self._doubtful_numbers
+            has_siblings = self._execution.running_calls or self._execution.inbox or self._doubtful_steps
             if has_siblings or _is_timeout_of_transaction(call, answer):
                 answer.on_recorded = _kept_until_leaving
                 self._has_kept_failure = True
             self.on_failed_attempt(call)
         elif call.sequence_number in call.machine.sagas.by_step and self._has_kept_failure and not _is_transaction(call):
             answer.on_recorded = _kept_until_leaving  # or it would overtake that failure
+        elif (self._doubtful_steps or self._has_kept_answer) and not _is_transaction(call):
+            # The code may raise after this answer. In a replay, nothing would hold it until the transaction's result is known.
+            answer.on_recorded = _kept_behind_transaction
+            self._has_kept_answer = True
         self.check_soon()
 
     def _put_behind(self, answer: Answer) -> None:
@@ -142,6 +152,7 @@ class SagaWaits:
         answered_operation = machine.pending_operations.get(event.sequence_number)
         command_count = machine.cursor.commands_made
         self._has_kept_failure = False
+        self._has_kept_answer = False
         machine.sagas.newly_failed = []
         log_records: list[logging.LogRecord] = []
         machine.sagas.held_log_records = log_records
@@ -168,10 +179,12 @@ class SagaWaits:
         if not steps or machine.divergence is not None:
             for record in log_records:
                 logging.getLogger(record.name).handle(record)
+            for number in abandoned_calls:
+                self._doubtful_steps.pop(number, None)
             self.check_soon()
             return True
-        if isinstance(answered_operation, CallOperation):
-            event.on_recorded = event.on_recorded or _kept_until_leaving
+        if isinstance(answered_operation, CallOperation) and event.on_recorded in (None, _kept_behind_transaction):
+            event.on_recorded = _kept_until_leaving
         for answer in self._execution.inbox:
             self._put_behind(answer)
         self._put_back(event, answered_operation)
@@ -275,13 +288,13 @@ class SagaWaits:
         number = step.sequence_number
         call = Call(execution.workflow_id, execution.incarnation, execution.run, number, 0, None, lambda *_: None)
         self._look_ups[number] = call
-        self._doubtful_numbers.add(number)
+        self._doubtful_steps[number] = step
 
         def on_done(output_json: Any, error: BaseException | None) -> None:
             if call.cancelled:
                 return
             del self._look_ups[number]
-            self._doubtful_numbers.discard(number)
+            self._doubtful_steps.pop(number, None)
             if output_json is not None:
                 self._add_result(event, number, output_json)
             elif error is not None:
@@ -301,17 +314,19 @@ class SagaWaits:
             answer for answer in self._execution.inbox if answer.sequence_number in self._awaited_steps and answer.error is None
         ]
 
-    def _choose_early_steps(self, event: Answer, results: list[Answer]) -> set[int]:
-        """Return the steps whose results go before the event, and keep the sagas open that those results would complete."""
+    def _choose_early_results(self, event: Answer, results: list[Answer]) -> list[Answer]:
+        """Return the results that go before the event, and keep the sagas open that they would complete."""
         execution = self._execution
         steps = self._awaited_steps
-        commits = {result.sequence_number for result in results if _is_transaction(steps[result.sequence_number])}
+        commit_results = [result for result in results if _is_transaction(steps[result.sequence_number])]
         if not results or execution.parking_batch is not None:
-            return commits
+            return commit_results
+        commits = {result.sequence_number for result in commit_results}
         try:
-            early_numbers, trial = saga_trials.choose(execution, results, event, commits, self._failed_sagas)
+            early_results, trial = saga_trials.choose(execution, results, event, commits, self._failed_sagas)
         except DurableError:  # the real replay meets the same error, and reports it
-            return commits
+            return commit_results
+        early_numbers = {result.sequence_number for result in early_results}
         for number in sorted(trial.registering - trial.covered - early_numbers):
             self._warn(steps[number], "has returned too late for a compensation that is registered after it")
         for number in sorted(trial.completing & early_numbers):
@@ -326,7 +341,7 @@ class SagaWaits:
             )  # fmt: skip
         if trial.kept_open and early_numbers:
             self._keep_open(trial.kept_open)
-        return early_numbers
+        return early_results
 
     def _keep_open(self, saga_indices: set[int]) -> None:
         execution = self._execution
@@ -338,13 +353,12 @@ class SagaWaits:
         """End the hold, and put the inbox in order: the results that the code needs first, the event, and everything else."""
         execution = self._execution
         results = self._late_results()
-        early_numbers = self._choose_early_steps(event, results)
-        first_answers = []
+        first_answers = self._choose_early_results(event, results)
+        early_numbers = {result.sequence_number for result in first_answers}
         for result in results:
             if result.sequence_number in early_numbers:
                 result.on_recorded = None
                 result.at_ms = 0
-                first_answers.append(result)
             else:
                 result.on_recorded = _kept_until_leaving if event.on_recorded is _kept_until_leaving else _kept_for_code
                 self._put_behind(result)
@@ -365,10 +379,25 @@ class SagaWaits:
         are not: the next owner must hold them again."""
         if self.held_event is not None:
             self._release_event(self.held_event)
-        if not self._doubtful_numbers:
+        if not self._doubtful_steps:
             for answer in takewhile(lambda answer: answer.sequence_number != CANCEL, self._execution.inbox):
                 if answer.on_recorded is _kept_until_leaving:
                     answer.on_recorded = None
+        self._release_answers_behind_transactions()
+
+    def _release_answers_behind_transactions(self) -> None:
+        """Let these answers be recorded, or their functions would run again."""
+        answers = [answer for answer in self._execution.inbox if answer.on_recorded is _kept_behind_transaction]
+        if not answers:
+            return
+        for answer in answers:
+            answer.on_recorded = None
+        for number, step in self._doubtful_steps.items():
+            log.warning(
+                "transaction %r (entry %d) of execution %r may have committed, and the answer of another call is recorded before "
+                "its own. If that answer makes its saga roll back, this step may not be undone.",
+                step.name, number, self._execution.workflow_id,
+            )  # fmt: skip
 
     def _end_hold(self) -> None:
         self.held_event = None
@@ -397,7 +426,7 @@ class SagaWaits:
     def on_attempt(self, call: CallOperation) -> None:
         """A call is about to begin, or has had an attempt before a replay. A transaction may then commit without an answer."""
         if _is_transaction(call) and call.sequence_number in call.machine.sagas.by_step:
-            self._doubtful_numbers.add(call.sequence_number)
+            self._doubtful_steps[call.sequence_number] = call
 
     def _cancel_doomed_children(self, call: CallOperation) -> None:
         """If the code cancels a child right after the rollback, do that now. The wait would let it complete, and undo nothing."""

@@ -443,3 +443,44 @@ async def test_compensation_registered_before_a_transaction_runs_if_a_branch_end
         await asyncio.gather(withdraw_in_doubt(ctx), fail_after(ctx.call(count_stock, 12)))
 
     assert (await timeline(block, *actions)).startswith("withdraw 0, refund")
+
+
+@pytest.mark.parametrize("is_branch_in_saga", [True, False])
+@pytest.mark.parametrize(
+    ("timeout", "actions", "refund_s"),
+    [
+        (2, ["pause", "resume"], 20),
+        (2, ["pause", "cancel"], 20),
+        (None, ["pause", "resume"], 20),
+        (None, ["pause", "restart", "resume"], 30),
+        (None, ["restart"], 14),
+    ],
+)
+@in_virtual_time
+async def test_transaction_is_refunded_if_a_branch_ends_first_in_a_pause_or_a_stop(timeout, actions, refund_s, is_branch_in_saga):
+    outside_calls = []
+
+    def before(ctx):
+        outside_calls.append(ctx.call(count_stock, 12))
+
+    def block(ctx, saga):
+        branch = fail_after(ctx.call(count_stock, 12) if is_branch_in_saga else outside_calls[-1])
+        return asyncio.gather(branch, pay(ctx, saga, withdraw, 14, timeout=timeout, retry=LATE_RETRY))
+
+    assert await timeline(block, *actions, before=before) == f"withdraw 0, refund {refund_s}, undo {refund_s}"
+
+
+@pytest.mark.parametrize("branch_s", [12, 30])
+@in_virtual_time
+async def test_log_names_a_transaction_in_doubt_only_if_a_stop_records_another_answer(branch_s, caplog):
+    await timeline(lambda ctx, saga: asyncio.gather(withdraw_in_doubt(ctx), ctx.call(count_stock, branch_s)), "restart")
+    assert ("'timeline-withdraw' (entry 0) of execution 'order' may have committed" in caplog.text) == (branch_s == 12)
+
+
+@in_virtual_time
+async def test_answers_keep_their_order_around_a_commit_in_a_pause():
+    def block(ctx, saga):
+        reports = report(ctx, "first", ctx.call(count_stock, 12)), report(ctx, "second", ctx.call(count_stock, 16))
+        return asyncio.gather(ctx.call(withdraw, 14), *reports)
+
+    assert await timeline(block, "pause", "resume") == "withdraw 0, first 20, second 20"
