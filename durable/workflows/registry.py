@@ -97,10 +97,17 @@ class Registry:
 
     def register(self, item: Workflow[Any, Any] | Function[..., Any] | str) -> None:
         """Add a definition. Given only a name, raise `NotRegistered` unless it is known."""
-        if not isinstance(item, str):
+        if isinstance(item, str):
+            if item not in self.functions and item not in self.workflows:
+                problem = _not_registered_message("workflow", item, self.workflows)
+                raise NotRegistered(
+                    f"register is not a decorator. To define a function, write @durable.function({item!r:.200}) above it; for a "
+                    f"workflow, write @durable.workflow. If you meant to check the name: {problem}"
+                )
+        elif hasattr(item, "name"):
             self.add(item)
-        elif item not in self.functions:
-            self.workflow(item)
+        else:
+            raise TypeError(f"{item!r:.200} cannot be registered: decorate it with @durable.function or @durable.workflow instead")
 
     @property
     def has_own_workflows(self) -> bool:

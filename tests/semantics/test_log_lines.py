@@ -7,6 +7,7 @@ import io
 import logging
 from collections.abc import Iterator
 from contextvars import ContextVar
+from datetime import timedelta
 
 import pytest
 from support.memory_nodes import Gate, asynchronous, held, open_node, until
@@ -157,6 +158,33 @@ async def test_unawaited_call_is_logged_when_the_workflow_returns(caplog: pytest
         assert not lines(caplog, "`await` missing")
         await (await runtime.submit(forgets, False)).result(timeout=5)
         assert [each.levelname for each in lines(caplog, "`await` missing")] == ["WARNING", "WARNING"]
+
+
+async def forget(*operations) -> None:
+    pass
+
+
+SLEEP_USES = {
+    "forgotten": lambda ctx: forget(ctx.sleep(3600)),
+    "forgotten until": lambda ctx: forget(ctx.sleep_until(ctx.now() + timedelta(hours=1))),
+    "first": lambda ctx: ctx.first(early=ctx.sleep(0), late=ctx.sleep(3600)),
+    "shield": lambda ctx: ctx.first(early=ctx.sleep(0), late=asyncio.shield(ctx.sleep(3600))),
+    "wait_for": lambda ctx: asyncio.wait_for(ctx.sleep(0), 3600),
+    "receive": lambda ctx: forget(ctx.receive("never", timeout=3600)),
+    "task": lambda ctx: forget(asyncio.create_task(ctx.sleep(3600))),
+}
+
+
+@pytest.mark.parametrize("use", SLEEP_USES)
+@asynchronous
+async def test_unfinished_sleep_is_logged_only_if_nothing_has_waited_for_it(use, caplog) -> None:
+    @workflow("log-sleeps")
+    async def sleeps(ctx: Context, use: str) -> None:
+        await SLEEP_USES[use](ctx)
+
+    async with await open_node() as runtime:
+        await (await runtime.submit(sleeps, use))
+    assert len(lines(caplog, "`await` missing")) == (1 if use.startswith("forgotten") else 0)
 
 
 @asynchronous
