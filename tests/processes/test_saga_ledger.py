@@ -17,7 +17,7 @@ import durable
 
 pytestmark = pytest.mark.slow
 SEED = 1
-STEP_KINDS = ["thread", "async", "routed", "transaction", "async-transaction"]
+STEP_KINDS = ["thread", "async", "routed", "child", "transaction", "async-transaction"]
 TROUBLES = ["cancel", "cancel", "deadline", "timeout", "step timeout", "gather", "task group", "none", "last step"]
 ORDERS_PER_ROUND = 27
 SLOW_LEDGER = """

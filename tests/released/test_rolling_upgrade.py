@@ -192,3 +192,13 @@ def test_nodes_of_the_previous_release_work_beside_new_ones_and_take_over(node, 
     other.kill()  # every commit now needs both releases
     for workflow_id in open_ids:
         assert previous("finish", workflow_id) == REMEMBERED
+
+
+def test_an_earlier_release_stops_at_a_saga_that_was_kept_open_and_loses_nothing(start, tmp_path: Path) -> None:
+    new = start(NEW, "open", tmp_path).ready()
+    assert new("cancel_in_last_step", "trip") == []
+    new.kill()
+    old = start("a1fe7c63", "open", tmp_path).ready()
+    assert "(cancel follows)" in old("result", "trip")
+    old.kill()
+    assert start(NEW, "open", tmp_path).ready()("given_back", "trip") == ["hotel", "flight"]

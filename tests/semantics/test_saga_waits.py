@@ -361,6 +361,24 @@ async def test_last_function_that_returns_during_a_close_is_undone():
 
 
 @asynchronous
+async def test_saga_that_is_kept_open_rolls_back_after_a_crash_before_the_result():
+    log = held()
+    stores_after_writes = []
+    async with await open_node(log=log, drain=PATIENCE_S) as node:
+        handle = await begun(node, registers_last)
+        await handle.cancel()
+        await node._engine.batches.drain()
+        node._engine.batches.on_durable = lambda batch: stores_after_writes.append(log.survivors())
+        MAY_END.set()
+        await until(lambda: EVENTS[-4:] == ALL_UNDONE)
+    EVENTS.clear()
+    async with await open_node(stores_after_writes[0]) as node:
+        assert await ending(node.handle("order")) is Status.CANCELLED
+        assert "(cancel follows)" in await node.export("order")
+    assert EVENTS == ["release"]  # as after any crash, the result is lost with the compensation that needs it
+
+
+@asynchronous
 async def test_fork_from_before_the_cancel_completes_the_saga_that_was_kept_open():
     async with await open_node(drain=PATIENCE_S) as node:
         handle = await begun(node, registers_last)

@@ -25,7 +25,8 @@ CONFIG = durable.NodeConfig(drain=60, serves=["remote"] if ROLE == "server" else
 
 
 def booking(kind: str) -> Path:
-    return Path(FOLDER, "booked", f"{durable.current_call().workflow_id} {kind}")
+    order_id = durable.current_call().workflow_id.removesuffix("/child")
+    return Path(FOLDER, "booked", f"{order_id} {kind}")
 
 
 def pause_s(kind: str) -> float:
@@ -83,6 +84,10 @@ FUNCTIONS = {
 TRANSACTIONS = {"transaction": add_in_thread, "async-transaction": add_on_loop}
 
 
+async def book_in_child(ctx: durable.Context, timeout_s: float | None) -> None:
+    await ctx.call(FUNCTIONS["thread"], "child", timeout=timeout_s)
+
+
 async def order(ctx: durable.Context, plan: tuple[list[str], str, float]) -> None:
     kinds, trouble, after_s = plan
     timeout_s = after_s / 4 if trouble == "step timeout" else None
@@ -92,6 +97,9 @@ async def order(ctx: durable.Context, plan: tuple[list[str], str, float]) -> Non
             if kind in TRANSACTIONS:
                 await ctx.call(TRANSACTIONS[kind], kind, 1, timeout=timeout_s)
                 saga.on_rollback(TRANSACTIONS[kind], kind, -1)
+            elif kind == "child":
+                saga.on_rollback(release, kind)
+                await ctx.start("book_in_child", timeout_s, workflow_id=f"{ctx.workflow_id}/child")
             else:
                 saga.on_rollback(release, kind)
                 await ctx.call(FUNCTIONS[kind], kind, timeout=timeout_s)
@@ -117,11 +125,13 @@ async def main() -> None:
         _node = CallServer(client._desk, CONFIG, SystemEntropy())
     elif ROLE == "cluster":
         durable.workflow(order)
+        durable.workflow(book_in_child)
         storage = durable.NodeStorage.make(RocksDBStore.open(f"{FOLDER}/node"))
         _node = ClusterNode(ClusterConfig.lan("node-1", bind_address=ADDRESS), storage, node_config=CONFIG)
         await _node.bootstrap()
     else:
         durable.workflow(order)
+        durable.workflow(book_in_child)
         _node = await durable.open(ADDRESS, CONFIG)
     print("ready", flush=True)
     await asyncio.to_thread(sys.stdin.read)  # until the test's process is gone

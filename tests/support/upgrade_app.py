@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import sys
+import threading
 
 import msgspec
 import pydantic
@@ -95,6 +96,51 @@ async def pay_and_cancel(name):
     await client._desk.ask(Submit(name, 1, b"null", name))
     await client.handle(name).send("paid")
     await client.handle(name).cancel()
+
+
+HOTEL_HAS_BEGUN = threading.Event()
+HOTEL_MAY_END = threading.Event()
+GIVEN_BACK = []
+
+
+@durable.function("upgrade-book")
+def book(item):
+    if item == "hotel":
+        HOTEL_HAS_BEGUN.set()
+        HOTEL_MAY_END.wait()
+
+
+@durable.function("upgrade-give-back")
+async def give_back(item):
+    GIVEN_BACK.append(item)
+    if HOTEL_HAS_BEGUN.is_set():  # the process that has booked is killed here
+        await asyncio.Event().wait()
+
+
+@durable.workflow("upgrade-trip")
+async def trip(ctx):
+    async with ctx.saga() as saga:
+        for item in "flight", "hotel":
+            await ctx.call(book, item, timeout=60)
+            saga.on_rollback(give_back, item)
+
+
+async def cancel_in_last_step(workflow_id):
+    """Return the patches that are in use when the rollback has begun."""
+    handle = await client.submit(trip, workflow_id=workflow_id)
+    await asyncio.to_thread(HOTEL_HAS_BEGUN.wait)
+    await handle.cancel()
+    HOTEL_MAY_END.set()
+    while not GIVEN_BACK:
+        await asyncio.sleep(0.02)
+    [version] = await client.versions()
+    return list(version.patches)
+
+
+async def given_back(workflow_id):
+    while not (await client.handle(workflow_id).status()).finished:
+        await asyncio.sleep(0.02)
+    return GIVEN_BACK
 
 
 def opened(kind, where, *more):
