@@ -237,15 +237,15 @@ def saga_frames() -> Frames:
     yield story.until("durable completion charge").show(4, "answers"), "The customer pays, and `refund` goes on top of the list."
     yield story.until("durable completion ship").show(6, "answers"), "The lorry is full. That failure is recorded like any answer."
     story.until("durable command refund")
-    yield story.show(8, "asks"), "The exception leaves the block, so the saga works through its list, newest first."
-    yield story.until("durable completion refund").show(8, "answers"), "The customer has her money back."
-    yield story.until("durable command release").show(9, "records"), "Next on the list is `release`, and its command is recorded."
+    yield story.show(9, "asks"), "The exception leaves the block, so the saga works through its list, newest first."
+    yield story.until("durable completion refund").show(9, "answers"), "The customer has her money back."
+    yield story.until("durable command release").show(10, "records"), "Next on the list is `release`, and its command is recorded."
     yield story.kill(), "The process is killed before the shelf is released. The list was only in its memory."
     story.restart().until("line 6")
     yield story.show(4, "replays"), "A new process replays the first two steps, and so builds the same list again."
-    yield story.until("raised").show(8, "replays"), "It meets the recorded failure, and the recorded refund: nobody is paid twice."
+    yield story.until("raised").show(9, "replays"), "It meets the recorded failure, and the recorded refund: nobody is paid twice."
     story.until("durable completion release")
-    yield story.show(9, "answers"), "Only `release` was left to do. Everything is undone, and the order ends with its error."
+    yield story.show(10, "answers"), "Only `release` was left to do. Everything is undone, and the order ends with its error."
     story.expect("reserve", "charge", "ship", "refund", "release", status="FAILED")
 
 

@@ -59,6 +59,11 @@ async def refund(receipt: str) -> str:
 
 
 @durable.function
+async def recall(parcel: str) -> str:
+    return await ask("recall", "on its way back")
+
+
+@durable.function
 async def voucher(order: str) -> str:
     return await ask("voucher", "sent")
 
@@ -128,3 +133,4 @@ async def careful_order(ctx, order):
         payment = await ctx.call(charge)
         saga.on_rollback(refund, payment)
         parcel = await ctx.call(ship, shelf)
+        saga.on_rollback(recall, parcel)
