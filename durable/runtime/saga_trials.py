@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from contextlib import closing
 from dataclasses import dataclass, field
+from functools import partial
 
 from durable.journal.entries import CANCEL, Completion, EntryType, Start
 from durable.runtime.execution import Execution
@@ -38,8 +39,10 @@ class Trial:
     """After these, the code does something that the event does not take back, such as sending a message."""
     covered: set[int] = field(default_factory=set)
     """The event alone would run a compensation that was registered for each of these steps before it began."""
-    extended_sagas: dict[int, set[int]] = field(default_factory=dict)
-    """For each result: the `SagaScope.index` of each saga that gets a compensation after it."""
+    open_sagas: dict[int, list[int]] = field(default_factory=dict)
+    """For each result: the `SagaScope.index` of the open sagas around its step, outermost first."""
+    extended_sagas: set[int] = field(default_factory=set)
+    """The `SagaScope.index` of each saga that gets a compensation."""
     completed_sagas: set[int] = field(default_factory=set)
     """The `SagaScope.index` of each saga that is complete before the event."""
     kept_open: set[int] = field(default_factory=set)
@@ -56,30 +59,40 @@ def choose(
     ``commits`` are the transactions among their steps. ``failed_sagas`` has the `SagaScope.index` of each saga that the event
     alone rolls back.
     """
-    trial = _try_order(execution, results, event, failed_sagas, kept_open=set())
+    try_order = partial(_try_order, execution, event, commits, failed_sagas)
+    trial = try_order(results, kept_open=set())
     if trial.raising and len(results) > 1:  # a compensation that is registered during the rollback would never run
         results = sorted(results, key=lambda result: result.sequence_number in trial.raising)
-        trial = _try_order(execution, results, event, failed_sagas, kept_open=set())
+        trial = try_order(results, kept_open=set())
     if event.sequence_number == CANCEL and (kept_open := _sagas_to_keep_open(trial, commits)):
-        trial = _try_order(execution, results, event, failed_sagas, kept_open)
+        first_trial = trial
+        trial = try_order(results, kept_open)
+        if trial.registering != first_trial.registering:  # an inner saga has to end, since its compensation follows its block
+            trial = try_order(results, kept_open & first_trial.extended_sagas)
     if trial.registering and trial.is_harmless:
         return results, trial
     required_numbers = commits - (trial.covered - trial.registering)
     useful_numbers = required_numbers | (trial.registering - trial.visible)
     if len(required_numbers) < len(useful_numbers) < len(results):  # one branch must not cost the others their compensations
         useful_results = [result for result in results if result.sequence_number in useful_numbers]
-        if _try_order(execution, useful_results, event, failed_sagas, trial.kept_open).is_harmless:
+        if try_order(useful_results, trial.kept_open).is_harmless:
             return useful_results, trial
     return [result for result in results if result.sequence_number in required_numbers], trial
 
 
 def _sagas_to_keep_open(trial: Trial, commits: set[int]) -> set[int]:
-    """Return the sagas that get a function's compensation, and then complete. None is kept open beside a commit that has no
-    compensation, because a rollback would leave that commit standing."""
-    if commits - trial.registering - trial.covered:
-        return set()
-    function_numbers = trial.registering - commits
-    return {index for number in function_numbers for index in trial.extended_sagas[number] & trial.completed_sagas}
+    """Return the sagas that would complete although a function's result brings a compensation. Nested sagas are judged together.
+    They still complete if they hold a commit without a compensation, which a rollback would leave standing."""
+    outermost_sagas = {number: indices[0] for number, indices in trial.open_sagas.items() if indices}
+    compensated_functions = trial.registering - commits
+    uncompensated_commits = commits - trial.registering - trial.covered
+    undoable_sagas = {outermost_sagas.get(number) for number in compensated_functions}
+    undoable_sagas -= {outermost_sagas.get(number) for number in uncompensated_commits}
+    indices = set()
+    for number, outermost_saga in outermost_sagas.items():
+        if outermost_saga in undoable_sagas:
+            indices.update(trial.open_sagas[number])
+    return indices & trial.completed_sagas
 
 
 def doomed_children(execution: Execution) -> set[int]:
@@ -109,7 +122,9 @@ def is_cancel_or_failure(event: Answer) -> bool:
     return event.sequence_number == CANCEL or event.error is not None
 
 
-def _try_order(execution: Execution, results: list[Answer], event: Answer, failed_sagas: set[int], kept_open: set[int]) -> Trial:
+def _try_order(
+    execution: Execution, event: Answer, commits: set[int], failed_sagas: set[int], results: list[Answer], kept_open: set[int]
+) -> Trial:
     trial = Trial(kept_open=kept_open)
     now_ms = execution.now_ms()
     with closing(_replay(execution)) as machine:
@@ -120,6 +135,7 @@ def _try_order(execution: Execution, results: list[Answer], event: Answer, faile
         for result in results:
             number = result.sequence_number
             open_sagas = [saga for saga in sagas.by_step.get(number, ()) if not saga.has_ended]
+            trial.open_sagas[number] = [saga.index for saga in open_sagas]
             if open_sagas and open_sagas[-1].index in failed_sagas and number in open_sagas[-1].covered_numbers:
                 trial.covered.add(number)
             counts_before = {saga: saga.compensation_count for saga in open_sagas}
@@ -128,8 +144,8 @@ def _try_order(execution: Execution, results: list[Answer], event: Answer, faile
             if len(sagas.newly_failed) > failed_count:
                 trial.raising.add(number)
             commands_by_step[number] = machine.take_commands()
-            trial.extended_sagas[number] = {saga.index for saga in open_sagas if saga.compensation_count > counts_before[saga]}
-            if trial.extended_sagas[number]:
+            if extended_sagas := {saga.index for saga in open_sagas if saga.compensation_count > counts_before[saga]}:
+                trial.extended_sagas |= extended_sagas
                 trial.registering.add(number)
             if open_sagas and open_sagas[-1].has_ended and open_sagas[-1] not in sagas.newly_failed:
                 trial.completing.add(number)
@@ -139,10 +155,20 @@ def _try_order(execution: Execution, results: list[Answer], event: Answer, faile
         for number, commands in commands_by_step.items():
             if any(_is_visible(machine, command.entry_type, operation, event) for command, operation in commands):
                 trial.visible.add(number)
-        may_complete = trial.registering - trial.covered if is_cancel_or_failure(event) else set()
-        ends_same_sagas = failed_sagas <= trial.completed_sagas | {saga.index for saga in sagas.newly_failed}
+        may_complete = (trial.registering | commits) - trial.covered if is_cancel_or_failure(event) else set()
+        ends_same_sagas = failed_sagas <= trial.completed_sagas | _failing_sagas(machine)
         trial.is_harmless = is_heard and ends_same_sagas and trial.completing <= may_complete and not trial.visible
     return trial
+
+
+def _failing_sagas(machine: WorkflowMachine) -> set[int]:
+    """Return the sagas that have begun to roll back, and those around a rollback, which the exception reaches afterwards."""
+    sagas = machine.sagas
+    failing_sagas = list(sagas.newly_failed)
+    for number, saga in sagas.by_compensation.items():
+        if saga in sagas.newly_failed:
+            failing_sagas += sagas.by_step.get(number, ())
+    return {saga.index for saga in failing_sagas}
 
 
 def _is_visible(machine: WorkflowMachine, entry_type: EntryType, operation: Pending | None, event: Answer) -> bool:

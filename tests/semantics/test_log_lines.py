@@ -169,6 +169,7 @@ SLEEP_USES = {
     "forgotten until": lambda ctx: forget(ctx.sleep_until(ctx.now() + timedelta(hours=1))),
     "first": lambda ctx: ctx.first(early=ctx.sleep(0), late=ctx.sleep(3600)),
     "shield": lambda ctx: ctx.first(early=ctx.sleep(0), late=asyncio.shield(ctx.sleep(3600))),
+    "polled": lambda ctx: forget(ctx.sleep(3600).done()),
     "wait_for": lambda ctx: asyncio.wait_for(ctx.sleep(0), 3600),
     "receive": lambda ctx: forget(ctx.receive("never", timeout=3600)),
     "task": lambda ctx: forget(asyncio.create_task(ctx.sleep(3600))),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import pytest
 from support import skip_marks
@@ -309,6 +309,8 @@ async def registers_last(ctx: Context, how: str) -> None:
             payment = await ctx.call(charge)
             saga.on_rollback(note, f"refund {payment}")
             ctx.state["paid"] = True
+            if how == "next run":
+                ctx.continue_as_new(how)
 
     if how == "nested":
         async with ctx.saga():
@@ -329,7 +331,9 @@ async def registers_last(ctx: Context, how: str) -> None:
 ALL_UNDONE = ["begin", "charge", "refund payment", "release"]
 
 
-@pytest.mark.parametrize("how", ["alone", "nested", "deadline", "paused", "spare compensation", "then send", "then return"])
+@pytest.mark.parametrize(
+    "how", ["alone", "nested", "deadline", "paused", "spare compensation", "then send", "then return", "next run"]
+)
 @asynchronous
 async def test_last_function_whose_compensation_comes_after_it_is_undone(how, caplog):
     async with await open_node(drain=PATIENCE_S) as node:
@@ -347,6 +351,29 @@ async def test_last_function_whose_compensation_comes_after_it_is_undone(how, ca
         check_replay(registers_last, await node.export("order"))
     assert EVENTS[-4:] == ALL_UNDONE
     assert "saga" not in "".join(caplog.messages)
+
+
+@pytest.mark.parametrize(("place", "compensations"), [("inside", ["release", "refund"]), ("after", ["release and refund"])])
+@asynchronous
+async def test_last_function_of_an_inner_saga_is_undone_by_the_outer_one(place, compensations):
+    @workflow("waits-outer")
+    async def pays(ctx: Context, place: str) -> None:
+        async with ctx.saga() as outer_saga:
+            async with ctx.saga() as inner_saga:
+                await ctx.call(note, "reserve")
+                inner_saga.on_rollback(note, "release")
+                await ctx.call(charge)
+                if place == "inside":
+                    outer_saga.on_rollback(note, "refund")
+            if place == "after":
+                outer_saga.on_rollback(note, "release and refund")
+
+    async with await open_node(drain=PATIENCE_S) as node:
+        handle = await begun(node, pays, place)
+        await handle.cancel()
+        MAY_END.set()
+        assert await ending(handle) is Status.CANCELLED
+    assert EVENTS[3:] == compensations
 
 
 @asynchronous
@@ -402,9 +429,19 @@ async def test_saga_completes_if_a_failure_outside_it_interrupts_its_last_functi
 
 
 @pytest.mark.usefixtures("own_registrations")
-@pytest.mark.parametrize("has_compensation", [True, False])
+@pytest.mark.parametrize(
+    ("sagas", "has_compensation", "compensations"),
+    [
+        ("shared", True, ["deposit", "refund"]),
+        ("shared", False, []),
+        ("nested", True, ["deposit", "refund"]),
+        ("nested", False, []),
+        ("apart", True, ["refund"]),
+        ("apart", False, ["refund"]),
+    ],
+)
 @asynchronous
-async def test_last_function_beside_a_commit_ends_whole_or_undone(has_compensation):
+async def test_last_function_beside_a_commit_ends_whole_or_undone(sagas, has_compensation, compensations):
     @function("waits-withdraw")
     async def withdraw() -> None:
         await asyncio.Event().wait()
@@ -413,22 +450,23 @@ async def test_last_function_beside_a_commit_ends_whole_or_undone(has_compensati
 
     @workflow("waits-last-two")
     async def pays(ctx: Context, how: str) -> None:
-        async with ctx.saga() as saga:
-            await ctx.call(note, "reserve")
-            await asyncio.gather(take_step(ctx, saga, withdraw, has_compensation), take_step(ctx, saga, charge, True))
+        async def take_step(step, compensation, shared_saga):
+            async with nullcontext(shared_saga) if shared_saga else ctx.saga() as saga:
+                await ctx.call(step)
+                if compensation:
+                    saga.on_rollback(note, compensation)
 
-    async def take_step(ctx, saga, step, has_compensation):
-        await ctx.call(step)
-        if has_compensation:
-            saga.on_rollback(note, "undo")
+        async with nullcontext() if sagas == "apart" else ctx.saga() as outer_saga, asyncio.TaskGroup() as group:
+            group.create_task(take_step(withdraw, "deposit" if has_compensation else "", outer_saga if sagas == "shared" else None))
+            group.create_task(take_step(charge, "refund", outer_saga))
 
     async with await open_node(drain=PATIENCE_S) as node:
         handle = await begun(node, pays)
         await handle.cancel()
         await until(lambda: not node._engine.live["order"].saga_waits._look_ups)
         MAY_END.set()
-        assert await ending(handle) is (Status.CANCELLED if has_compensation else Status.COMPLETED)
-    assert EVENTS.count("undo") == (2 if has_compensation else 0)
+        assert await ending(handle) is (Status.CANCELLED if compensations else Status.COMPLETED)
+    assert sorted(EVENTS[2:]) == compensations
 
 
 @workflow("waits-gathers-child")
