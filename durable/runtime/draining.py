@@ -55,6 +55,7 @@ class Drains:
         for partition in partitions:
             self.by_partition[partition].cancel_expiry()
         for execution in self._executions_in(new_drains):
+            engine.calls.take_back_offers(execution)
             if _is_working(execution):
                 new_drains[execution.partition].working_executions.append(execution)
                 engine.calls.take_back_queued(execution)

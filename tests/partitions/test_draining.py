@@ -175,6 +175,17 @@ async def test_new_owner_does_not_undo_a_step_that_still_works_on_the_old_one():
     assert STARTS == [("charge", 0, 1), ("refund", 4, 2)]
 
 
+@in_virtual_time
+async def test_routed_call_leaves_its_queue_until_the_move_is_called_off():
+    routed = function("draining-routed", on="gpu", once=True)(work)
+    async with running(lambda ctx: ctx.first(long=ctx.call(plain, "long", 9), routed=ctx.call(routed, "routed"))) as cluster:
+        calls = cluster.nodes["a"].engine.calls
+        ask_to_move(cluster)
+        assert not list(calls.labels([PARTITION]))  # servers see only the head of a queue, so it would hold up other partitions
+        await asyncio.sleep(EXPIRY_S + 1)
+        assert list(calls.labels([PARTITION]))
+
+
 @skip_marks.threads
 @asynchronous
 async def test_call_that_waits_for_a_thread_does_not_begin_until_the_move_is_called_off():

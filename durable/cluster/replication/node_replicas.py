@@ -103,8 +103,8 @@ class Replication:
         random: the only source of randomness.
         rows: what the store holds under `durable.cluster.replication.disk_rows.PREFIX`.
         witness: whether this node only votes and keeps logs, and never owns a partition.
-        prepare_move: called for a partition that is due to move, once in each gossip interval. It returns False while a new owner
-            would have to repeat work in progress. Before it returns True, it may `append` the partition's last entries.
+        prepare_move: called for a partition that is due to move, at least once a gossip interval. It returns False while a new
+            owner would have to repeat work in progress. Before it returns True, it may `append` the partition's last entries.
         now: the caller's clock.
 
     Raises:
