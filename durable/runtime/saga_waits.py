@@ -123,6 +123,7 @@ class SagaWaits:
             self._put_behind(answer)
         if not _is_timeout_of_transaction(call, answer):
             self._doubtful_steps.pop(call.sequence_number, None)
+        follows_kept_answer = self._has_kept_answer and bool(self._execution.inbox)
         if answer.error is not None and call.sequence_number in call.machine.sagas.by_step:
             # A transaction in doubt counts even while it waits for its retry.
             has_siblings = self._execution.running_calls or self._execution.inbox or self._doubtful_steps
@@ -132,7 +133,7 @@ class SagaWaits:
             self.on_failed_attempt(call)
         elif call.sequence_number in call.machine.sagas.by_step and self._has_kept_failure and not _is_transaction(call):
             answer.on_recorded = _kept_until_leaving  # or it would overtake that failure
-        elif (self._doubtful_steps or self._has_kept_answer) and not _is_transaction(call):
+        elif (self._doubtful_steps or follows_kept_answer) and not _is_transaction(call):
             # The code may raise after this answer. In a replay, nothing would hold it until the transaction's result is known.
             answer.on_recorded = _kept_behind_transaction
             self._has_kept_answer = True

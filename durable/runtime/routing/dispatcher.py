@@ -166,8 +166,9 @@ class Dispatcher:
 
     def withdraw(self, execution: Execution, sequence_number: int | None = None) -> int:
         """Forget a call that waits, or all such calls of an execution. Return how many there were."""
-        waiting_calls = self._waiting_calls.get(execution, {}).values()
-        calls = [call for call in waiting_calls if sequence_number is None or call.sequence_number == sequence_number]
+        waiting_calls = self._waiting_calls.get(execution, {})
+        numbers = list(waiting_calls) if sequence_number is None else [sequence_number]
+        calls = [waiting_calls[number] for number in numbers if number in waiting_calls]
         for call in calls:
             queue_entry = self._dequeue(call)
             self._mark_unserved(queue_entry, is_unserved=False)

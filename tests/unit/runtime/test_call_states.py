@@ -107,6 +107,9 @@ async def test_every_transition_of_the_table_is_taken(moves):
         await servers.pop().close()
         servers.append(serve(node))
 
+    async def drain():
+        node._engine.calls.drains.begin(node._engine.ownerships)
+
     async with await open_node(park_after=5) as node:
         servers = [serve(node)]
         assert await path_of("plain") == "RUNNING ANSWERED"
@@ -116,6 +119,7 @@ async def test_every_transition_of_the_table_is_taken(moves):
         assert (await path_of("limited", submit_another)).endswith("RUNNING HELD ANSWERED READY RUNNING ANSWERED")
         assert await path_of("routed", replace_the_server) == "OFFERED RUNNING READY OFFERED RUNNING ANSWERED"
         await servers.pop().close()
+        assert await path_of("routed", drain) == "OFFERED READY"
     assert taken == set(CALL_TRANSITIONS)
 
 

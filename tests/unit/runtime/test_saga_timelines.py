@@ -484,3 +484,16 @@ async def test_answers_keep_their_order_around_a_commit_in_a_pause():
         return asyncio.gather(ctx.call(withdraw, 14), *reports)
 
     assert await timeline(block, "pause", "resume") == "withdraw 0, first 20, second 20"
+
+
+@pytest.mark.parametrize(("clean_up_s", "undo_s"), [(4, 13), (60, 16)])
+@in_virtual_time
+async def test_close_waits_for_the_step_of_a_cancelled_child(clean_up_s, undo_s):
+    @workflow("timeline-slow-child")
+    async def slow_child(ctx) -> None:
+        await ctx.call(charge, 20, clean_up_s=clean_up_s)
+
+    def block(ctx, saga):
+        return ctx.first(child=ctx.start(slow_child), failure=ctx.call(decline, 9))
+
+    assert await timeline(block, "restart") == f"undo {undo_s}"
