@@ -101,8 +101,7 @@ class Registry:
             if item not in self.functions and item not in self.workflows:
                 problem = _not_registered_message("workflow", item, self.workflows)
                 raise NotRegistered(
-                    f"register is not a decorator. To define a function, write @durable.function({item!r:.200}) above it; for a "
-                    f"workflow, write @durable.workflow. If you meant to check the name: {problem}"
+                    f"{problem} To define a function, write @durable.function({item!r:.200}) above it: register is not a decorator."
                 )
         elif hasattr(item, "name"):
             self.add(item)
