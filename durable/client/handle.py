@@ -261,7 +261,8 @@ class WorkflowHandle(Displayed, Generic[R]):
     async def pause(self) -> None:
         """Stop running the workflow's code. Running functions finish, and their results are recorded.
 
-        Such a result is recorded at once, so it comes before the messages and timers that the pause holds back.
+        Such a result is recorded at once, so it comes before the messages and timers that the pause holds back. The exception
+        is a result that arrives while a transaction in a saga has no answer: it stays in memory until the execution resumes.
         """
         await self._client._desk.ask(Pause(self.workflow_id))
 
