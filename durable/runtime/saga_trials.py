@@ -27,7 +27,7 @@ from durable.workflows.replayer import replay_registered
 
 @dataclass(slots=True)
 class Trial:
-    """What the code does if it gets some results, and then the event. A result is given by its sequence number."""
+    """The outcome of a replay that applies some results before the event. Results are identified by their sequence numbers."""
 
     registering: set[int] = field(default_factory=set)
     """After these, the code registers a compensation."""

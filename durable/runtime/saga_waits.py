@@ -76,7 +76,7 @@ def _is_transaction(step: Pending) -> bool:
 
 def warn_of_step(workflow_id: str, step: Pending, problem: str) -> None:
     log.warning(
-        "%s %r (entry %d) of execution %r %s. Its saga goes on without it, so this step may not be undone.",
+        "%s %r (entry %d) of execution %r %s. Its saga continues without it, so this step may not be undone.",
         step.entry_type.value, step.name, step.sequence_number, workflow_id, problem,
     )  # fmt: skip
 
