@@ -206,6 +206,7 @@ async def test_call_that_waits_for_a_thread_does_not_begin_until_the_move_is_cal
         handle = await node.submit(order, workflow_id="order")
         await until(lambda: begun_numbers)
         drains.begin([PARTITION])
+        assert "order" not in node._engine.runner.stragglers  # the move must not wait for a body that never began
         may_end.set()
         await until(lambda: not drains.is_working(PARTITION))
         assert begun_numbers == [1]

@@ -164,7 +164,13 @@ async def forget(*operations) -> None:
     pass
 
 
+async def gather_with_a_failure(ctx: Context) -> None:
+    with pytest.raises(ConnectionError):
+        await asyncio.gather(ctx.sleep(3600), ctx.call(connect))
+
+
 SLEEP_USES = {
+    "gather": gather_with_a_failure,
     "forgotten": lambda ctx: forget(ctx.sleep(3600)),
     "forgotten until": lambda ctx: forget(ctx.sleep_until(ctx.now() + timedelta(hours=1))),
     "first": lambda ctx: ctx.first(early=ctx.sleep(0), late=ctx.sleep(3600)),

@@ -339,3 +339,16 @@ def test_released_argument_busy_postpones_a_move_for_a_bounded_time() -> None:
     assert not shared.prepare_move(0)
     shared.now = 6
     assert shared.prepare_move(0)
+
+
+def test_postponed_hand_over_does_not_use_up_the_turn_of_another_partition() -> None:
+    cluster = trio(partitions=32, handovers_max=1)
+    returning_partitions = set(cluster["a"].owned)
+    cluster.kill("a")
+    cluster.run(10)
+    busy_partition = min(returning_partitions)
+    cluster["b"].busy = [busy_partition]
+    cluster["c"].busy = [busy_partition]
+    cluster.start("a")
+    cluster.run(60)
+    assert set(cluster["a"].owned) == returning_partitions - {busy_partition}
