@@ -106,7 +106,9 @@ async def order(ctx: durable.Context, plan: tuple[list[str], str, float]) -> Non
 
     async with asyncio.timeout(after_s if trouble == "timeout" else None), ctx.saga() as saga:
         if trouble == "gather":
-            await asyncio.gather(take_steps(kinds[:2]), take_steps(kinds[2:]), ctx.call(fail, after_s))
+            # The child has a branch of its own. As the manual warns, a child that `gather` starts during a rollback is not undone.
+            calls = [kind for kind in kinds if kind != "child"]
+            await asyncio.gather(take_steps(["child"]), take_steps(calls[:2]), take_steps(calls[2:]), ctx.call(fail, after_s))
         elif trouble == "task group":
             async with asyncio.TaskGroup() as group:
                 for branch in take_steps(kinds[:2]), take_steps(kinds[2:]), ctx.call(fail, after_s):
