@@ -141,6 +141,14 @@ def test_a_missing_or_damaged_state_shows_a_note(tmp_path: Path, models: dict[st
     assert "its repr" not in text
 
 
+def test_missing_widgets_take_one_line_for_each_notebook(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    project = new_project(tmp_path)
+    project.saved("01-a", *(ran("1", displayed({WIDGET_VIEW: {"model_id": name}})) for name in "abc"))
+    project.built()
+    [line] = [line for line in capfd.readouterr().err.splitlines() if "a widget is not shown" in line]
+    assert line.startswith("demos/01-a.ipynb: cell 1 and 2 more: ")
+
+
 def test_jupyters_script_gets_only_the_models_that_it_needs(tmp_path: Path) -> None:
     link = model("Link", source=["IPY_MODEL_slider", "value"], target=["IPY_MODEL_map", "zoom"])
     shown_models = {"slider": model("IntSlider"), "map": model("Map", module="maps"), "button": model("Button")}

@@ -126,6 +126,7 @@ def prepare(settings: Settings, demo: Notebook, notebook: Any, showable_types: C
             if len(cell.outputs) != len(own_outputs):
                 hidden_outputs = []
         preparation.prepare_cell(cell)
+    preparation.say_notices()
     if preparation.draws_widgets:
         widget_drawing.keep_needed_models(notebook, preparation.scripted_ids)
     if preparation.problems:
@@ -145,6 +146,7 @@ class Preparation:
         self.draws_widgets = widget_drawing.DRAWING in showable_types
         self.scripted_ids = glued_widget_ids(notebook)  # of the widgets that Jupyter's script draws
         self.problems: list[str] = []
+        self.cells_by_notice: dict[str, list[Any]] = {}
 
     def about(self, cell: Any, text: object) -> str:
         return f"{self.notebook_name}: {cell_name(cell)}: {text}"
@@ -186,7 +188,14 @@ class Preparation:
                 widgets.notices.append(text)
             else:
                 self.problems.append(self.about(cell, text))
-        say(*(self.about(cell, notice) for notice in dict.fromkeys(widgets.notices)))
+        for notice in dict.fromkeys(widgets.notices):
+            self.cells_by_notice.setdefault(notice, []).append(cell)
+
+    def say_notices(self) -> None:
+        """Print each notice once, since a notebook may have a progress bar in every cell."""
+        for notice, (first_cell, *other_cells) in self.cells_by_notice.items():
+            others = f" and {len(other_cells)} more" if other_cells else ""
+            say(f"{self.notebook_name}: {cell_name(first_cell)}{others}: {notice}")
 
 
 def glued_widget_ids(notebook: Any) -> set[str]:
