@@ -368,4 +368,6 @@ def test_solutions_are_announced_and_stop_only_a_book_that_asks(mine: MystBook) 
     mine.configure(assignments="student")
     assert sorted(fault.partition(": Jupyter Book 2 would publish")[0] for fault in mine.faults()) == names
     mine.configure(assignments="solutions")
-    assert "publishes its solutions" not in mine.built().text
+    output = mine.built().text
+    assert "publishes its solutions" not in output
+    assert sorted(re.findall(r"(\S+): the solutions are published", output)) == names

@@ -11,7 +11,7 @@ from urllib.parse import unquote
 from bookstitch.config.settings import Settings
 from bookstitch.mystmd.tree import Node, walk
 from bookstitch.notebooks.assignments import fault_in_marks
-from bookstitch.notebooks.public import has_secrets, read_assignment
+from bookstitch.notebooks.public import has_secrets, read_assignment, shows_solutions, teacher_notice
 
 REMEDY = "give it the students' version, or build with Sphinx or Jupyter Book 1"
 
@@ -25,6 +25,8 @@ def problems_of(settings: Settings, page: Path, tree: Node) -> list[str]:
             continue
         may_have_secrets = demo.read_error or fault_in_marks(demo.content) or has_secrets(settings, demo)
         if not may_have_secrets:
+            if shows_solutions(settings, demo):
+                sys.stderr.write(f"bookstitch: {demo.key}: {teacher_notice(settings, demo)}\n")
             continue
         if settings.guards_solutions or demo.assignments:
             problems.append(f"{demo.key}: Jupyter Book 2 would publish its solutions or hidden tests; {REMEDY}")

@@ -86,6 +86,22 @@ def public_version(notebook: Any, *, solutions: bool = False) -> Any:
     return public_notebook
 
 
+def loses_whole_cells(notebook: Any) -> bool:
+    """Whether students get a gap in place of a whole cell, since nbgrader marks it as an answer and it has no region."""
+    versions = zip(notebook["cells"], read_marks(notebook, solutions=True), read_marks(notebook, solutions=False), strict=True)
+    for cell, solved_cell, students_cell in versions:
+        has_region = solved_cell.source != source_of(cell)
+        if nbgrader_marks.grading_of(cell).get("solution") and not has_region and students_cell.source != source_of(cell):
+            return True
+    return False
+
+
+def has_solutions(notebook: Any) -> bool:
+    """Whether releasing a notebook's solutions changes its text."""
+    solved_sources = [cell.source for cell in read_marks(notebook, solutions=True)]
+    return solved_sources != [cell.source for cell in read_marks(notebook, solutions=False)]
+
+
 def fault_in_marks(notebook: Any) -> str:
     """Return why nobody can tell where a secret of a notebook ends, or an empty string."""
     if not is_assignment(notebook):

@@ -5,6 +5,7 @@ That covers `_downloads`, `_sources`, the folders that a book copies whole, and 
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -81,6 +82,10 @@ def download_for(env: Any, path: Path) -> Path:
 
 def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
     """Write the copy of a page's source, so that the teacher's file is not in the site even for a moment."""
+    if "ipynb_source" in context:  # the book theme has copied the `.ipynb` that MyST-NB made of a Markdown notebook
+        copy_path = Path(app.outdir, "_sources", docname).with_suffix(".ipynb")
+        notebook = public.for_download(json.loads(copy_path.read_bytes()))
+        public.write_if_changed(copy_path, public.file_text(notebook, ".ipynb"))
     if not (context.get("sourcename") and app.builder.copysource):
         return
     path = Path(app.env.doc2path(docname))
