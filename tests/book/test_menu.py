@@ -63,7 +63,19 @@ def menu_after_adding(root: Path, lessons: dict[str, str]) -> list[tuple[str | N
         ({"hw01": "# HW 1A: Heat", "hw02": "# Ice"}, ["hw01", "HW 2: Ice"]),
         ({"cs101_a": "# Heat", "cs101_b": "# Ice"}, ["cs101_a", "cs101_b"]),
         ({"1_a": "# Heat", "2_b": "# The $t$ test"}, ["1 Heat", "2_b"]),
-        ({"setup": "# Setup", "lab1": "# PHY 101: Heat", "lab2": "# PHY 101: Ice"}, ["setup", "Lab 1: Heat", "Lab 2: Ice"]),
+        (
+            {"setup": "# Setup", "lab1": "# PHY 101: Heat", "lab2": "# PHY 101: Ice"},
+            ["setup", "lab1", "lab2"],
+        ),
+        ({"03-1": "# Rain", "03-2": "# Snow", "04-1": "# 04-1 Ice"}, ["3.1 Rain", "3.2 Snow", "04-1"]),
+        ({"lec3_1": "# Rain", "lec3-2a": "# Snow", "lec4_2d": "# Maps"}, ["Lec 3-1: Rain", "Lec 3-2a: Snow", "Lec 4: Maps"]),
+        ({"1-2-3": "# Rain", "1-3": "# Snow"}, ["1.2-3 Rain", "1.3 Snow"]),
+        ({"ex1": "# Heat", "ex1_solved": "# Heat", "ex2": "# Ice"}, ["Ex 1: Heat", "Ex 1: Heat (solved)", "Ex 2: Ice"]),
+        ({"a": "# Physics\n## Heat", "a_solved": "# Physics\n## Heat", "b": "# Physics\n## Ice"}, ["Heat", "Heat (Solved)", "Ice"]),
+        (
+            {"a": "# Ice\n## I", "b": "# Ice\n## II", "c": "# Ice\n## III", "d": "# Heat", "e": "# Rain", "f": "# Snow"},
+            ["Ice: I", "Ice: II", "Ice: III", "d", "e", "f"],
+        ),
         ({"week1/1_a": "# Heat", "week2/1_b": "# Ice"}, ["Week 1: Heat", "Week 2: Ice"]),
         ({"heat/a": "# Basics", "ice/b": "# On ice"}, ["Heat: Basics", "b"]),
         ({"heat/notes": "Hot.", "ice/notes": "Cold."}, ["Heat: Notes", "Ice: Notes"]),
@@ -71,6 +83,11 @@ def menu_after_adding(root: Path, lessons: dict[str, str]) -> list[tuple[str | N
 )
 def test_entries_have_the_numbers_and_no_shared_prefix(tmp_path: Path, lessons: dict[str, str], entries: list[str]) -> None:
     assert menu_after_adding(tmp_path, lessons) == [(None, entries)]
+
+
+def test_topic_that_only_one_part_shares_stays(tmp_path: Path) -> None:
+    menu = menu_after_adding(tmp_path, {"rain": "# Rain", "extra/1": "# Floods: I", "extra/2": "# Floods: II"})
+    assert menu[-1] == ("Extra", ["1 Floods: I", "2 Floods: II"])
 
 
 def test_folders_of_one_page_share_a_part_and_a_later_one_joins_it(tmp_path: Path) -> None:
@@ -103,7 +120,7 @@ def test_readme_leads_to_the_pages_for_as_long_as_they_are_pages(tmp_path: Path)
     course.page("README", "\n\n".join(["# Physics", "Install with --user.", *README_LINKS]))
     menu_after_adding(tmp_path, {"week 1/heat": "# Heat\n## Ice", "light": "# Light"})
     course.build("-W")
-    addresses = [link["href"] for link in course.body("README").select("p a")]
+    addresses = [link["href"] for link in course.body("README").select("p a:not(small a)")]
     assert [None if address.startswith("https:") else address for address in addresses] == list(README_LINKS.values())
     assert "Install with --user." in course.texts("README", "p")
 
@@ -116,3 +133,17 @@ def test_readme_leads_to_the_pages_for_as_long_as_they_are_pages(tmp_path: Path)
     course.chapter("week 1/heat", markdown("# Fire\n## Ice"))
     course.build("-W")
     assert "Week 1: Fire" in course.html("week 1/heat")
+
+
+@pytest.mark.slow
+def test_link_that_led_to_colab_keeps_a_small_link_there(tmp_path: Path) -> None:
+    address = f"https://colab.research.google.com/github/{OWN}/light.ipynb?a=1&b=2"
+    links = [f"[*Light*]({address})", f'<a href="{address}">Light</a>']
+    paragraphs = [f"{link} and {link}." for link in links]
+    course = Course(tmp_path)
+    on_github = f"[Light](https://github.com/{OWN}/light.ipynb)"
+    course.page("README", "\n\n".join(["# Physics", *paragraphs, f"<p>{paragraphs[-1]}</p>", on_github]))
+    menu_after_adding(tmp_path, {"light": "# Light"})
+    course.build("-W")
+    assert course.texts("README", "p") == ["Light (Colab) and Light (Colab)."] * 3 + ["Light"]
+    assert [link["href"] for link in course.body("README").select("p a")] == ["light.html", address] * 6 + ["light.html"]
