@@ -203,6 +203,25 @@ def test_only_an_environment_with_a_kernel_is_found(course: Lessons, monkeypatch
     assert environment.find(course.root) == ".venv"
 
 
+@pytest.mark.parametrize(
+    ("folder", "conda_name", "is_tool_active", "is_found"),
+    [
+        ("conda", "rivers", True, True),
+        ("conda", "base", True, False),
+        ("conda", "base", False, True),
+        (".pixi/envs/default", "", True, True),
+    ],
+)
+def test_tools_environment_outranks_only_condas_base(
+    course: Lessons, monkeypatch: pytest.MonkeyPatch, folder: str, conda_name: str, is_tool_active: bool, is_found: bool
+) -> None:
+    make_environment(course.root / folder)
+    monkeypatch.setenv("VIRTUAL_ENV", sys.prefix if is_tool_active else "")
+    monkeypatch.setenv("CONDA_PREFIX", str(course.root / folder) if conda_name else "")
+    monkeypatch.setenv("CONDA_DEFAULT_ENV", conda_name)
+    assert environment.find(course.root) == (folder if is_found else "")
+
+
 @pytest.mark.slow
 def test_failed_run_without_saved_outputs_shows_those_of_the_cells_that_ran(course: Lessons) -> None:
     course.options = {"on_error": "saved", "leaks": ["/token-\\d+/"]}

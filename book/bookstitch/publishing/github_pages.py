@@ -52,12 +52,10 @@ def set_up(root: Path, extras: str = "", *, is_strict: bool = True, is_bare: boo
     extras = extras or "".join(re.findall(BARE_INSTALL_COMMAND, workflow_text)[:1])
     wheel_path = replace_wheel(root)
     requirement = f"{wheel_path}[{extras}]" if extras else wheel_path
-    if not is_bare:
-        require_wheel(root, wheel_path, requirement)
+    notes = [] if is_bare else require_wheel(root, wheel_path, requirement)
     install_command = f"python -m pip install {requirement}" if is_bare else INSTALL_COMMAND
     versions.write(root, requirements(root))
     add_lines(root / ".gitignore", (TEMPLATE / "gitignore.txt").read_text("utf8").splitlines())
-    notes = []
     if repository != root:
         notes.append(f"The book is the folder {book_folder} of the repository {repository}, so its workflow belongs there.")
     return [
@@ -74,15 +72,19 @@ def replace_wheel(root: Path) -> str:
     return f"./vendor/{write_wheel(root / 'vendor').name}"
 
 
-def require_wheel(root: Path, wheel_path: str, requirement: str) -> None:
-    """Name the new wheel in `requirements.txt`: in the place of an earlier one, or else as ``requirement``."""
+def require_wheel(root: Path, wheel_path: str, requirement: str) -> list[str]:
+    """Name the new wheel in `requirements.txt`: in the place of an earlier one, or else as ``requirement``. Returns notes."""
     requirements_path = root / "requirements.txt"
     text, encoding = read_exactly(requirements_path)
     if re.search(VENDORED_WHEEL, text):
         requirements_path.write_bytes(re.sub(VENDORED_WHEEL, wheel_path, text).encode(encoding))
-    else:
-        comment = "# Add the packages that your notebooks import. bookstitch is not on PyPI, so the book carries a copy."
-        add_lines(requirements_path, [comment, requirement])
+        return []
+    comment = "# Add the packages that your notebooks import. bookstitch is not on PyPI, so the book carries a copy."
+    add_lines(requirements_path, [comment, requirement])
+    return [
+        "Added bookstitch to requirements.txt, because the workflow and Binder install that file, and a quiz in a cell imports it.",
+        "Students who install that file now get bookstitch too, and need Python 3.11 or later.",
+    ]
 
 
 def requirements(root: Path) -> list[str]:
@@ -98,11 +100,20 @@ def requirements(root: Path) -> list[str]:
 
 def version_notes(root: Path) -> list[str]:
     """Return a note if the workflow would not install the versions that are installed here."""
+    from packaging.version import Version  # here, so that `new` needs nothing but Python
+
+    command = advice.command_for(root, "workflow")
+    for wheel in root.glob("vendor/bookstitch-*-py3-none-any.whl"):
+        wheel_version = wheel.name.split("-")[1]
+        difference = f"The workflow publishes with bookstitch {wheel_version}, from vendor/, but you have {own_version()}."
+        if Version(wheel_version) < Version(own_version()):
+            return [f"{difference} The older one may publish what yours holds back. Run `{command}`, and commit its changes."]
+        if Version(wheel_version) > Version(own_version()):  # that command would undo a co-author's upgrade
+            return [f"{difference} Upgrade yours to see the site as it will be published."]
     package_names = versions.outdated_packages(root, requirements(root))
     if not package_names:
         return []
     listing = ", ".join(package_names[:NAMES_LISTED]) + (" and more" if len(package_names) > NAMES_LISTED else "")
-    command = advice.command_for(root, "workflow")
     return [f"{versions.FILE} lacks your version of {listing}. To publish with yours, run `{command}`."]
 
 
