@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 import yaml
-from bookmaker import REPOSITORY, Book, markdown
+from bookmaker import REPOSITORY, Book, markdown, marker
 from bookstitch.__main__ import main
 from bookstitch.adoption import toc_file
 from bookstitch.config.config_files import book_folder, configuration_file
@@ -239,6 +239,31 @@ def test_new_page_is_added_beside_a_part_without_pages(course: Course) -> None:
     course.add("week1/b.ipynb")
     course.adopt()
     assert toc_file.listed_names(course.read("_toc.yml").splitlines()) == ["README.md", "week1/a.ipynb", "week1/b.ipynb"]
+
+
+@pytest.mark.parametrize("is_first_run", [True, False])
+@pytest.mark.parametrize(
+    ("page", "text"),
+    [("b.md", marker(1)), ("b.ipynb", marker(1)), ("b.md", "```{demo} 1\n:cell: 1\n```"), ("b.rst", ".. demo:: 1")],
+)
+def test_notebook_that_a_page_asks_for_stays_a_demo(course: Course, page: str, text: str, is_first_run: bool) -> None:
+    course.add("README.md", "a.ipynb")
+    if not is_first_run:
+        course.adopt()
+    course.add("demos/01-shown.ipynb", "demos/02-lesson.ipynb")
+    course.add(page, text=text)
+    course.adopt()
+    assert course.pages() == ["README.md", "a.ipynb", page, "demos/02-lesson.ipynb"]
+    assert "bookstitch_notebooks" not in course.options()
+
+
+def test_texts_of_another_sphinx_project_are_not_lessons(course: Course) -> None:
+    lessons = ["README.md", "a.ipynb", "b.ipynb", "docs/tour.ipynb", "web/notes.rst"]
+    course.add(*lessons, "docs/index.rst", "docs/api/usage.md")
+    course.write("docs/conf.py", "project = 'Tables'")
+    course.write("web/conf.py", "PORT = 80")
+    course.adopt()
+    assert course.pages() == lessons
 
 
 def test_any_name_survives_the_table_of_contents() -> None:

@@ -190,6 +190,7 @@ def test_the_workflow_installs_the_requirements_of_a_book_with_another_extension
 def test_workflow_says_that_it_does_not_pin_the_courses_own_environment(tmp_path, capsys):
     course = ManualCourse(tmp_path)
     course.configure(example("running", "bookstitch_python"))
+    course.chapter("lesson", code("import numpy"))
     main(["workflow", str(tmp_path)])
     assert "not those of .venv" in capsys.readouterr().out
 

@@ -16,8 +16,9 @@ from statistics import mean
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from bookstitch.adoption.pages import is_notebook, prose_of
+from bookstitch.adoption.pages import prose_of
 from bookstitch.names import INDEXES, is_numbered, readable_name, sort_key
+from bookstitch.notebooks.discovery import is_notebook
 
 TOP = Path()
 LIST_LINE = re.compile(r"^[ \t]*(?:[-*+] |\d+[.)] |[|#]|<li|<td).*|^.+(?=\n(?:---|===))", re.MULTILINE)

@@ -1,6 +1,7 @@
 """Finds the notebooks, and runs those that are out of date.
 
 `discovery` reads the notebooks and their `cell_options`, and `cache_keys` and `inputs` say what their results depend on.
+`run_rules` says which of them a build runs at all.
 `scheduler` runs the stale notebooks side by side, and `reasons` says why. `runner` runs one of them in a `kernel`, which
 `kernel_launcher` starts in the course's `environment`. `output_limit`, `tracebacks` and `leaks` deal with what it prints,
 and `kernel_plots` with what it draws.

@@ -160,6 +160,7 @@ def settle(settings: Settings, changes: list[Change], watched_versions: dict[Pat
     if note_by_name:
         lines = [f"  {name} ({note})" for name, note in sorted(note_by_name.items())]
         say("bookstitch: put back your files that notebooks changed:", *lines)
+        say("  If one of them is only a notebook's old output, delete it and build again to publish the new version.")
     known_originals = [(change.path, change.original) for change in changes]
     for path, version in dict.fromkeys([*known_originals, *unexplained_changes(settings, changes, watched_versions)]):
         backup = backup_by_version.get((path, version))

@@ -19,7 +19,6 @@ from bookstitch import privacy
 from bookstitch.adoption import pages, toc_file
 from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files
-from bookstitch.notebooks.discovery import is_numbered_notebook
 from bookstitch.notebooks.public import read_assignment
 from bookstitch.notebooks.runner import Result
 from bookstitch.notebooks.solution_files import answer_files
@@ -61,7 +60,10 @@ def hold_back(app: Any, config: Any, build: Build) -> None:
     config.exclude_patterns = [*config.exclude_patterns, *(exact_pattern(settings, path) for path in sorted(reason_by_page))]
     build.excluded_pages = reason_by_page
 
-    held_files = in_all_formats(settings, withdrawn_pages | lessons, candidates - reason_by_page.keys())
+    published_pages = candidates - reason_by_page.keys()
+    held_demos = pages.held_back_demos(settings, published_pages, withdrawn_pages) if "bookstitch.toc" in app.extensions else set()
+    demos = pages.numbered_notebooks(settings.notebooks) - held_demos
+    held_files = in_all_formats(settings, withdrawn_pages | lessons | held_demos, published_pages | demos)
     build.settings = replace(settings, withheld=dict.fromkeys(held_files, privacy.UNLISTED))
 
 
@@ -98,17 +100,16 @@ def named_pages(settings: Settings, toc_entries: set[str], candidates: set[Path]
     return private_pages - unnamed_pages
 
 
-def in_all_formats(settings: Settings, unlisted_pages: set[Path], published_pages: set[Path]) -> set[Path]:
+def in_all_formats(settings: Settings, unlisted_pages: set[Path], shown_paths: set[Path]) -> set[Path]:
     """Return the unlisted pages with their Jupytext pairs and exports, unless the book shows them as a page or a demo."""
-    demos = filter(is_numbered_notebook, settings.notebooks.glob("*"))
-    published_stems = {privacy.real_path(settings, path).with_suffix("") for path in (*published_pages, *demos)}
+    published_stems = {privacy.real_path(settings, path).with_suffix("") for path in shown_paths}
     held_files = set()
     for page in unlisted_pages:
         if privacy.real_path(settings, page).with_suffix("") in published_stems:
             continue
         held_files.add(page)
         held_files.update(filter(Path.is_file, map(page.with_suffix, (*PAGE_SUFFIXES, *EXPORT_SUFFIXES))))
-        held_files.update(filter(pages.is_notebook, map(page.with_suffix, pages.TEXT_NOTEBOOK_SUFFIXES)))
+        held_files.update(filter(pages.is_lesson_notebook, map(page.with_suffix, pages.TEXT_NOTEBOOK_SUFFIXES)))
         held_files.update(files(page.with_name(f"{page.stem}_files")))
         script = page.with_suffix(".py")
         if script.is_file() and EXPORTED_SCRIPT.search(script.read_bytes()):
