@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 import nbformat
 import pytest
-from bookmaker import REPOSITORY, code, markdown, marker, printed, ran
+from bookmaker import REPOSITORY, code, example, markdown, marker, printed, ran
 from bookstitch import privacy
 from bookstitch.adoption.course import adopt
 from bookstitch.config.settings import Settings
@@ -394,10 +394,11 @@ def test_the_manuals_recipe_pushes_only_the_site_as_it_is_now(course, tmp_path, 
     git(course.root, "init")
     course.page("exam", "# Exam")
     adopt(course.root, run=False)
-    (recipe,) = re.findall(r"(?s)```sh\n(.*?)```", MANUAL_PAGE)
+    recipe = example("publishing", "$SITE")
     subprocess.run(["sh", "-c", recipe], cwd=course.root, check=True)
     unlist(course, "exam")
     subprocess.run(["sh", "-c", recipe], cwd=course.root, check=True)
     pushed_names = git(tmp_path / "site.git", "log", "--name-only", "--format=", "gh-pages").split()
     assert {"lesson.html", ".nojekyll"} <= set(pushed_names)
     assert {"exam.html", "conf.py"}.isdisjoint(pushed_names)
+    assert not (course.root / "_build/html/.git").exists()
