@@ -9,6 +9,7 @@ import pytest
 import yaml
 from bookmaker import code
 from bookstitch.__main__ import main
+from bookstitch.adoption.toc_file import read_contents
 from coursemaker import Course as NotebookWriter
 from test_adoption import Course
 
@@ -26,6 +27,7 @@ def course(tmp_path, monkeypatch, capsys):
 
 
 def edit_toc(course, old_text, new_text):
+    assert old_text in course.read("_toc.yml")
     course.write("_toc.yml", course.read("_toc.yml").replace(old_text, new_text))
 
 
@@ -109,6 +111,26 @@ def test_comment_with_a_remark_and_another_indentation_holds_a_page_back(course)
     course.append("_toc.yml", "# - file: ./w3/exam.ipynb (after Friday)\n  # - file: w3/b.ipynb")
     main(["add", "w3"])
     assert course.pages() == [*FIRST_PAGES, "w3/z.ipynb"]
+
+
+@pytest.mark.parametrize(
+    ("old_text", "new_text"),
+    [
+        ("caption: w3\n", "caption: w3\n  # - caption: Old name\n"),
+        ("  - caption: w3\n    chapters:", "  # - caption: w3\n  #   chapters:"),
+        ("w3/b.ipynb\n", "w3/b.ipynb\n  - chapters:\n      # - file: w3/a.ipynb\n"),
+        ("- file: w3/b.ipynb", "# - file: w3/b.ipynb\n        sections:\n          - file: notes.md"),
+    ],
+)
+def test_leftover_comments_change_nothing_else_in_the_menu(course, old_text, new_text):
+    edit_toc(course, old_text, new_text)
+    contents = read_contents(course.read("_toc.yml"))
+    course.add("w3/a2.ipynb")
+    main(["add", "w3"])
+    chapters = contents["parts"][-1]["chapters"]
+    position = [chapter["file"] for chapter in chapters].index("w3/a.ipynb")
+    chapters.insert(position + 1, {"file": "w3/a2.ipynb"})
+    assert read_contents(course.read("_toc.yml")) == contents
 
 
 def test_new_week_joins_a_table_of_contents_without_parts(course):

@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import yaml
 from sphinx_external_toc.parsing import MalformedError, parse_toc_data
 
 from bookstitch.adoption.outline import TOP, Outline, Part
-from bookstitch.adoption.toc_file import LEFT_OUT, NAME, entry_line, file_named_in, part_lines, read_contents, yaml_scalar
+from bookstitch.adoption.toc_file import (
+    LEFT_OUT,
+    NAME,
+    entry_line,
+    file_named_in,
+    part_lines,
+    read_contents,
+    without_empty_lists,
+    yaml_scalar,
+)
 from bookstitch.notebooks.regions import indentation
 from bookstitch.problems import BookError
 
@@ -21,16 +30,33 @@ def with_pages(toc_text: str, outline: Outline, new_pages: list[Path]) -> str:
     """Return the text with each new page beside its neighbour. A new folder becomes a new part, unless its like share one."""
     newline = "\r\n" if "\r\n" in toc_text else "\n"
     placed_pages = [(page, part) for part in outline.parts() for page in part.pages if page in new_pages]
-    for heeds_comments in (True, False):  # a comment may be indented in a way that no line can follow
+    for heeds_comments in (True, False):  # a comment may be a leftover that no longer fits the lines around it
         lines = toc_text.splitlines()
         for page, part in placed_pages:
             row, new_lines = page_insertion(lines, uncommented(lines) if heeds_comments else lines, page, part, outline)
             lines[row:row] = new_lines
         extended_text = newline.join([*lines, ""])
-        with suppress(yaml.YAMLError, MalformedError):
-            parse_toc_data(read_contents(extended_text))
+        if adds_only(new_pages, toc_text, extended_text):
             return extended_text
     raise BookError(f"{NAME}: cannot be extended as it is laid out; add `{entry_line(page)}` yourself" for page in new_pages)
+
+
+def adds_only(new_pages: list[Path], old_text: str, new_text: str) -> bool:
+    """Whether a new table of contents has these pages, and is otherwise the old one."""
+    new_entries = [{"file": page.as_posix()} for page in new_pages]
+
+    def without_new_entries(item: Any) -> Any:
+        if isinstance(item, list):
+            return [without_new_entries(entry) for entry in item if entry not in new_entries]
+        return {key: without_new_entries(value) for key, value in item.items()} if isinstance(item, dict) else item
+
+    try:
+        contents = read_contents(new_text)
+        site_map = parse_toc_data(contents)
+        is_rest_unchanged = without_empty_lists(without_new_entries(contents)) == read_contents(old_text)
+    except (yaml.YAMLError, MalformedError):
+        return False
+    return is_rest_unchanged and all(page.as_posix() in site_map for page in new_pages)
 
 
 def uncommented(lines: list[str]) -> list[str]:
@@ -48,10 +74,11 @@ def page_insertion(real_lines: list[str], lines: list[str], page: Path, part: Pa
     """Return the row at which a page belongs, and the lines that list it. ``lines`` are ``real_lines``, perhaps `uncommented`."""
     all_pages = outline.pages_at(TOP)
     page_by_stem = {other.with_suffix(""): other for other in all_pages}  # a line may leave out the suffix
-    row_by_name = {Path(file_named_in(line)): row for row, line in enumerate(lines) if line.lstrip().startswith("- file")}
+    row_by_name = rows_of_files(lines) | rows_of_files(real_lines)
     row_by_page = {page_by_stem.get(name, name): row for name, row in row_by_name.items()}
     commented_part_rows = set(rows_of_parts(lines)) - set(rows_of_parts(real_lines))
     closed_rows = {row for part_row in commented_part_rows for row in range(part_row, end_of_item(lines, part_row))}
+    closed_rows -= set(rows_of_files(real_lines).values())  # the author has joined those to the part above
     related_pages = part.pages if rows_of_parts(lines) else all_pages
     listed_pages = [other for other in related_pages if other in row_by_page and row_by_page[other] not in closed_rows]
     neighbours = [other for other in listed_pages if part.subfolder_of(other) == part.subfolder_of(page)]
@@ -66,6 +93,10 @@ def page_insertion(real_lines: list[str], lines: list[str], page: Path, part: Pa
     next_rows = (row_by_page[other] for other in later_pages if other in row_by_page)
     caption = part.caption if len(part.pages) > 1 and not listed_pages else outline.caption(part.subfolder_of(page))
     return part_insertion(lines, Part(caption, [page]), next(next_rows, None))
+
+
+def rows_of_files(lines: list[str]) -> dict[Path, int]:
+    return {Path(file_named_in(line)): row for row, line in enumerate(lines) if line.lstrip().startswith("- file")}
 
 
 def rows_of_parts(lines: list[str]) -> list[int]:

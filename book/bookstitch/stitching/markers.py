@@ -17,7 +17,6 @@ import unicodedata
 
 VALID_MARKER = '<!-- @demo:num="N" -->'
 MARKER = re.compile(r' {0,3}<!-- @demo:num="(0|[1-9][0-9]*)" -->[ \t]*\n?')
-DIRECTIVE = re.compile(r"(?:\{(?:bookstitch-)?demo\}|\.\. (?:bookstitch-)?demo::) +([0-9]+)\s*$", re.MULTILINE)
 
 COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
 NOT_MARKUP = re.compile(r"<(script|style|textarea)\b.*?</\1>", re.DOTALL | re.IGNORECASE)
@@ -100,11 +99,6 @@ def check_text(text: str, lookalike_rule: str = "close", *, is_rst: bool = False
         if is_rst:
             explanation = "reStructuredText has no HTML comments; write `.. demo:: N`"
         raise MalformedMarker(f"this text looks like a demo marker, {excerpt(text)}: {explanation}")
-
-
-def placed_numbers(text: str) -> set[int]:
-    """Return the demos that a page's source asks for, with markers or with the `demo` directive."""
-    return set(map(int, MARKER.findall(text) + DIRECTIVE.findall(text)))
 
 
 def numbers_in(text: str) -> set[int]:
