@@ -244,7 +244,13 @@ def test_new_page_is_added_beside_a_part_without_pages(course: Course) -> None:
 @pytest.mark.parametrize("is_first_run", [True, False])
 @pytest.mark.parametrize(
     ("page", "text"),
-    [("b.md", marker(1)), ("b.ipynb", marker(1)), ("b.md", "```{demo} 1\n:cell: 1\n```"), ("b.rst", ".. demo:: 1")],
+    [
+        ("b.md", marker(1)),
+        ("b.ipynb", marker(1)),
+        ("b.md", "```{demo} 1\n:cell: 1\n```"),
+        ("b.rst", ".. demo:: 1"),
+        ("b.md", ":::{demo} demos/01-shown\n:::"),
+    ],
 )
 def test_notebook_that_a_page_asks_for_stays_a_demo(course: Course, page: str, text: str, is_first_run: bool) -> None:
     course.add("README.md", "a.ipynb")
@@ -255,6 +261,14 @@ def test_notebook_that_a_page_asks_for_stays_a_demo(course: Course, page: str, t
     course.adopt()
     assert course.pages() == ["README.md", "a.ipynb", page, "demos/02-lesson.ipynb"]
     assert "bookstitch_notebooks" not in course.options()
+
+
+@pytest.mark.parametrize("text", [f"`{marker(1).strip()}`", f"```html\n{marker(1)}```", "```{demo} week1/01-a.ipynb\n```"])
+def test_quoted_marker_or_another_notebooks_path_makes_no_demo(course: Course, text: str) -> None:
+    course.add("demos/01-a.ipynb")
+    course.add("README.md", text=text)
+    course.adopt()
+    assert "demos/01-a.ipynb" in course.pages()
 
 
 def test_texts_of_another_sphinx_project_are_not_lessons(course: Course) -> None:

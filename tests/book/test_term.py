@@ -211,7 +211,7 @@ def test_no_chapter_runs_whatever_its_format_but_a_demo_does(course):
     headers = {
         "plain": "---\nfile_format: mystnb",
         "quoted": '--- \n{"file_format": "mystnb"}',
-        "forced": "---\nfile_format: mystnb\nmystnb: {execution_mode: force}",
+        "forced": "---\nfile_format: mystnb\nkernelspec:\n  name: python3\nmystnb: {execution_mode: force}",
     }
     for name, header in headers.items():
         source = f"{LEAVE_A_TRACE.format(name)}\n{MARKED_SOLUTION.format('zebrafirst')}"
@@ -315,11 +315,12 @@ def test_deleting_an_old_output_publishes_the_new_one(course):
 def test_notebook_among_the_demos_is_held_back_like_any_other(course):
     for name in ("01-first", "02-exam", "03-week", "04-resit"):
         course.notebook(name, markdown(f"# zebra{name[3:]}"), code(LEAVE_A_TRACE.format(name)))
-    course.page("README", "# Waves\n\n[Exam](demos/02-exam.ipynb)\n\n```{include} _part.md\n```")
-    course.page("_part", marker(1))
-    course.page("later", "# Later\n\n" + marker(3))
+    course.page("README", "# Waves\n\n[Exam](demos/02-exam.ipynb)\n\n```{include} parts/later.md.txt\n```")
+    course.write("parts/later.md.txt", marker(1))
+    course.notebook("scratch", markdown("# zebradraft"))
+    course.page("later", "# Later\n\n```{demo} 1\n:cell: 1\n```\n\n" + marker(3))
     init(course)
-    edit(course, "_toc.yml", r"- file: (later|demos/0[24])", r"# \g<0>")
+    edit(course, "_toc.yml", r"- file: (later|demos/0[24]|demos/scratch)", r"# \g<0>")
     (course.root / "demos/04-resit.ipynb").rename(course.root / "demos/05-resit.ipynb")
     course.append("conf.py", "bookstitch_private = ['*resit*']")
     assert "will run 1 of 2 notebooks" in init(course)
@@ -332,6 +333,8 @@ def test_notebook_among_the_demos_is_held_back_like_any_other(course):
     edit(course, "_toc.yml", "# - file: later", "- file: later")
     course.build("-W")
     assert public_words(course) == {"first", "week"}
+    course.page("later", "# Later")
+    assert "no page shows demo 3" in course.command("check").text
 
 
 def test_init_obeys_what_a_project_has_told_nbsphinx_and_sphinx(course):
@@ -341,4 +344,4 @@ def test_init_obeys_what_a_project_has_told_nbsphinx_and_sphinx(course):
     course.chapter("old/lab", code("1"))
     output = init(course)
     assert "will run 1 of 2 notebooks" in output
-    assert "1 of the others has no outputs" in output
+    assert "1 of the notebooks that do not run has no outputs" in output

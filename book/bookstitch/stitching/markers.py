@@ -14,9 +14,13 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections.abc import Iterator
+
+from markdown_it import MarkdownIt
 
 VALID_MARKER = '<!-- @demo:num="N" -->'
 MARKER = re.compile(r' {0,3}<!-- @demo:num="(0|[1-9][0-9]*)" -->[ \t]*\n?')
+DIRECTIVE = re.compile(r"(?:[`~:]{3} *\{|\.\. )(?:bookstitch-)?(?P<name>demo|include)(?:\}|::) +(?P<argument>[^`]+)$")
 
 COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
 NOT_MARKUP = re.compile(r"<(script|style|textarea)\b.*?</\1>", re.DOTALL | re.IGNORECASE)
@@ -99,6 +103,18 @@ def check_text(text: str, lookalike_rule: str = "close", *, is_rst: bool = False
         if is_rst:
             explanation = "reStructuredText has no HTML comments; write `.. demo:: N`"
         raise MalformedMarker(f"this text looks like a demo marker, {excerpt(text)}: {explanation}")
+
+
+def requests_in(source: str) -> Iterator[tuple[str, str]]:
+    """Yield the name and the argument of each `demo` and `include` directive outside a listing. A marker counts as `demo`."""
+    listings = [token for token in MarkdownIt().parse(source) if token.type == "fence" and "{" not in token.info]
+    quoted_rows = {row for listing in listings if listing.map for row in range(*listing.map)}
+    lines = [line for row, line in enumerate(source.split("\n")) if row not in quoted_rows]
+    for line in lines:
+        if directive := DIRECTIVE.search(line):
+            yield directive["name"], directive["argument"].strip()
+        elif marker := MARKER.fullmatch(line.lstrip(" \t>*+-.)0123456789").rstrip()):  # it may be in a list or a quotation
+            yield "demo", marker[1]
 
 
 def numbers_in(text: str) -> set[int]:
