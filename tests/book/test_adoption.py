@@ -249,7 +249,7 @@ def test_new_page_is_added_beside_a_part_without_pages(course: Course) -> None:
         ("b.ipynb", marker(1)),
         ("b.md", "```{demo} 1\n:cell: 1\n```"),
         ("b.rst", ".. demo:: 1"),
-        ("b.md", ":::{demo} demos/01-shown\n:::"),
+        ("b.md", ":::{demo} demos/01-shown.ipynb\n:::"),
     ],
 )
 def test_notebook_that_a_page_asks_for_stays_a_demo(course: Course, page: str, text: str, is_first_run: bool) -> None:
@@ -257,6 +257,7 @@ def test_notebook_that_a_page_asks_for_stays_a_demo(course: Course, page: str, t
     if not is_first_run:
         course.adopt()
     course.add("demos/01-shown.ipynb", "demos/02-lesson.ipynb")
+    course.write("demos/01-shown.py", "# %% [markdown]\n# A lesson.\n")
     course.add(page, text=text)
     course.adopt()
     assert course.pages() == ["README.md", "a.ipynb", page, "demos/02-lesson.ipynb"]

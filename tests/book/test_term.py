@@ -321,6 +321,7 @@ def test_notebook_among_the_demos_is_held_back_like_any_other(course):
     course.page("later", "# Later\n\n```{demo} 1\n:cell: 1\n```\n\n" + marker(3))
     init(course)
     edit(course, "_toc.yml", r"- file: (later|demos/0[24]|demos/scratch)", r"# \g<0>")
+    course.write("demos/02-exam.py", "# %% [markdown]\n# zebraexam\n")
     (course.root / "demos/04-resit.ipynb").rename(course.root / "demos/05-resit.ipynb")
     course.append("conf.py", "bookstitch_private = ['*resit*']")
     assert "will run 1 of 2 notebooks" in init(course)
