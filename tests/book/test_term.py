@@ -190,6 +190,22 @@ def test_downloads_keep_the_addresses_that_lecturers_have_handed_out(course):
     }
 
 
+@pytest.mark.slow
+def test_download_keeps_its_address_when_it_gets_a_note_for_tutors(course):
+    course.page("README", "# Waves\n\n{download}`extra.ipynb`")
+    course.write("week1/script.py", "# %% [markdown]\n# # Script\n\n# %%\nzebrawork = 1\n")
+    init(course)
+    course.chapter("extra", code("zebrawork = 1"))
+    course.build()
+    addresses = files_with(course.root, "zebrawork")
+    course.append("week1/script.py", '\n# %% [markdown] tags=["remove-cell"]\n# zebratutor')
+    course.chapter("extra", code("zebrawork = 1"), removed(markdown("zebratutor")))
+    course.build()
+    assert files_with(course.root, "zebrawork") == addresses
+    assert public_words(course) == {"work"}
+    assert course.body("README").select_one("a.download")["href"] in addresses
+
+
 @pytest.mark.parametrize(
     ("source", "metadata", "is_named"),
     [

@@ -13,6 +13,7 @@ from typing import Any
 
 from docutils import nodes
 from sphinx.application import Sphinx
+from sphinx.environment import DownloadFiles  # type: ignore[attr-defined]  # its own module differs between versions
 from sphinx.util import logging
 
 from bookstitch.notebooks import public
@@ -22,6 +23,21 @@ from bookstitch.publishing import notebook_links
 from bookstitch.stitching.build_state import build_of, page_of
 
 log = logging.getLogger(__name__)
+
+
+class StableDownloads(DownloadFiles):
+    """Sphinx's list of downloads, in which a notebook keeps its address when a copy without its removed prose takes its place."""
+
+    def add_file(self, docname: str, filename: Any) -> Any:
+        address = super().add_file(docname, filename)
+        path = Path(filename)
+        if not path.match(f".bookstitch/{public.SAME_ADDRESS}/*/*"):
+            return address
+        path_type = type(address)  # Sphinx 7 has strings, and later versions have paths
+        address = path_type(f"{path.parent.name}/{path.name}")
+        docnames, _ = self[path_type(filename)]
+        self[path_type(filename)] = docnames, address
+        return address
 
 
 def on_source(app: Sphinx, docname: str, source: list[str]) -> None:
