@@ -49,8 +49,8 @@ def test_a_course_runs_nothing_until_init_run(course, init):
     assert "init --run" in course.command("execute").text
     assert not (course.root / "has-run").exists()
     assert course.outputs("week1/lesson") == ["saved"]
-    assert "will run 1 of" in init("--run")
-    assert "will run 1 of" in init()
+    assert "will run 3 of 3 notebooks" in init("--run")
+    assert "will run 3 of 3 notebooks" in init()
     course.build()
     assert course.outputs("week1/lesson") == ["fresh"]
 
