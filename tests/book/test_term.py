@@ -362,3 +362,13 @@ def test_init_obeys_what_a_project_has_told_nbsphinx_and_sphinx(course):
     output = init(course)
     assert "will run 1 of 2 notebooks" in output
     assert "1 of the notebooks that do not run has no outputs" in output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "text"), [("colons", "```text\n:::{code-cell}\n:::\n```"), ("01-numbered", "")])
+def test_page_whose_header_is_only_myst_nbs_is_neither_refused_nor_a_demo(course, name, text):
+    course.configure(notebooks=".", run=False)
+    course.toc("**")
+    course.page(name, f"---\nfile_format: mystnb\n---\n# Page\n\nIts words.\n\n{text}")
+    course.build("-W")
+    assert "Its words." in course.html(name)
