@@ -372,3 +372,9 @@ def test_page_whose_header_is_only_myst_nbs_is_neither_refused_nor_a_demo(course
     course.page(name, f"---\nfile_format: mystnb\n---\n# Page\n\nIts words.\n\n{text}")
     course.build("-W")
     assert "Its words." in course.html(name)
+
+
+def test_wheel_that_was_renamed_by_hand_is_passed_over(course):
+    init(course)
+    pretend_vendored_version(course, "old")
+    assert github_pages.version_notes(course.root) == []

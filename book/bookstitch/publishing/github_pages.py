@@ -100,15 +100,18 @@ def requirements(root: Path) -> list[str]:
 
 def version_notes(root: Path) -> list[str]:
     """Return a note if the workflow would not install the versions that are installed here."""
-    from packaging.version import Version  # here, so that `new` needs nothing but Python
+    from packaging.version import InvalidVersion, Version  # here, so that `new` needs nothing but Python
 
     command = advice.command_for(root, "workflow")
     for wheel in root.glob("vendor/bookstitch-*-py3-none-any.whl"):
-        wheel_version = wheel.name.split("-")[1]
+        try:
+            wheel_version = Version(wheel.name.split("-")[1])
+        except InvalidVersion:  # pip cannot install it either
+            continue
         difference = f"The workflow publishes with bookstitch {wheel_version}, from vendor/, but you have {own_version()}."
-        if Version(wheel_version) < Version(own_version()):
+        if wheel_version < Version(own_version()):
             return [f"{difference} The older one may publish what yours holds back. Run `{command}`, and commit its changes."]
-        if Version(wheel_version) > Version(own_version()):  # that command would undo a co-author's upgrade
+        if wheel_version > Version(own_version()):  # that command would undo a co-author's upgrade
             return [f"{difference} Upgrade yours to see the site as it will be published."]
     package_names = versions.outdated_packages(root, requirements(root))
     if not package_names:
