@@ -205,3 +205,10 @@ def test_first_sheet_of_the_term_gets_the_warnings_of_init(course, capsys):
     course.add("w1/b.ipynb")
     main(["add", "w1"])
     assert "must be private" not in capsys.readouterr().out
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="a name cannot have a control character")
+def test_name_of_a_refused_file_cannot_steer_the_terminal(course, capsys):
+    course.add("w2/\x1b[2J.ipynb", text="")
+    assert main(["add", "w2"]) == 1
+    assert r"w2/\x1b[2J.ipynb: it is empty" in capsys.readouterr().err

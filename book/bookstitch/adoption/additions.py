@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from bookstitch import advice
 from bookstitch.adoption import course, pages, repository, toc_file, toc_insertion
 from bookstitch.adoption.outline import Outline
 from bookstitch.config.config_files import is_adopted_course
@@ -33,7 +34,7 @@ def add(root: Path, paths: list[Path]) -> list[str]:
     notes = [f"Left out {file.as_posix()}: {reason_by_file[file]}" for file in unlisted_files if file in reason_by_file]
     new_pages = [file for file in unlisted_files if file not in reason_by_file]
     if not new_pages and unlisted_files == named_files:
-        raise BookError(notes)
+        raise BookError(map(advice.printable, notes))
     if not new_pages:
         return [*notes, course.NO_NEW_PAGES]
 
