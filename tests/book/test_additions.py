@@ -212,3 +212,10 @@ def test_name_of_a_refused_file_cannot_steer_the_terminal(course, capsys):
     course.add("w2/\x1b[2J.ipynb", text="")
     assert main(["add", "w2"]) == 1
     assert r"w2/\x1b[2J.ipynb: it is empty" in capsys.readouterr().err
+
+
+def test_new_page_does_not_join_the_files_that_init_left_out(course):
+    course.add("w1/b.ipynb", "w1/b2.ipynb")
+    course.append("_toc.yml", "\n# Left out:\n      # - file: w1/b.ipynb  # it is empty")
+    main(["add", "w1"])
+    assert course.pages() == sorted([*FIRST_PAGES, "w1/b2.ipynb"])

@@ -8,10 +8,13 @@ import shlex
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 
 import pytest
 from bookmaker import code, example, markdown, marker, printed, ran
 from bookstitch.adoption.course import adopt
+from bookstitch.browser import bundle
+from bookstitch.config.settings import Settings
 from bookstitch.publishing import github_pages
 from manual_course import ManualCourse
 from sitefiles import files_with, site_files
@@ -378,3 +381,23 @@ def test_wheel_that_was_renamed_by_hand_is_passed_over(course):
     init(course)
     pretend_vendored_version(course, "old")
     assert github_pages.version_notes(course.root) == []
+
+
+def test_init_does_not_count_a_notebook_that_is_listed_as_saved(course):
+    course.chapter("quick", code("1"))
+    course.chapter("slow", code("1"))
+    init(course)
+    course.append("conf.py", "bookstitch_saved = ['slow.ipynb']")
+    assert "will run 1 of 3 notebooks" in init(course, run=True)
+
+
+def test_browser_gets_an_ignored_module_of_a_library_until_it_is_private(course):
+    course.write("kit/keys.py", "")
+    course.write(".gitignore", "keys.py")
+    settings = Settings.make(course.root, course.root / "_build", {"sources": ["kit"]})
+    assert "keys.py" in bundle.library_code(settings)
+    assert "keys.py" not in bundle.library_code(replace(settings, private=("keys.py",)))
+
+
+def test_init_names_the_option_for_the_language(course):
+    assert 'language = "en"' in init(course)
