@@ -103,7 +103,7 @@ def test_the_manuals_term_publishes_each_secret_only_while_it_is_released(course
     write_sheet(course, "week1/sheet", "zebrafirst", **RELEASE)
     notice = example("term", "are published")
     assert notice in build_and_expect("week", "first")
-    assert notice in course.build().text, "also if no page is read"
+    assert notice in course.build().text, "an unchanged build repeats the notice"
     course.paste_options("term", "bookstitch_public")
     course.paste_commands("term", "add week1/lab-solved")
     build_and_expect("week", "first", "work")

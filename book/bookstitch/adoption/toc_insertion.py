@@ -27,7 +27,7 @@ COMMENT_MARK = re.compile(r"^( *)# ?(?= *(?:- file|- caption|(?:- )?chapters|sec
 
 
 def with_pages(toc_text: str, outline: Outline, new_pages: list[Path]) -> str:
-    """Return the text with each new page beside its neighbour. A new folder becomes a new part, unless its like share one."""
+    """Return the text with each new page beside its neighbour. A new folder gets its own part, unless its siblings share one."""
     newline = "\r\n" if "\r\n" in toc_text else "\n"
     placed_pages = [(page, part) for part in outline.parts() for page in part.pages if page in new_pages]
     for heeds_comments in (True, False):  # a comment may be a leftover that no longer fits the lines around it
