@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-SERVICES = ("jupyterlite", "colab", "binder")
+SERVICES = ("jupyterlite", "colab", "binder", "zip")
 REPOSITORY = re.compile(r"https://github\.com/(?P<name>[\w.-]+/[\w.-]+)(/tree/(?P<branch>[\w.-]+)(?P<folder>/[^?#]*)?)?/?")
 PDF_NAME = r"\w[\w.-]*\.pdf"
 ASSIGNMENTS = ("student", "exercises", "solutions")

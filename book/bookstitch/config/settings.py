@@ -60,7 +60,7 @@ class Settings:
     distribution: Annotated[str | bool, Option(rules.DISTRIBUTION, sphinx_only=True)] = ""
     """The address of a folder, or True for that of Pyodide's makers."""
     launch: Annotated[tuple[str, ...], Option(rules.LAUNCH_SERVICES)] = ()
-    """The services in which a reader can open a demo."""
+    """The services in which a reader can open a notebook, and "zip" for a download of all notebooks with their files."""
     repository: Annotated[str, Option(rules.GITHUB_ADDRESS)] = ""
     pdf: Annotated[str, Option(rules.PDF_FILE, sphinx_only=True)] = ""
     """The name of its file in the site."""

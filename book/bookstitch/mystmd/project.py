@@ -32,8 +32,9 @@ def open_book(root: Path, *, dry: bool) -> Build:
             f"{OPTIONS}: bookstitch_{name}: works only in Sphinx and Jupyter Book 1; remove it" for name in refused_options
         )
     settings = Settings.make(root, root / "_build", options, OPTIONS)
-    if "jupyterlite" in settings.launch:
-        raise BookError([f"{OPTIONS}: bookstitch_launch: jupyterlite works only in Sphinx and Jupyter Book 1; remove it"])
+    for service in ("jupyterlite", "zip"):
+        if service in settings.launch:
+            raise BookError([f"{OPTIONS}: bookstitch_launch: {service} works only in Sphinx and Jupyter Book 1; remove it"])
     if settings.falls_back:
         raise BookError([f"{OPTIONS}: bookstitch_on_error: saved works only in Sphinx and Jupyter Book 1; use bookstitch_saved"])
     settings = replace(settings, pages=frozenset(page for page in chapters(root) if page.is_relative_to(settings.notebooks)))

@@ -1,6 +1,7 @@
 """Publishes a book: notebook downloads, JupyterLite, the PDF, and the workflow for GitHub Pages.
 
 - `notebook_links` lets a reader download a demo as `.ipynb`, or open it in JupyterLite, Colab or Binder.
+- `notebook_files` chooses the data and modules that go with a notebook, and `archive` zips them for students.
 - `jupyterlite` puts JupyterLite into the site, and `pdf` prints the site in the page order that `contents` gives.
   `printed_solutions` moves the solutions of a handout to its back.
 - `mathjax` gives the site its own copy of MathJax.

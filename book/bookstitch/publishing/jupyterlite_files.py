@@ -5,20 +5,15 @@ The demos lie at the top, unless one of them uses a file outside their folder. T
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
-from bookstitch import privacy
 from bookstitch.browser import data_files
 from bookstitch.config.settings import Settings
-from bookstitch.files import PAGE_SUFFIXES, files
-from bookstitch.notebooks import named_files
-from bookstitch.notebooks.assignments import is_assignment
-from bookstitch.notebooks.discovery import is_numbered_notebook
-from bookstitch.notebooks.public import for_readers, public_file
+from bookstitch.notebooks.public import public_file
 from bookstitch.notebooks.runner import Result
-from bookstitch.notebooks.solution_files import data_files_for_students
+from bookstitch.publishing.notebook_files import by_relative_path, files_beside_demos, files_of
 from bookstitch.publishing.notebook_links import needs_processes
 
 
@@ -34,12 +29,12 @@ class Layout(NamedTuple):
 def lay_out(settings: Settings, results: Collection[Result]) -> Layout:
     """Return the layout for these notebooks."""
     chapter_files: set[Path] = set()
-    demo_files = {path for path in files(settings.notebooks) if not is_numbered_notebook(path) and path not in settings.pages}
-    demo_files -= data_files.withheld_files(settings, demo_files).keys()
+    demo_files = files_beside_demos(settings)
     warnings = []
     reasons = [(path, "in JupyterLite, with the folder of demos") for path in sorted(demo_files)]
     for result in results:
-        paths, problems = files_of(settings, result)
+        paths, _, missing_files = files_of(settings, result)
+        problems = [] if needs_processes(result.demo) else data_files.describe_withheld(settings, missing_files)
         reasons.append((result.demo.path, "in JupyterLite"))
         reasons += [(path, f"in JupyterLite, for {settings.name(result.demo.path)}") for path in sorted(paths)]
         if result.demo.is_chapter:
@@ -59,32 +54,3 @@ def lay_out(settings: Settings, results: Collection[Result]) -> Layout:
             moved_notebooks[demo.ipynb_name] = (folder / demo.ipynb_name).as_posix()
     public_files = {lite_path: public_file(settings, path) for lite_path, path in source_by_lite_path.items()}
     return Layout(public_files, moved_notebooks, warnings, reasons)
-
-
-def by_relative_path(paths: Iterable[Path], top_folder: Path) -> dict[Path, Path]:
-    return {path.relative_to(top_folder): path for path in paths if path.is_relative_to(top_folder)}
-
-
-def files_of(settings: Settings, result: Result) -> tuple[set[Path], list[str]]:
-    """Return the files that a notebook's public version names or has read, and a sentence for each one that is withheld."""
-    demo = result.demo
-    cells = for_readers(settings, demo, demo.content)["cells"]
-    code_sources = [cell["source"] for cell in cells if cell["cell_type"] == "code"]
-    prose_sources = [cell["source"] for cell in cells if cell["cell_type"] == "markdown"]
-    named_paths = {*data_files.files_named_in(settings, result, code_sources), *data_files_for_students(demo)}
-    read_paths = data_files.files_read_by(settings, result)
-    linked_paths = named_files.in_prose(demo.path.parent, prose_sources)
-    if not demo.is_chapter:
-        linked_paths = [path for path in linked_paths if path.suffix not in PAGE_SUFFIXES]
-    # A hidden test of an assignment may read the answers.
-    paths = {*named_paths, *linked_paths} if is_assignment(demo.content) else {*named_paths, *linked_paths, *read_paths}
-    withheld_files = data_files.withheld_files(settings, paths)
-
-    # Libraries read files too, and code also names the files that it writes. Neither kind is missed.
-    all_sources = code_sources + data_files.module_sources(named_paths)
-    needed_paths = (named_paths & read_paths) | data_files.mentioned_files(read_paths, all_sources, settings.root)
-    needed_paths |= {path for path in named_paths if demo.saved or withheld_files.get(path) == privacy.OUTSIDE}
-    missed_files = {}
-    if not needs_processes(demo):
-        missed_files = {path: reason for path, reason in withheld_files.items() if path in needed_paths}
-    return paths - withheld_files.keys(), data_files.describe_withheld(settings, missed_files)

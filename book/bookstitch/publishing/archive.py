@@ -1,0 +1,98 @@
+"""The zip that a student unpacks and runs: the notebooks with their data, modules and requirements, in the book's layout."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from pathlib import Path
+
+from bookstitch import privacy
+from bookstitch.browser import bundle, data_files
+from bookstitch.caching import store
+from bookstitch.config.settings import Settings
+from bookstitch.files import file_stamp, make_zip, write_atomically
+from bookstitch.notebooks import environment, named_files, record
+from bookstitch.notebooks.public import public_file
+from bookstitch.notebooks.runner import Result
+from bookstitch.publishing.github_pages import read_exactly
+from bookstitch.publishing.notebook_files import by_relative_path, files_beside_demos, files_of
+from bookstitch.publishing.notebook_links import downloads
+
+
+class Archive:
+    """The content of the zip for some notebooks."""
+
+    def __init__(self, settings: Settings, results: Iterable[Result]) -> None:
+        self.settings = settings
+        self.top_folder = data_files.top_folder(settings)
+        self.results = {result.demo.path: result for result in results if not result.demo.read_error}
+        self.source_by_name: dict[Path, Path] = {}  # the author's file for each name in the zip
+        self.warnings: list[str] = []  # one for each file that a notebook needs, and does not get
+        self.add_library()
+        self.add_files(files_beside_demos(settings))
+        for result in self.results.values():
+            self.add_files_of(result)
+        self.add_requirements()
+        for path in self.results:
+            self.source_by_name[path.relative_to(self.top_folder).with_suffix(".ipynb")] = path
+
+    def add_files(self, paths: Iterable[Path]) -> None:
+        self.source_by_name |= by_relative_path(paths, self.top_folder)
+
+    def add_library(self) -> None:
+        """Put `bookstitch_sources` beside the notebooks, since a student's Python does not have the build's PYTHONPATH."""
+        folders = {path.parent.relative_to(self.top_folder) for path in self.results}
+        for path, import_root in bundle.library_roots(self.settings).items():
+            for folder in folders:
+                self.source_by_name[folder / path.relative_to(import_root)] = path
+
+    def add_files_of(self, result: Result) -> None:
+        notebook_files = files_of(self.settings, result)
+        self.add_files(notebook_files.public)
+        written_paths = record.files_written(self.settings, result)
+        missing_files = {path: reason for path, reason in notebook_files.missing.items() if path not in written_paths}
+        for problem in data_files.describe_withheld(self.settings, missing_files):
+            self.warnings.append(f"{self.settings.name(result.demo.path)}: cannot run from the zip: {problem}")
+
+    def add_requirements(self) -> None:
+        """Add the book's lists of packages. A list further up in the repository goes to the top of the zip."""
+        own_lists = [self.settings.root / name for name in environment.REQUIREMENTS_NAMES]
+        for list_path in filter(None, (*own_lists, environment.requirements_file(self.settings.root))):
+            folder = self.top_folder if list_path.is_relative_to(self.top_folder) else list_path.parent
+            self.source_by_name |= by_relative_path(requirement_files(self.settings, list_path), folder)
+
+    def write(self, zip_path: Path) -> None:
+        """Write the zip, unless it is current: a course's data may take minutes to compress."""
+        public_files = {name.as_posix(): self.public_version(name) for name in self.source_by_name}
+        input_stamps = {name: file_stamp(path) for name, path in public_files.items()}
+        stamps_path = self.settings.cache / "archive.json"
+        if store.read(stamps_path) != {"inputs": input_stamps, "zip": file_stamp(zip_path)}:
+            zip_path.write_bytes(make_zip({name: path.read_bytes() for name, path in public_files.items()}))
+            write_atomically(stamps_path, json.dumps({"inputs": input_stamps, "zip": file_stamp(zip_path)}))
+
+    def public_version(self, name: Path) -> Path:
+        source = self.source_by_name[name]
+        if source in self.results and name.suffix == ".ipynb":
+            return downloads(self.settings, self.results[source])[-1]
+        return public_file(self.settings, source)
+
+
+def requirement_files(settings: Settings, list_path: Path) -> set[Path]:
+    """Return a list of packages and the files that it names, such as `-r base.txt` or a wheel, except for the private ones."""
+    paths: set[Path] = set()
+    unread_paths = [list_path]
+    while unread_paths:
+        path = unread_paths.pop()
+        if path in paths or not path.is_file() or privacy.why_private(settings, [path]):
+            continue
+        paths.add(path)
+        if path.suffix in (".txt", ".in", ".yml", ".yaml"):
+            text, _ = read_exactly(path)
+            for name in named_files.FILE_NAME.findall(data_files.without_comments(text)):
+                unread_paths += named_files.matches(path.parent, name)
+    return paths
+
+
+def files_to_supply(settings: Settings, result: Result) -> set[Path]:
+    """Return the public files that a downloaded notebook needs, and does not write itself."""
+    return files_of(settings, result).needed - record.files_written(settings, result)

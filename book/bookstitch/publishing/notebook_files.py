@@ -1,0 +1,58 @@
+"""Chooses the author's files that go with the notebooks, into JupyterLite and into the zip alike."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+from bookstitch import privacy
+from bookstitch.browser import data_files
+from bookstitch.config.settings import Settings
+from bookstitch.files import PAGE_SUFFIXES, files
+from bookstitch.notebooks import named_files
+from bookstitch.notebooks.assignments import is_assignment
+from bookstitch.notebooks.discovery import is_numbered_notebook
+from bookstitch.notebooks.public import for_readers
+from bookstitch.notebooks.runner import Result
+from bookstitch.notebooks.solution_files import data_files_for_students
+
+
+class NotebookFiles(NamedTuple):
+    public: set[Path]  # the files that readers may get
+    needed: set[Path]  # the public files without which the code fails
+    missing: dict[Path, str]  # the withheld files without which the code fails, each with why it is withheld
+
+
+def files_beside_demos(settings: Settings) -> set[Path]:
+    """Return the public files in the folder of demos that are neither demos nor pages."""
+    paths = {path for path in files(settings.notebooks) if not is_numbered_notebook(path) and path not in settings.pages}
+    return paths - data_files.withheld_files(settings, paths).keys()
+
+
+def files_of(settings: Settings, result: Result) -> NotebookFiles:
+    """Return the files that a notebook's public version names or has read."""
+    demo = result.demo
+    cells = for_readers(settings, demo, demo.content)["cells"]
+    code_sources = [cell["source"] for cell in cells if cell["cell_type"] == "code"]
+    prose_sources = [cell["source"] for cell in cells if cell["cell_type"] == "markdown"]
+    named_paths = {*data_files.files_named_in(settings, result, code_sources), *data_files_for_students(demo)}
+    read_paths = data_files.files_read_by(settings, result)
+    linked_paths = named_files.in_prose(demo.path.parent, prose_sources)
+    if not demo.is_chapter:
+        linked_paths = [path for path in linked_paths if path.suffix not in PAGE_SUFFIXES]
+    # A hidden test of an assignment may read the answers.
+    paths = {*named_paths, *linked_paths} if is_assignment(demo.content) else {*named_paths, *linked_paths, *read_paths}
+    withheld_files = data_files.withheld_files(settings, paths)
+
+    # Libraries read files too, and code also names the files that it writes. Neither kind is missed.
+    all_sources = code_sources + data_files.module_sources(named_paths)
+    needed_paths = (named_paths & read_paths) | data_files.mentioned_files(read_paths, all_sources, settings.root)
+    needed_paths |= {path for path in named_paths if demo.saved or withheld_files.get(path) == privacy.OUTSIDE}
+    public_paths = paths - withheld_files.keys()
+    missing_files = {path: reason for path, reason in withheld_files.items() if path in needed_paths}
+    return NotebookFiles(public_paths, public_paths & needed_paths, missing_files)
+
+
+def by_relative_path(paths: Iterable[Path], top_folder: Path) -> dict[Path, Path]:
+    return {path.relative_to(top_folder): path for path in paths if path.is_relative_to(top_folder)}

@@ -1,0 +1,146 @@
+"""A student can run what she downloads, and the zip has nothing private."""
+
+from __future__ import annotations
+
+import zipfile
+
+import nbformat
+import pytest
+from bookmaker import code, markdown, marker
+from bookstitch.adoption.course import adopt
+from bookstitch.config.settings import Settings
+from bookstitch.publishing.archive import Archive
+from manual_course import ManualCourse
+from nbclient import NotebookClient
+from sitefiles import files_with
+
+NOTE = "downloaded notebooks lack"
+SOLUTION = "### BEGIN SOLUTION\nopen('answer.txt', 'w').write('okapi')\n### END SOLUTION"
+HIDDEN_TEST = "### BEGIN HIDDEN TESTS\nassert open('answer.txt').read() == open('expected.txt').read()\n### END HIDDEN TESTS"
+
+
+@pytest.fixture
+def course(tmp_path, monkeypatch):
+    monkeypatch.delenv("VIRTUAL_ENV", raising=False)
+    monkeypatch.delenv("CONDA_PREFIX", raising=False)
+    new_course = ManualCourse(tmp_path / "course")
+    new_course.page("README", "# Tides")
+    new_course.write("data/tides.csv", "2.1")
+    new_course.write("week 1/gauge.py", "level = float(open('../data/tides.csv').read())")
+    new_course.chapter("week 1/lab", markdown("# Lab"), code("import gauge\nprint(gauge.level)"))
+    return new_course
+
+
+def adopt_with_zip(course, *, run=False):
+    adopt(course.root, run=run)
+    course.paste_options("downloads", '["zip"]')
+
+
+def zip_path(course):
+    return course.root / "_build/html/notebooks.zip"
+
+
+def zipped(course):
+    with zipfile.ZipFile(zip_path(course)) as archive:
+        return {name: archive.read(name) for name in archive.namelist()}
+
+
+def run(path):
+    notebook = NotebookClient(nbformat.read(path, 4), resources={"metadata": {"path": path.parent}}).execute()
+    return notebook.cells[-1].outputs[0].text.strip()
+
+
+@pytest.mark.slow
+def test_every_lesson_runs_from_the_unpacked_zip_and_nothing_private_is_there(course, tmp_path):
+    course.page("README", "# Tides\n\n" + marker(1))
+    course.write("demos/depth.txt", "40")
+    course.chapter("demos/01-depth", markdown("# Depth"), code("print(open('depth.txt').read())"))
+    course.write("src/ocean/__init__.py", "salt = 35")
+    course.write("week2/salt.py", "# %% [markdown]\n# # Salt\n\n# %%\nimport ocean\nprint(ocean.salt)")
+    course.chapter("week2/sheet", markdown("# Sheet\n\n[Key](../exams/key.csv)"), code(SOLUTION), code(HIDDEN_TEST))
+    for name in ("exams/key.csv", "week2/expected.txt", "data/unused.csv", "demos/.env", "demos/marks.csv", "src/ocean/marks.csv"):
+        course.write(name, "okapi")
+    course.write(".gitignore", "marks.csv\n")
+    adopt_with_zip(course, run=True)
+    course.append("conf.py", "bookstitch_private = ['exams/']\nbookstitch_sources = ['src']")
+    course.build("-W")
+    assert files_with(course.root, "okapi") == []
+
+    home = tmp_path / "home"
+    with zipfile.ZipFile(zip_path(course)) as archive:
+        archive.extractall(home)
+    course.root.rename(tmp_path / "out of reach")
+    assert run(home / "week 1/lab.ipynb") == "2.1"
+    assert run(home / "demos/01-depth.ipynb") == "40"
+    assert run(home / "week2/salt.ipynb") == "35"
+    assert "YOUR CODE HERE" in (home / "week2/sheet.ipynb").read_text("utf8")
+    wheel_name = (home / "requirements.txt").read_text("utf8").splitlines()[-1]
+    assert zipfile.is_zipfile(home / wheel_name)
+
+
+@pytest.mark.slow
+def test_zip_follows_the_course_from_build_to_build(course):
+    course.chapter("week 1/reading", markdown("# Reading"))
+    adopt_with_zip(course)
+    messages = course.build("-W").text
+    assert "data/tides.csv (in notebooks.zip)" in messages
+    assert NOTE not in messages
+    assert course.body("week 1/lab").select_one(".bookstitch-launch")["href"] == "../notebooks.zip"
+
+    written_ns = zip_path(course).stat().st_mtime_ns
+    course.build()
+    assert zip_path(course).stat().st_mtime_ns == written_ns
+
+    course.write("data/tides.csv", "3.4")
+    course.build()
+    assert zipped(course)["data/tides.csv"] == b"3.4"
+
+    course.append(".gitignore", "tides.csv")
+    assert "lab.ipynb: cannot run from the zip: data/tides.csv is not published, because git ignores it" in course.build().text
+    assert "data/tides.csv" not in zipped(course)
+
+    course.write("_toc.yml", "root: README\nentries:\n- file: week 1/reading")
+    course.build()
+    assert list(zipped(course)) == ["week 1/reading.ipynb"]
+
+    course.append("conf.py", "bookstitch_launch = []")
+    course.build()
+    assert not zip_path(course).exists()
+
+
+def test_private_file_that_a_lesson_writes_itself_is_not_missed(course):
+    course.chapter("plot", markdown("# Plot"), code("figure.savefig('plot.png')"))
+    course.write("plot.png", "")
+    course.write(".gitignore", "*.png\n")
+    adopt_with_zip(course)
+    course.build("-W")
+    assert "plot.png" not in zipped(course)
+
+
+def test_without_the_zip_one_note_names_the_public_files_that_students_lack(course):
+    source = "open('linked.csv'), open('marks.csv'), open('result.csv', 'w')"
+    course.chapter("other", markdown("# Other\n\n[Data](linked.csv)"), code(source))
+    for name in ("linked.csv", "marks.csv", "result.csv"):
+        course.write(name, "1")
+    course.write(".gitignore", "marks.csv\n")
+    adopt(course.root, run=False)
+    assert f"{NOTE} data/tides.csv, week 1/gauge.py; " in course.build("-W").text
+    assert NOTE not in course.build().text
+
+
+@pytest.mark.parametrize("encoding", ["utf8", "utf-8-sig", "utf-16"])
+def test_requirements_bring_the_public_files_that_they_name(course, encoding):
+    (course.root / "requirements.txt").write_text("-r lists/base.txt\r\n-r staff.txt\r\n# see README.md", encoding)
+    course.write("lists/base.txt", "numpy==2.1\n-r ../requirements.txt")
+    course.write("staff.txt", "nbgrader")
+    course.write("environment.yml", "dependencies: [numpy]")
+    settings = Settings.make(course.root, course.root / "_build", {"private": ["staff.txt"]})
+    names = {name.as_posix() for name in Archive(settings, []).source_by_name}
+    assert names == {"requirements.txt", "lists/base.txt", "environment.yml"}
+
+
+def test_book_in_a_subfolder_gets_the_requirements_of_its_repository(course, tmp_path):
+    (tmp_path / ".git").mkdir()
+    (tmp_path / "requirements.txt").write_text("numpy")
+    settings = Settings.make(course.root, course.root / "_build", {})
+    assert [name.as_posix() for name in Archive(settings, []).source_by_name] == ["requirements.txt"]
