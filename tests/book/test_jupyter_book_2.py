@@ -324,7 +324,7 @@ def test_editable_cells_jupyterlite_and_the_pdf_are_refused(mine: MystBook) -> N
     assert places == ["demos/01-a.ipynb: cell 1", "index.md:5"]
     refused_options = {"launch": ["jupyterlite"], "pdf": "a.pdf", "packages": ["numpy"]}
     refused_options |= {"local_mathjax": True, "widget_states": 125, "editable": [1]}
-    for name, value in refused_options.items():
+    for name, value in [*refused_options.items(), ("launch", ["zip"])]:
         mine.configure(**{name: value})
         assert re.search(f"bookstitch_{name}: .*works only in Sphinx", mine.bookstitch("execute").text)
 

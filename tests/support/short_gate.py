@@ -12,8 +12,8 @@ from mutants.bugs import BUGS
 
 FILE_NAMES_BY_FOLDER = {
     "book": """
-        adoption build caching chapter_runs command_line generator_manual handouts mathjax native_readers preview publishing quiz
-        running written_files
+        adoption archive build caching chapter_runs command_line generator_manual handouts mathjax native_readers preview
+        publishing quiz running written_files
     """,
     "build_your_own": "checker",
     "contract": "*",

@@ -5,7 +5,7 @@ with what `render` makes of a notebook, helped by `mime_types`, `links`, `headin
 listings.
 
 `chapters` finds the notebooks that are pages themselves, which `page_parser` reads, with `copy_links` for a README.
-`menu` tidies their titles in an adopted course.
+`menu` tidies their titles in an adopted course, and `title_copies` gives the search and the other links those titles.
 
 Demos and chapters alike go through `notebook_tokens`, and then through `renderer`, with `blocks` and `anchors`.
 

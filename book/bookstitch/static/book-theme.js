@@ -27,3 +27,50 @@ addEventListener("DOMContentLoaded", () => {
     return `${text.textContent} ${meaning}`.replace(/\s+/g, " ");
   };
 });
+
+// Sphinx links a result to the top of its page. It fetches that page for the excerpt, so the best section costs no request.
+addEventListener("DOMContentLoaded", () => {
+  if (typeof Search === "undefined") return;
+
+  // The best section has the most words of the query, then the most in its heading, then the most often. Of equals, the first wins.
+  function bestSection(html, stems) {
+    const page = new DOMParser().parseFromString(html, "text/html");
+    for (const each of page.querySelectorAll(".headerlink, script, style, svg")) each.remove();
+    const beginnings = [...stems].map((stem) => stem.toLowerCase().replace(/(...)i$/, "$1"));   // the stem of "copy" is "copi"
+    const countsIn = ({ textContent }) => beginnings.map((word) => textContent.toLowerCase().split(word).length - 1).filter(Boolean);
+    const sections = [...page.querySelectorAll("article section[id]")];
+    for (const section of sections) section.remove();   // so that its parent has only its own text
+    const candidates = sections.flatMap((section) => {
+      const heading = section.querySelector("h1, h2, h3, h4, h5, h6");
+      const counts = countsIn(section);
+      if (!heading || !counts.length) return [];
+      return { id: section.id, heading, words: counts.length, inHeading: countsIn(heading).length, times: Math.min(...counts) };
+    });
+    return candidates.sort((a, b) => b.words - a.words || b.inHeading - a.inHeading || b.times - a.times)[0];
+  }
+
+  function leadTo(section, link) {
+    link.hash = section.id;
+    link.append(` > ${section.heading.textContent.trim()}`);
+  }
+
+  // Sphinx lists a section by itself too, if its heading matches.
+  function removeRepeats(link) {
+    const [, ...repeats] = [...link.closest("ul")?.querySelectorAll("a") ?? []].filter(({ href }) => href === link.href);
+    for (const repeat of repeats) repeat.parentElement.remove();
+  }
+
+  const summarize = Search.makeSearchSummary;
+  Search.makeSearchSummary = (html, stems, anchor) => {
+    const section = anchor ? null : bestSection(html, stems);
+    const isBelowTitle = section && !section.heading.matches("h1");
+    const summary = summarize(html, stems, isBelowTitle ? `#${section.id}` : anchor);
+    queueMicrotask(() => {   // by then, Sphinx has put the excerpt below the link
+      const link = summary?.parentElement?.querySelector("a");
+      if (!link) return;
+      if (isBelowTitle) leadTo(section, link);
+      removeRepeats(link);
+    });
+    return summary;
+  };
+});

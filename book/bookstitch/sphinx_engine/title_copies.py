@@ -1,0 +1,74 @@
+"""Mends the copies that Sphinx makes of headings: in menus, in the search, in "Previous" and "Next", and in the browser's tab.
+
+A copy has no anchor, and it calls a page what the menu calls it. The page's own heading stays as the author wrote it.
+"""
+
+from __future__ import annotations
+
+import html
+import re
+from typing import Any
+
+import sphinx
+from docutils import nodes
+from sphinx import addnodes
+from sphinx.util.nodes import clean_astext
+
+from bookstitch.stitching.build_state import build_of
+
+LINK_TAG_OR_ID = re.compile(r"""</?a\b[^<>]*>|\sid\s*=\s*(?:"[^"]*"|'[^']*'|[^\s"'>]+)""", re.IGNORECASE)
+SEARCH_TAKES_HTML = sphinx.version_info < (9,)  # later versions escape a result's title themselves
+
+
+def drop_anchors(app: Any, doctree: nodes.document) -> None:
+    """A browser goes to the first element with an id, and the menus precede the article. A link cannot hold another link either."""
+    env = app.env
+    local_contents = [topic for topic in doctree.findall(nodes.topic) if "contents" in topic["classes"]]
+    for copy in (env.tocs[env.docname], env.titles[env.docname], *local_contents):
+        for node in list(copy.findall(nodes.Element)):
+            if isinstance(node, nodes.raw):
+                node[:] = [nodes.Text(LINK_TAG_OR_ID.sub("", node.astext()))]
+            elif isinstance(node, nodes.Inline) and not isinstance(node, nodes.reference):
+                node["ids"] = []
+
+
+def note_menu_titles(_app: Any, env: Any) -> None:
+    """Note the titles that the tables of contents give to pages, once all are read. A page's first title counts."""
+    menu_titles = build_of(env).menu_titles
+    for parent_page in sorted(env.toctree_includes):
+        for toctree in env.tocs[parent_page].findall(addnodes.toctree):
+            for title, docname in toctree["entries"]:
+                if title and docname in env.titles:
+                    menu_titles.setdefault(docname, str(title))
+
+
+def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+    menu_titles = build_of(app.env).menu_titles
+    _parent_page, previous_page, next_page = app.builder.relations.get(docname, (None, None, None))
+    for named_page, variables in ((docname, context), (previous_page, context.get("prev")), (next_page, context.get("next"))):
+        if variables and named_page in menu_titles:
+            title = app.env.titles[named_page].copy()  # without its text, but with the chapter's number
+            title += nodes.Text(menu_titles[named_page])
+            variables["title"] = app.builder.render_partial(title)["title"]
+
+
+def name_search_results(app: Any) -> list[Any]:
+    """Give the search index the menu's titles, and take the author's HTML out of its headings."""
+    indexer = app.builder.indexer
+    menu_titles = build_of(app.env).menu_titles
+    for docname, headings in indexer._all_titles.items() if indexer else ():
+        title_by_anchor = headings_with_html(app.env, docname)
+        if docname in menu_titles:
+            title_by_anchor[None] = menu_titles[docname]
+        if SEARCH_TAKES_HTML:
+            title_by_anchor = {anchor: html.escape(title, quote=False) for anchor, title in title_by_anchor.items()}
+        headings[:] = [(title_by_anchor.get(anchor, title), anchor) for title, anchor in headings]
+        if None in title_by_anchor:
+            indexer._titles[docname] = title_by_anchor[None]
+    return []  # the event asks for further pages
+
+
+def headings_with_html(env: Any, docname: str) -> dict[str | None, str]:
+    """Return the plain text of each heading that has HTML, by its anchor. The anchor of the page's title is None."""
+    links = env.tocs[docname].findall(nodes.reference) if docname in env.tocs else ()
+    return {link["anchorname"][1:] or None: clean_astext(link).strip() for link in links if link.next_node(nodes.raw) is not None}
