@@ -13,7 +13,7 @@ from mutants.bugs import BUGS
 FILE_NAMES_BY_FOLDER = {
     "book": """
         adoption archive build caching chapter_runs command_line generator_manual handouts mathjax native_readers preview
-        publishing quiz running written_files
+        publishing quiz running saved_work written_files
     """,
     "build_your_own": "checker",
     "contract": "*",

@@ -1,0 +1,49 @@
+"""Describes an editable cell, so that a browser recognises it after the author has changed the notebook. See `editable.js`.
+
+A position does not survive a new cell. Nor is an id enough: most notebooks have none, and a pasted cell gets a new one.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from typing import Any
+
+from bookstitch.caching.fingerprints import digest
+from bookstitch.notebooks.discovery import Notebook
+from bookstitch.notebooks.nbgrader_marks import grading_of
+from bookstitch.notebooks.runner import NUMBER
+
+POSITIONAL_ID = re.compile(r"(cell-)?\d{1,4}")  # nbstripout numbers the cells, and so does a run if they have no ids
+
+
+def clues_by_cell(demo: Notebook, public_cells: list[Any]) -> dict[int, dict[str, str]]:
+    """Return hashes that identify each code cell, by its number. A cell's task is the last prose above it."""
+    id_counts = Counter(lasting_id(demo, cell) for cell in public_cells)
+    code_counts: Counter[str] = Counter()
+    task_counts: Counter[str] = Counter()
+    task = ""
+    clues_by_number = {}
+    for cell in public_cells:
+        source = cell.source.strip()
+        if cell.cell_type != "code":
+            task = source or task
+            continue
+        clues = {"codeAndTask": digest(demo.key, source, task)}
+        cell_id = lasting_id(demo, cell)
+        if cell_id and id_counts[cell_id] == 1:
+            clues["id"] = digest(demo.key, cell_id)
+        else:
+            clues["code"] = digest(demo.key, source, code_counts[source])
+            clues["task"] = digest(demo.key, task, task_counts[task])
+        clues_by_number[cell.metadata.get(NUMBER, 0)] = clues
+        code_counts[source] += 1
+        task_counts[task] += 1
+    return clues_by_number
+
+
+def lasting_id(demo: Notebook, cell: Any) -> str:
+    """Return the id that nbgrader, Jupyter or Colab has given a cell, or an empty string."""
+    is_random = demo.path.suffix != ".ipynb"  # Jupytext draws new ids whenever it reads a file
+    jupyter_id = "" if is_random or POSITIONAL_ID.fullmatch(str(cell.id)) else cell.id
+    return str(grading_of(cell).get("grade_id") or jupyter_id or cell.metadata.get("id") or "")
