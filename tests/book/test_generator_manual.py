@@ -173,6 +173,7 @@ def test_a_bibliography_and_its_citations_follow_edits_elsewhere(tmp_path):
     ("line", "needs_requirements"),
     [
         ('extensions += ["sphinxcontrib.bibtex"]', False),
+        ('extensions += ["sphinx_copybutton"]', False),
         ('extensions += ["sphinx_design"]', True),
         ('extensions.append("sphinx_design")', True),
         ('html_theme = "furo"', True),

@@ -125,3 +125,33 @@ def test_title_of_the_authors_is_text_and_follows_her_edits(browser, tmp_path):
                 expect(search(page, "snowfall")).to_have_text(title)
                 page.goto("README.html")
                 expect(page.locator(".prev-next-title")).to_have_text(title)
+
+
+@pytest.mark.parametrize("width", [1280, 390])
+def test_retina_plot_keeps_its_proportions(page, width):
+    page.set_viewport_size({"width": width, "height": 800})
+    page.goto("lesson3.html")
+    box = page.locator(".cell_output img").bounding_box()
+    assert box["width"] / box["height"] == pytest.approx(2.5, abs=0.02)
+
+
+def test_button_copies_a_cells_code(page):
+    page.context.grant_permissions(["clipboard-read"])
+    page.goto("lesson2.html")
+    page.locator(".cell_input .copybtn").click()
+    assert page.evaluate("navigator.clipboard.readText()") == LONG_LINE
+
+
+def test_printed_page_cuts_no_line(page):
+    page.goto("lesson2.html")
+    page.emulate_media(media="print")
+    assert page.locator("article pre").evaluate("code => code.scrollWidth <= Math.min(code.clientWidth, innerWidth)")
+
+
+def test_dark_page_is_light_only_while_it_is_printed(page):
+    page.emulate_media(color_scheme="dark")
+    page.goto("lesson2.html")
+    page.evaluate("addEventListener('beforeprint', () => window.printedTheme = document.documentElement.dataset.theme)")
+    page.pdf()
+    assert page.evaluate("printedTheme") == "light"
+    expect(page.locator("html")).to_have_attribute("data-theme", "dark")

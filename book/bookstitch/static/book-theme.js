@@ -74,3 +74,11 @@ addEventListener("DOMContentLoaded", () => {
     return summary;
   };
 });
+
+// Paper is white, so the dark mode's pale text would be hard to read.
+addEventListener("beforeprint", () => {
+  const { dataset } = document.documentElement;
+  if (dataset.theme !== "dark") return;
+  dataset.theme = "light";
+  addEventListener("afterprint", () => { dataset.theme = "dark"; }, { once: true });
+});

@@ -1,7 +1,7 @@
 project = html_title = "My executed book"
 author = copyright = "Its author"
 language = "en"
-extensions = ["bookstitch"]
+extensions = ["bookstitch", "sphinx_copybutton"]
 exclude_patterns = [".*", "venv", "README.md"]
 html_theme = "sphinx_book_theme"
 myst_enable_extensions = ["amsmath", "colon_fence", "dollarmath"]
