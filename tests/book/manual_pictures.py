@@ -26,7 +26,7 @@ def save(name, screenshot, margin=24):
     framed.save(PICTURES / f"{name}.png", optimize=True)
 
 
-def add_python_in_the_browser(course):
+def add_other_examples(course):
     course.paste_options("exercises", "bookstitch_live")
     for name, text in {"start": "if n %", "solution": "while n %", "check": "Wrong"}.items():
         course.write(f"live/factors/{name}.py", example("exercises", text))
@@ -38,6 +38,7 @@ def add_python_in_the_browser(course):
         markdown(example("exercises", "{exercise}")),
         markdown(example("live-figures", "{live}")),
     )
+    course.write("week2/lecture.md", (REPOSITORY / "book/bookstitch/template/course/lecture.md").read_text("utf8"))
     course.command("init")
 
 
@@ -70,6 +71,13 @@ def take_pictures(course, page, home):
     page.get_by_role("button", name="Check").click()
     page.get_by_text("Not yet.").wait_for()
     take("exercise", ".exercise")
+    page.goto(f"{home}week2/lecture.html#slide=5")
+    page.get_by_text("5 / 5").wait_for()
+    for _ in range(3):
+        page.get_by_role("slider").press("ArrowRight")
+    page.get_by_text("509").wait_for()
+    page.get_by_role("slider").blur()
+    save("slides", page.screenshot(), margin=0)
     course.change_the_look()
     course.build("-W")
     visit("week1/pendulum")
@@ -79,7 +87,7 @@ def take_pictures(course, page, home):
 def main():
     with tempfile.TemporaryDirectory() as folder, chromium() as browser:
         course = make_course(Path(folder, "waves"))
-        add_python_in_the_browser(course)
+        add_other_examples(course)
         course.build("-W")
         page = browser.new_page(viewport=WINDOW, device_scale_factor=1.5, reduced_motion="reduce")
         page.set_default_timeout(120_000)

@@ -6,6 +6,7 @@ listings.
 
 `chapters` finds the notebooks that are pages themselves, which `page_parser` reads, with `copy_links` for a README.
 `menu` tidies their titles in an adopted course, and `title_copies` gives the search and the other links those titles.
+`slides` lets a chapter present itself.
 
 Demos and chapters alike go through `notebook_tokens`, and then through `renderer`, with `blocks` and `anchors`.
 

@@ -45,10 +45,14 @@ def add_cell_anchor(parent: nodes.Element, names: list[str], id_prefix: str) -> 
     target_id = id_prefix + names[0]
     anchor = nodes.raw("", f'<span id="{target_id}"></span>', format="html")
     anchor[CELL_NAMES] = dict.fromkeys(names, target_id)
+    add_before_labels(parent, anchor)
+
+
+def add_before_labels(parent: nodes.Element, node: nodes.Element) -> None:
     position = len(parent)
     while position and isinstance(parent[position - 1], nodes.target):  # a label names the node that follows it
         position -= 1
-    parent.insert(position, anchor)
+    parent.insert(position, node)
 
 
 def collect_anchors(root: nodes.Element, box_title: nodes.Element | None) -> dict[str, str]:
