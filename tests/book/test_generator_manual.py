@@ -16,6 +16,7 @@ from bs4 import BeautifulSoup
 from manual_course import ManualCourse, make_course
 from markdown_it import MarkdownIt
 from mdit_py_plugins.anchors import anchors_plugin
+from sitefiles import files_with
 from stepping import chromium
 
 ENTRANCE = REPOSITORY / "book/README.md"
@@ -213,3 +214,17 @@ def test_a_book_with_another_cite_domain_builds(tmp_path):
     course.toc(text="No citations.")
     course.build()
     assert course.texts("index", "p") == ["No citations."]
+
+
+@pytest.mark.slow
+def test_page_is_released_by_the_first_build_after_its_date(tmp_path):
+    course = ManualCourse(tmp_path)
+    course.page("README", "# Waves")
+    course.chapter("week2/lab", markdown("# Lab"))
+    course.chapter("week2/solutions", markdown("# Solutions\n\nokapi"))
+    main(["init", str(tmp_path)])
+    course.write("_toc.yml", "root: README\nentries:\n- glob: week2/*")
+    for year, is_released in [("9999", False), ("2000", True)]:
+        course.append("conf.py", example("appearance", "date.today()").replace("2030", year))
+        course.build("-W")
+        assert bool(files_with(tmp_path, "okapi")) == is_released
