@@ -7,7 +7,7 @@ import re
 import pytest
 from bookmaker import REPOSITORY, code, example, markdown
 from bookstitch.adoption.course import adopt
-from coursemaker import Course
+from coursemaker import PICTURE, Course
 from sitefiles import files_with
 from stepping import chromium
 from test_course import expect
@@ -61,6 +61,9 @@ LECTURES = {
 def course(tmp_path_factory):
     new_course = Course(tmp_path_factory.mktemp("lectures"))
     new_course.write("lecture.md", LECTURE)
+    new_course.write("manual.md", LECTURE.partition("Primes grow")[0] + example("slides", "+++"))
+    new_course.write("plot.svg", PICTURE.replace('"9"', '"500"'))
+    new_course.chapter("plot", slide("# Plot\n\nA line.\n\n![A plot](plot.svg)\n\nIts meaning."), slide("Later"))
     for name, (cells, _) in LECTURES.items():
         new_course.chapter(name, *cells)
     new_course.chapter("sizes", slide("# Sizes\n\n[The end](#End)"), slide(paragraphs(12)), slide(paragraphs(30)), slide("## End"))
@@ -109,7 +112,6 @@ def test_each_step_shows_its_cells(page, name):
 
 
 def test_keys_present_the_sample_lecture_and_return_to_its_page(page):
-    assert example("slides", "+++") in LECTURE
     present(page, "lecture")
     for key, step in [
         ("PageUp", 1),
@@ -171,6 +173,20 @@ def test_long_slide_shrinks_and_a_longer_one_scrolls_at_full_size(page):
     expect(page.get_by_text("Line 29.")).to_be_in_viewport()
     page.keyboard.press("PageDown")
     expect(counter(page)).to_have_text("4 / 4")
+
+
+def test_plot_shrinks_to_share_its_slide_with_text(page):
+    present(page, "plot")
+    expect(page.get_by_text("Its meaning.")).to_be_in_viewport(ratio=0.9)
+
+
+def test_manuals_marks_work_on_prose_and_on_code(page):
+    present(page, "manual")
+    page.keyboard.press("PageDown")
+    expect(page.get_by_role("heading", name="30031")).to_be_visible()
+    expect(page.get_by_text("509.0")).to_be_hidden()
+    page.keyboard.press("PageDown")
+    expect(page.get_by_text("509.0")).to_be_visible()
 
 
 def test_link_leads_to_the_page_and_back_returns_to_the_slide(page):

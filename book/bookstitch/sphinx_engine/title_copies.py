@@ -25,11 +25,10 @@ def drop_anchors(app: Any, doctree: nodes.document) -> None:
     env = app.env
     local_contents = [topic for topic in doctree.findall(nodes.topic) if "contents" in topic["classes"]]
     for copy in (env.tocs[env.docname], env.titles[env.docname], *local_contents):
-        for node in list(copy.findall(nodes.Element)):
-            if isinstance(node, nodes.raw):
-                node[:] = [nodes.Text(LINK_TAG_OR_ID.sub("", node.astext()))]
-            elif isinstance(node, nodes.Inline) and not isinstance(node, nodes.reference):
-                node["ids"] = []
+        for raw_node in copy.findall(nodes.raw):
+            raw_node[:] = [nodes.Text(LINK_TAG_OR_ID.sub("", raw_node.astext()))]
+        for span in copy.findall(lambda node: isinstance(node, nodes.inline | nodes.literal)):  # as in MyST's `[Loops]{#loops}`
+            span["ids"] = []
 
 
 def note_menu_titles(_app: Any, env: Any) -> None:

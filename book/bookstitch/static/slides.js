@@ -4,7 +4,9 @@ addEventListener("DOMContentLoaded", async () => {
   const MARKER = ".bookstitch-cell-start";
   const MEDIA = "img, svg, canvas, video, audio, iframe, object, embed, input, textarea, mjx-container, .plotly-graph-div";
   const SLIDE = { width: 800, height: 450 };           // this much of the page fills the window
-  const SHRINK_FACTORS = [1, 0.9, 0.8, 0.7];
+  const SIZES = [                                      // the scale of the text, and the greatest height of a picture
+    { scale: 1, picture: "80vh" }, { scale: 0.9, picture: "68vh" }, { scale: 0.8, picture: "56vh" }, { scale: 0.7, picture: "45vh" },
+  ];
   const SCROLLED_SHARE = 0.8;                          // of the window, for each press of a key
   const DIRECTIONS = { PageDown: 1, ArrowRight: 1, ArrowDown: 1, " ": 1, PageUp: -1, ArrowLeft: -1, ArrowUp: -1 };
 
@@ -55,27 +57,31 @@ addEventListener("DOMContentLoaded", async () => {
     }
   }
 
-  // Return the largest zoom at which the slide fits. A slide that scrolls anyway shrinks only for its width.
-  function findZoom() {
+  function setSize({ scale, picture }) {
     const fullZoom = Math.min(innerWidth / SLIDE.width, innerHeight / SLIDE.height);
-    const zooms = SHRINK_FACTORS.map((factor) => Math.max(1, fullZoom * factor));
+    deck.style.setProperty("--slide-zoom", Math.max(1, fullZoom * scale));
+    deck.style.setProperty("--slide-picture", picture);
+  }
+
+  // Take the largest size at which the slide fits. A slide that scrolls anyway shrinks only for its width.
+  function fit() {
     const canScroll = (box) => box.clientWidth && getComputedStyle(box).overflowX === "auto";
-    const scrollingBoxes = [deck, ...deck.querySelectorAll("div, table, mjx-container[display]")].filter(canScroll);
-    let zoomForWidth;
-    for (const zoom of zooms) {
-      deck.style.setProperty("--slide-zoom", zoom);
+    const scrollingBoxes = [deck, ...deck.querySelectorAll("div, table, textarea, mjx-container[display]")].filter(canScroll);
+    let sizeForWidth;
+    for (const size of SIZES) {
+      setSize(size);
       if (scrollingBoxes.some((box) => box.scrollWidth > box.clientWidth + 1)) continue;
-      if (deck.scrollHeight <= deck.clientHeight) return zoom;
-      zoomForWidth ??= zoom;
+      if (deck.scrollHeight <= deck.clientHeight) return;
+      sizeForWidth ??= size;
     }
-    return zoomForWidth ?? zooms.at(-1);
+    if (sizeForWidth) setSize(sizeForWidth);
   }
 
   function layOut() {
     if (position < 0) return;
     const isOnSlide = ({ slide }) => slide === steps[position].slide;
     showOnly(steps.filter(isOnSlide));                 // the whole slide decides the size, so a fragment does not change it
-    deck.style.setProperty("--slide-zoom", findZoom());
+    fit();
     showOnly(steps.slice(0, position + 1).filter(isOnSlide));
   }
 
@@ -95,8 +101,9 @@ addEventListener("DOMContentLoaded", async () => {
       if (isAtFragment()) step.blocks.find(hasContent)?.scrollIntoView();
     } else {
       controls.remove();
-      link.focus({ preventScroll: true });
-      (document.querySelector(":target") ?? lastStep.blocks.find(hasContent))?.scrollIntoView({ behavior: "instant" });
+      const place = document.querySelector(":target") ?? lastStep.blocks.find(hasContent);
+      place?.scrollIntoView({ behavior: "instant" });
+      getSelection().collapse(place ?? null);          // Tab goes on from there
     }
     dispatchEvent(new Event("resize"));                // for figures that fill their column, such as Plotly's
   }
