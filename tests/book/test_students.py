@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
 FILLER = markdown("\n\n".join(["Water finds its level."] * 40))
 LONG_LINE = "total = cumsum(snowfall)" + " + depth" * 30
+WIDE_TABLE_AND_FORMULA = "|temperature" * 12 + "\n" + "|-" * 12 + "\n" + "|1" * 12 + "\n\n$$" + "x + " * 40 + "1$$"
 HEADINGS = {
     "title": '# Earth science <a id="title"></a>\n\n## Rivers\n\n```{contents}\n```',
     "closed": '## Pumps <a id="closed"></a>',
@@ -47,6 +48,7 @@ def course(tmp_path_factory):
         FILLER,
         markdown("### Summing up"),
         code(LONG_LINE),
+        markdown(WIDE_TABLE_AND_FORMULA),
         markdown("## Ice\n\nIts density is below the density of water."),
     )
     new_course.chapter("lesson3", markdown("# Earth science\n\n## Oceans"), ran("draw()", plot(width=1000, height=400)))
@@ -142,10 +144,16 @@ def test_button_copies_a_cells_code(page):
     assert page.evaluate("navigator.clipboard.readText()") == LONG_LINE
 
 
-def test_printed_page_cuts_no_line(page):
+@pytest.mark.parametrize("selector", ["article pre", "article table", "mjx-math"])
+def test_printed_page_cuts_no_line(page, selector):
     page.goto("lesson2.html")
+    page.locator("mjx-math").wait_for()
+    page.pdf()
+    page.set_viewport_size({"width": 717, "height": 1000})  # A4, without its margins
     page.emulate_media(media="print")
-    assert page.locator("article pre").evaluate("code => code.scrollWidth <= Math.min(code.clientWidth, innerWidth)")
+    element = page.locator(selector)
+    assert element.evaluate("element => element.scrollWidth - element.clientWidth") <= 1
+    assert element.bounding_box()["width"] <= page.locator("article > section").bounding_box()["width"] + 1
 
 
 def test_dark_page_is_light_only_while_it_is_printed(page):

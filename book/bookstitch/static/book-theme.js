@@ -82,3 +82,14 @@ addEventListener("beforeprint", () => {
   dataset.theme = "light";
   addEventListener("afterprint", () => { dataset.theme = "dark"; }, { once: true });
 });
+
+// A table or a formula that cannot wrap to the width of the paper is printed smaller.
+addEventListener("beforeprint", () => {
+  const PRINTED_COLUMN_PX = 620;   // on A4 and on Letter
+  for (const element of document.querySelectorAll(".bd-article :is(table, mjx-container[display] > mjx-math)")) {
+    const { width } = element.style;
+    element.style.width = "min-content";
+    element.style.setProperty("--print-zoom", Math.min(1, PRINTED_COLUMN_PX / element.scrollWidth));
+    element.style.width = width;
+  }
+});

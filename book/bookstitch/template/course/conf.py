@@ -6,6 +6,7 @@ exclude_patterns = [".*", "venv", "README.md"]
 html_theme = "sphinx_book_theme"
 myst_enable_extensions = ["amsmath", "colon_fence", "dollarmath"]
 myst_dmath_double_inline = True  # $$…$$ may stand inside a paragraph, as in Jupyter
+copybutton_selector = "div.highlight pre:not(.cell_output *, .quiz *)"
 numfig = True
 
 bookstitch_live = "live"  # exercises and live figures
