@@ -23,7 +23,10 @@ def graded(name):
     return {"nbgrader": {"grade_id": name}}
 
 
-A, B, C = task("Area"), task("Breadth"), task("Circle")
+A = task("Area")
+B = task("Breadth")
+C = task("Circle")
+PROMPT = task("Write your answer below.")
 # The cells at first, the cells later, and the code that the student then finds. She has typed each cell's position into it.
 SCENARIOS = {
     "added-prose": (A + B, [A[0], markdown("Due on Friday"), A[1], *B], ["0", "1"]),
@@ -31,6 +34,14 @@ SCENARIOS = {
     "removed": (A + B, B, ["1"]),
     "moved": (A + B, B + A, ["1", "0"]),
     "removed-and-added": (A + B, B + C, ["1", STUB]),
+    "renumbered": (
+        task("1. Area") + task("2. Breadth"),
+        task("1. Circle") + task("2. Area") + task("3. Breadth"),
+        [STUB, "0", "1"],
+    ),
+    "other-numbers": (task("Halve 6") + task("Halve 8"), task("Halve 8") + task("Halve 6"), ["1", "0"]),
+    "same-prompt": ([A[0], *PROMPT, B[0], *PROMPT], [B[0], *PROMPT, A[0], *PROMPT], ["1", "0"]),
+    "gained-id-and-reworded": (A, task("The area", id="a"), ["0"]),
     "mended-code": (A + B, task("Area", "area = ...") + B, ["0", "1"]),
     "gained-ids": (A + B, task("Breadth", id="b") + task("Area", id="a"), ["1", "0"]),
     "rewritten-with-id": (task("Area", id="a"), C + task("Size", "size = ...", id="a"), [STUB, "0"]),

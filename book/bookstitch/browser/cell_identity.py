@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Iterator
 from typing import Any
 
 from bookstitch.caching.fingerprints import digest
@@ -18,28 +19,37 @@ POSITIONAL_ID = re.compile(r"(cell-)?\d{1,4}")  # nbstripout numbers the cells, 
 
 
 def clues_by_cell(demo: Notebook, public_cells: list[Any]) -> dict[int, dict[str, str]]:
-    """Return hashes that identify each code cell, by its number. A cell's task is the last prose above it."""
+    """Return hashes that identify each code cell, by its number."""
     id_counts = Counter(lasting_id(demo, cell) for cell in public_cells)
     code_counts: Counter[str] = Counter()
     task_counts: Counter[str] = Counter()
-    task = ""
     clues_by_number = {}
-    for cell in public_cells:
-        source = cell.source.strip()
-        if cell.cell_type != "code":
-            task = source or task
-            continue
-        clues = {"codeAndTask": digest(demo.key, source, task)}
+    for cell, task in code_cells_with_tasks(public_cells):
+        code = cell.source.strip()
+        code_counts[code] += 1
+        task_counts[task] += 1
+        clues = {
+            "codeAndTask": digest(demo.key, code, task),
+            "withoutNumbers": digest(demo.key, re.sub(r"\d", "", code + task)),  # for "Exercise 2" that has become "Exercise 3"
+            "code": digest(demo.key, code, code_counts[code]),
+            "task": digest(demo.key, task, task_counts[task]),
+        }
         cell_id = lasting_id(demo, cell)
         if cell_id and id_counts[cell_id] == 1:
             clues["id"] = digest(demo.key, cell_id)
-        else:
-            clues["code"] = digest(demo.key, source, code_counts[source])
-            clues["task"] = digest(demo.key, task, task_counts[task])
         clues_by_number[cell.metadata.get(NUMBER, 0)] = clues
-        code_counts[source] += 1
-        task_counts[task] += 1
     return clues_by_number
+
+
+def code_cells_with_tasks(cells: list[Any]) -> Iterator[tuple[Any, str]]:
+    """Yield each code cell with its task: the last prose above it, other than a repeated prompt such as "Your turn"."""
+    source_counts = Counter(cell.source for cell in cells)
+    task = ""
+    for cell in cells:
+        if cell.cell_type == "code":
+            yield cell, task
+        elif cell.source.strip() and source_counts[cell.source] == 1:
+            task = cell.source
 
 
 def lasting_id(demo: Notebook, cell: Any) -> str:
