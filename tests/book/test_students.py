@@ -44,12 +44,12 @@ def course(tmp_path_factory):
     new_course.chapter("lesson1", *sections, markdown("[Back up](#closed)"))
     new_course.chapter(
         "lesson2",
-        markdown("# Earth science\n\n## Glaciers\n\nSnowfall has a density."),
+        markdown("# Earth science\n\n## Glaciers\n\nSnowfall has a density, and a strange orange tint."),
         FILLER,
         markdown("### Summing up"),
         code(LONG_LINE),
         markdown(WIDE_TABLE_AND_FORMULA),
-        markdown("## Ice\n\nIts density is below the density of water."),
+        markdown("## Ice\n\nIts density is below the density of water, in any range."),
     )
     new_course.chapter("lesson3", markdown("# Earth science\n\n## Oceans"), ran("draw()", plot(width=1000, height=400)))
     adopt(new_course.root, run=False)
@@ -99,6 +99,7 @@ def test_notebooks_own_link_leads_to_its_heading(page):
         ("cumsum", "Lesson 2: Glaciers > Summing up", "lesson2.html#summing-up"),
         ("snowfall+depth", "Lesson 2: Glaciers > Summing up", "lesson2.html#summing-up"),
         ("densities", "Lesson 2: Glaciers > Ice", "lesson2.html#ice"),
+        ("range", "Lesson 2: Glaciers > Ice", "lesson2.html#ice"),
         ("pumps", "Lesson 1: Rivers > Pumps", "lesson1.html#pumps"),
     ],
 )

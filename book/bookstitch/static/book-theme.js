@@ -37,7 +37,8 @@ addEventListener("DOMContentLoaded", () => {
     const page = new DOMParser().parseFromString(html, "text/html");
     for (const each of page.querySelectorAll(".headerlink, script, style, svg")) each.remove();
     const beginnings = [...stems].map((stem) => stem.toLowerCase().replace(/(...)i$/, "$1"));   // the stem of "copy" is "copi"
-    const countsIn = ({ textContent }) => beginnings.map((word) => textContent.toLowerCase().split(word).length - 1).filter(Boolean);
+    const count = (text, beginning) => text.split(beginning).slice(0, -1).filter((before) => !/[a-z]$/.test(before)).length;
+    const countsIn = ({ textContent }) => beginnings.map((beginning) => count(textContent.toLowerCase(), beginning)).filter(Boolean);
     const sections = [...page.querySelectorAll("article section[id]")];
     for (const section of sections) section.remove();   // so that its parent has only its own text
     const candidates = sections.flatMap((section) => {
@@ -51,7 +52,7 @@ addEventListener("DOMContentLoaded", () => {
 
   function leadTo(section, link) {
     link.hash = section.id;
-    link.append(` > ${section.heading.textContent.trim()}`);
+    link.append(` > ${section.heading.textContent.replace(/\\[()]/g, "").trim()}`);   // without MathJax's delimiters
   }
 
   // Sphinx lists a section by itself too, if its heading matches.
