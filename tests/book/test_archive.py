@@ -83,7 +83,7 @@ def test_zip_follows_the_course_from_build_to_build(course):
     course.chapter("week 1/reading", markdown("# Reading"))
     adopt_with_zip(course)
     messages = course.build("-W").text
-    assert "data/tides.csv (in notebooks.zip)" in messages
+    assert "data/tides.csv (in notebooks.zip, for week 1/lab.ipynb)" in messages
     assert NOTE not in messages
     assert course.body("week 1/lab").select_one(".bookstitch-launch")["href"] == "../notebooks.zip"
 
@@ -144,3 +144,23 @@ def test_book_in_a_subfolder_gets_the_requirements_of_its_repository(course, tmp
     (tmp_path / "requirements.txt").write_text("numpy")
     settings = Settings.make(course.root, course.root / "_build", {})
     assert [name.as_posix() for name in Archive(settings, []).source_by_name] == ["requirements.txt"]
+
+
+@pytest.mark.parametrize(
+    ("cell", "is_zipped"),
+    [
+        (code("open(os.path.join('..', 'data', 'tides.csv'))"), True),
+        (code('folder = Path("..") / "data"\nopen(folder / "tides.csv")'), True),
+        (code("open(Path.cwd().parent / 'data' / f'ti{rest}.csv')"), True),
+        (code('needed = "../data/t*.csv"', "remove-cell"), True),
+        (code("# open(os.path.join('..', 'data', 'tides.csv'))"), False),
+        (markdown("[Tides](../data/tides.csv)"), True),
+        (markdown("<!-- After Friday:\n[Tides](../data/tides.csv) -->"), False),
+    ],
+)
+def test_without_a_run_the_lessons_text_chooses_its_files(course, cell, is_zipped):
+    course.write("data/marks.csv", "7")
+    course.chapter("week 1/lab", markdown("# Lab"), cell)
+    adopt_with_zip(course)
+    course.build()
+    assert [name for name in zipped(course) if name.startswith("data/")] == ["data/tides.csv"] * is_zipped

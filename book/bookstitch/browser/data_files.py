@@ -22,6 +22,7 @@ from bookstitch.notebooks.runner import Result
 IMPORT_STATEMENT = re.compile(r"(?:\bfrom +[\w.]+ +)?\bimport +(?:\([^)]*\)|(?:[\w., ]|\\\n)+)")
 STRING_OR_COMMENT = re.compile(r""""[^"\n]*"|'[^'\n]*'|#.*""")
 BEFORE_A_PATH = r"(?:\b(?:Path|path\.join|listdir|scandir|walk)\(|/)\s*"
+STEPS_FROM_PARENT = re.compile(r"""(?:["']\.\.["']\)?|\bcwd\(\)\.parent)((?:\s*[,/]\s*f?["'][^"'\n]+["'])+)""")
 
 
 def top_folder(settings: Settings) -> Path:
@@ -60,9 +61,8 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
     while True:
         all_sources = list(map(without_comments, cell_sources + module_sources(paths)))
         code = "\n".join(all_sources)
-        matches_by_name = {
-            name: named_files.matches(folder, name) for source in all_sources for name in named_files.names_in(source)
-        }
+        literal_names = {name for source in all_sources for name in named_files.names_in(source)}
+        matches_by_name = {name: named_files.matches(folder, name) for name in literal_names | joined_names(code)}
         name_by_folder = {path: name for name, matches in sorted(matches_by_name.items()) for path in matches if path.is_dir()}
         found_paths = {path for matches in matches_by_name.values() for path in matches if path.is_file()}
         found_paths |= imported_files([folder, *name_by_folder], code, read_paths or ())
@@ -70,6 +70,7 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
         for named_folder, name in name_by_folder.items():
             if not folder.is_relative_to(named_folder):  # as in `sys.path.append("..")`
                 is_path = "/" in name or bool(re.search(rf"""{BEFORE_A_PATH}["']{re.escape(name)}["']""", code))
+                is_path &= name in literal_names  # a joined name never brings a whole folder by itself
                 found_paths |= files_meant_in(settings, named_folder, unmatched_names, read_paths, is_path=is_path)
         if found_paths <= paths:
             return paths
@@ -78,6 +79,11 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
 
 def without_comments(source: str) -> str:
     return STRING_OR_COMMENT.sub(lambda match: "" if match[0].startswith("#") else match[0], source)
+
+
+def joined_names(code: str) -> set[str]:
+    """Return `../data` for code that has `os.path.join("..", "data")`, in which neither string names that folder."""
+    return {"../" + "/".join(step for _, step in named_files.STRING.findall(steps)) for steps in STEPS_FROM_PARENT.findall(code)}
 
 
 def imported_files(import_folders: list[Path], code: str, read_paths: Collection[Path]) -> set[Path]:

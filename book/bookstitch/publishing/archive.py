@@ -16,7 +16,7 @@ from bookstitch.notebooks.public import public_file
 from bookstitch.notebooks.runner import Result
 from bookstitch.publishing.github_pages import read_exactly
 from bookstitch.publishing.notebook_files import by_relative_path, files_beside_demos, files_of
-from bookstitch.publishing.notebook_links import downloads
+from bookstitch.publishing.notebook_links import ARCHIVE, downloads
 
 
 class Archive:
@@ -27,6 +27,7 @@ class Archive:
         self.top_folder = data_files.top_folder(settings)
         self.results = {result.demo.path: result for result in results if not result.demo.read_error}
         self.source_by_name: dict[Path, Path] = {}  # the author's file for each name in the zip
+        self.notebook_by_file: dict[Path, Path] = {}  # a notebook that asks for the file, if any does
         self.warnings: list[str] = []  # one for each file that a notebook needs, and does not get
         self.add_library()
         self.add_files(files_beside_demos(settings))
@@ -49,6 +50,7 @@ class Archive:
     def add_files_of(self, result: Result) -> None:
         notebook_files = files_of(self.settings, result)
         self.add_files(notebook_files.public)
+        self.notebook_by_file |= dict.fromkeys(notebook_files.public, result.demo.path)
         written_paths = record.files_written(self.settings, result)
         missing_files = {path: reason for path, reason in notebook_files.missing.items() if path not in written_paths}
         for problem in data_files.describe_withheld(self.settings, missing_files):
@@ -60,6 +62,10 @@ class Archive:
         for list_path in filter(None, (*own_lists, environment.requirements_file(self.settings.root))):
             folder = self.top_folder if list_path.is_relative_to(self.top_folder) else list_path.parent
             self.source_by_name |= by_relative_path(requirement_files(self.settings, list_path), folder)
+
+    def reason_for(self, path: Path) -> str:
+        notebook = self.notebook_by_file.get(path)
+        return f"in {ARCHIVE}, for {self.settings.name(notebook)}" if notebook else f"in {ARCHIVE}"
 
     def write(self, zip_path: Path) -> None:
         """Write the zip, unless it is current: a course's data may take minutes to compress."""

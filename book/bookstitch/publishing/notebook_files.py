@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
@@ -16,6 +17,8 @@ from bookstitch.notebooks.discovery import is_numbered_notebook
 from bookstitch.notebooks.public import for_readers
 from bookstitch.notebooks.runner import Result
 from bookstitch.notebooks.solution_files import data_files_for_students
+
+HTML_COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 
 
 class NotebookFiles(NamedTuple):
@@ -35,7 +38,7 @@ def files_of(settings: Settings, result: Result) -> NotebookFiles:
     demo = result.demo
     cells = for_readers(settings, demo, demo.content)["cells"]
     code_sources = [cell["source"] for cell in cells if cell["cell_type"] == "code"]
-    prose_sources = [cell["source"] for cell in cells if cell["cell_type"] == "markdown"]
+    prose_sources = [HTML_COMMENT.sub("", cell["source"]) for cell in cells if cell["cell_type"] == "markdown"]
     named_paths = {*data_files.files_named_in(settings, result, code_sources), *data_files_for_students(demo)}
     read_paths = data_files.files_read_by(settings, result)
     linked_paths = named_files.in_prose(demo.path.parent, prose_sources)
