@@ -9,7 +9,7 @@ import pytest
 from bookmaker import code, displayed, markdown, ran
 from bookstitch.adoption.course import adopt
 from bs4 import BeautifulSoup
-from coursemaker import Course
+from coursemaker import PICTURE, Course
 from PIL import Image
 from stepping import chromium
 from test_course import expect, served
@@ -39,7 +39,8 @@ def plot(**size):
 @pytest.fixture(scope="module")
 def course(tmp_path_factory):
     new_course = Course(tmp_path_factory.mktemp("earth"))
-    new_course.page("README", "# Welcome")
+    new_course.page("README", "# Welcome\n\n<img alt='Logo' src='logo.svg' style='width: auto; height: 50px'>")
+    new_course.write("logo.svg", PICTURE)
     sections = [cell for heading in HEADINGS.values() for cell in (markdown(heading), FILLER)]
     new_course.chapter("lesson1", *sections, markdown("[Back up](#closed)"))
     new_course.chapter(
@@ -136,6 +137,11 @@ def test_retina_plot_keeps_its_proportions(page, width):
     page.goto("lesson3.html")
     box = page.locator(".cell_output img").bounding_box()
     assert box["width"] / box["height"] == pytest.approx(2.5, abs=0.02)
+
+
+def test_picture_that_is_sized_by_its_height_keeps_that_height(page):
+    page.goto("README.html")
+    assert page.get_by_alt_text("Logo").bounding_box()["height"] == 50
 
 
 def test_button_copies_a_cells_code(page):
