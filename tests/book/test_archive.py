@@ -118,7 +118,7 @@ def test_private_file_that_a_lesson_writes_itself_is_not_missed(course):
 
 
 def test_without_the_zip_one_note_names_the_public_files_that_students_lack(course):
-    source = "open('linked.csv'), open('marks.csv'), open('result.csv', 'w')"
+    source = "open('linked.csv'), open('marks.csv'), open('result.csv', 'w'), open(f'{name}.txt')"
     course.chapter("other", markdown("# Other\n\n[Data](linked.csv)"), code(source))
     for name in ("linked.csv", "marks.csv", "result.csv"):
         course.write(name, "1")
@@ -126,6 +126,16 @@ def test_without_the_zip_one_note_names_the_public_files_that_students_lack(cour
     adopt(course.root, run=False)
     assert f"{NOTE} data/tides.csv, week 1/gauge.py; " in course.build("-W").text
     assert NOTE not in course.build().text
+
+
+def test_large_data_set_takes_one_line_whether_it_is_missing_or_private(course):
+    for number in range(100, 400):
+        course.write(f"cats/{number}.jpg", "")
+    course.chapter("week 1/lab", markdown("# Lab"), code("load('../cats')"))
+    adopt(course.root, run=False)
+    assert f"{NOTE} cats/100.jpg, cats/101.jpg, cats/102.jpg, cats/103.jpg, and more; " in course.build().text
+    course.append("conf.py", "bookstitch_launch = ['zip']\nbookstitch_private = ['cats/']")
+    assert course.build().text.count("cannot run from the zip") == 1
 
 
 @pytest.mark.parametrize("encoding", ["utf8", "utf-8-sig", "utf-16"])

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from bookstitch import privacy
 from bookstitch.browser import bundle, data_files
-from bookstitch.caching import store
+from bookstitch.caching import file_groups, store
 from bookstitch.config.settings import Settings
 from bookstitch.files import file_stamp, make_zip, write_atomically
 from bookstitch.notebooks import environment, named_files, record
 from bookstitch.notebooks.public import public_file
 from bookstitch.notebooks.runner import Result
 from bookstitch.publishing.github_pages import read_exactly
-from bookstitch.publishing.notebook_files import by_relative_path, files_beside_demos, files_of
+from bookstitch.publishing.notebook_files import by_relative_path, files_beside_demos, files_of, files_used_by
 from bookstitch.publishing.notebook_links import ARCHIVE, downloads
+
+ITEMS_LISTED = 4  # in one message
+FILES_CHECKED_MAX = 200  # for the note; asking whether each file of a large data set is private takes minutes
 
 
 class Archive:
@@ -28,7 +32,7 @@ class Archive:
         self.results = {result.demo.path: result for result in results if not result.demo.read_error}
         self.source_by_name: dict[Path, Path] = {}  # the author's file for each name in the zip
         self.notebook_by_file: dict[Path, Path] = {}  # a notebook that asks for the file, if any does
-        self.warnings: list[str] = []  # one for each file that a notebook needs, and does not get
+        self.warnings: list[str] = []  # one for each notebook that needs a private file
         self.add_library()
         self.add_files(files_beside_demos(settings))
         for result in self.results.values():
@@ -48,13 +52,13 @@ class Archive:
                 self.source_by_name[folder / path.relative_to(import_root)] = path
 
     def add_files_of(self, result: Result) -> None:
-        notebook_files = files_of(self.settings, result)
-        self.add_files(notebook_files.public)
-        self.notebook_by_file |= dict.fromkeys(notebook_files.public, result.demo.path)
+        public_paths, withheld_files = files_of(self.settings, result)
+        self.add_files(public_paths)
+        self.notebook_by_file |= dict.fromkeys(public_paths, result.demo.path)
         written_paths = record.files_written(self.settings, result)
-        missing_files = {path: reason for path, reason in notebook_files.missing.items() if path not in written_paths}
-        for problem in data_files.describe_withheld(self.settings, missing_files):
-            self.warnings.append(f"{self.settings.name(result.demo.path)}: cannot run from the zip: {problem}")
+        missing_files = {path: reason for path, reason in withheld_files.items() if path not in written_paths}
+        if problems := data_files.describe_withheld(self.settings, missing_files):
+            self.warnings.append(f"{self.settings.name(result.demo.path)}: cannot run from the zip: {short_list(problems, '; ')}")
 
     def add_requirements(self) -> None:
         """Add the book's lists of packages. A list further up in the repository goes to the top of the zip."""
@@ -99,6 +103,18 @@ def requirement_files(settings: Settings, list_path: Path) -> set[Path]:
     return paths
 
 
-def files_to_supply(settings: Settings, result: Result) -> set[Path]:
-    """Return the public files that a downloaded notebook needs, and does not write itself."""
-    return files_of(settings, result).needed - record.files_written(settings, result)
+def files_that_students_lack(settings: Settings, results: Iterable[Result], offered_paths: set[Path]) -> list[str]:
+    """Return the names of some public files that these notebooks need, and that the site does not offer."""
+    paths: list[Path] = []
+    for result in results:
+        with suppress(OSError):  # an unreadable module must not stop a build that does not need it
+            needed_paths = files_used_by(settings, result).needed - record.files_written(settings, result) - offered_paths
+            paths += sorted(path for path in needed_paths if not file_groups.NOT_DATA.fullmatch(path.name))
+        if len(paths) >= FILES_CHECKED_MAX:
+            break
+    checked_paths = set(paths[:FILES_CHECKED_MAX])
+    return sorted(map(settings.name, checked_paths - data_files.withheld_files(settings, checked_paths).keys()))
+
+
+def short_list(items: list[str], separator: str) -> str:
+    return separator.join([*items[:ITEMS_LISTED], "and more"] if len(items) > ITEMS_LISTED else items)

@@ -33,7 +33,7 @@ def lay_out(settings: Settings, results: Collection[Result]) -> Layout:
     warnings = []
     reasons = [(path, "in JupyterLite, with the folder of demos") for path in sorted(demo_files)]
     for result in results:
-        paths, _, missing_files = files_of(settings, result)
+        paths, missing_files = files_of(settings, result)
         problems = [] if needs_processes(result.demo) else data_files.describe_withheld(settings, missing_files)
         reasons.append((result.demo.path, "in JupyterLite"))
         reasons += [(path, f"in JupyterLite, for {settings.name(result.demo.path)}") for path in sorted(paths)]

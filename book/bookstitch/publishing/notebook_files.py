@@ -21,10 +21,12 @@ from bookstitch.notebooks.solution_files import data_files_for_students
 HTML_COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 
 
-class NotebookFiles(NamedTuple):
-    public: set[Path]  # the files that readers may get
-    needed: set[Path]  # the public files without which the code fails
-    missing: dict[Path, str]  # the withheld files without which the code fails, each with why it is withheld
+class UsedFiles(NamedTuple):
+    """The files of a notebook, private or not."""
+
+    paths: set[Path]  # all that its public version names, links to or has read
+    named: set[Path]  # those that its code names
+    needed: set[Path]  # those without which its code fails
 
 
 def files_beside_demos(settings: Settings) -> set[Path]:
@@ -33,8 +35,16 @@ def files_beside_demos(settings: Settings) -> set[Path]:
     return paths - data_files.withheld_files(settings, paths).keys()
 
 
-def files_of(settings: Settings, result: Result) -> NotebookFiles:
-    """Return the files that a notebook's public version names or has read."""
+def files_of(settings: Settings, result: Result) -> tuple[set[Path], dict[Path, str]]:
+    """Return a notebook's public files, and the withheld files that it needs, each with why it is withheld."""
+    used_files = files_used_by(settings, result)
+    withheld_files = data_files.withheld_files(settings, used_files.paths)
+    needed_paths = used_files.needed | {path for path in used_files.named if withheld_files.get(path) == privacy.OUTSIDE}
+    missing_files = {path: reason for path, reason in withheld_files.items() if path in needed_paths}
+    return used_files.paths - withheld_files.keys(), missing_files
+
+
+def files_used_by(settings: Settings, result: Result) -> UsedFiles:
     demo = result.demo
     cells = for_readers(settings, demo, demo.content)["cells"]
     code_sources = [cell["source"] for cell in cells if cell["cell_type"] == "code"]
@@ -46,15 +56,13 @@ def files_of(settings: Settings, result: Result) -> NotebookFiles:
         linked_paths = [path for path in linked_paths if path.suffix not in PAGE_SUFFIXES]
     # A hidden test of an assignment may read the answers.
     paths = {*named_paths, *linked_paths} if is_assignment(demo.content) else {*named_paths, *linked_paths, *read_paths}
-    withheld_files = data_files.withheld_files(settings, paths)
 
     # Libraries read files too, and code also names the files that it writes. Neither kind is missed.
     all_sources = code_sources + data_files.module_sources(named_paths)
     needed_paths = (named_paths & read_paths) | data_files.mentioned_files(read_paths, all_sources, settings.root)
-    needed_paths |= {path for path in named_paths if demo.saved or withheld_files.get(path) == privacy.OUTSIDE}
-    public_paths = paths - withheld_files.keys()
-    missing_files = {path: reason for path, reason in withheld_files.items() if path in needed_paths}
-    return NotebookFiles(public_paths, public_paths & needed_paths, missing_files)
+    if demo.saved:
+        needed_paths |= named_paths
+    return UsedFiles(paths, named_paths, needed_paths & paths)
 
 
 def by_relative_path(paths: Iterable[Path], top_folder: Path) -> dict[Path, Path]:

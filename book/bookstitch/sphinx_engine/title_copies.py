@@ -27,7 +27,7 @@ def drop_anchors(app: Any, doctree: nodes.document) -> None:
     for copy in (env.tocs[env.docname], env.titles[env.docname], *local_contents):
         for raw_node in copy.findall(nodes.raw):
             raw_node[:] = [nodes.Text(LINK_TAG_OR_ID.sub("", raw_node.astext()))]
-        for span in copy.findall(lambda node: isinstance(node, nodes.inline | nodes.literal)):  # as in MyST's `[Loops]{#loops}`
+        for span in (*copy.findall(nodes.inline), *copy.findall(nodes.literal)):  # as in MyST's `[Loops]{#loops}`
             span["ids"] = []
 
 
