@@ -166,6 +166,7 @@ def test_book_in_a_subfolder_gets_the_requirements_of_its_repository(course, tmp
         (code("# open(os.path.join('..', 'data', 'tides.csv'))"), False),
         (markdown("[Tides](../data/tides.csv)"), True),
         (markdown("<!-- After Friday:\n[Tides](../data/tides.csv) -->"), False),
+        (markdown("For tutors: [Tides](../data/tides.csv)") | {"metadata": {"tags": ["remove-cell"]}}, False),
     ],
 )
 def test_without_a_run_the_lessons_text_chooses_its_files(course, cell, is_zipped):

@@ -14,7 +14,7 @@ from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.notebooks.discovery import is_numbered_notebook
-from bookstitch.notebooks.public import for_readers
+from bookstitch.notebooks.public import for_download, for_readers
 from bookstitch.notebooks.runner import Result
 from bookstitch.notebooks.solution_files import data_files_for_students
 
@@ -46,7 +46,7 @@ def files_of(settings: Settings, result: Result) -> tuple[set[Path], dict[Path, 
 
 def files_used_by(settings: Settings, result: Result) -> UsedFiles:
     demo = result.demo
-    cells = for_readers(settings, demo, demo.content)["cells"]
+    cells = for_download(for_readers(settings, demo, demo.content))["cells"]
     code_sources = [cell["source"] for cell in cells if cell["cell_type"] == "code"]
     prose_sources = [HTML_COMMENT.sub("", cell["source"]) for cell in cells if cell["cell_type"] == "markdown"]
     named_paths = {*data_files.files_named_in(settings, result, code_sources), *data_files_for_students(demo)}
