@@ -129,7 +129,7 @@ addEventListener("DOMContentLoaded", async () => {
 
   // A control keeps the keys that it needs, but never those of a clicker.
   function isForControl({ key, target }) {
-    if (key.startsWith("Page")) return false;
+    if (key === "PageUp" || key === "PageDown") return false;
     if (key === "Escape") return target.matches("textarea, dialog *");
     return target.matches("input, select, textarea, video, audio, [role=slider]") || (key === " " && target.matches("button, summary"));
   }
