@@ -363,7 +363,7 @@ def test_project_keeps_the_contents_and_hidden_cells_of_nbsphinx(course: Course)
     course.adopt()
     built = course.run("bookstitch.__main__", "build", "-W")
     assert built.status == 0, built.text
-    assert 'rel="next" title="Lesson" href="z%20z.html"' in course.html("index")
+    assert 'rel="next" title="Z" href="z%20z.html"' in course.html("index")
     assert "For Jupyter only" not in course.html("index")
 
 
