@@ -225,6 +225,7 @@ def test_page_is_released_by_the_first_build_after_its_date(tmp_path):
     main(["init", str(tmp_path)])
     course.write("_toc.yml", "root: README\nentries:\n- glob: week2/*")
     for year, is_released in [("9999", False), ("2000", True)]:
+        course.append("conf.py", "bookstitch_private = []")
         course.append("conf.py", example("appearance", "date.today()").replace("2030", year))
         course.build("-W")
         assert bool(files_with(tmp_path, "okapi")) == is_released
