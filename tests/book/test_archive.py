@@ -119,6 +119,7 @@ def test_private_file_that_a_lesson_writes_itself_is_not_missed(course):
 
 def test_without_the_zip_one_note_names_the_public_files_that_students_lack(course):
     source = "open('linked.csv'), open('marks.csv'), open('result.csv', 'w'), open(f'{name}.txt')"
+    course.write("week 1/gauge.py", "open(os.path.join('..', 'data', 'tides.csv'))")
     course.chapter("other", markdown("# Other\n\n[Data](linked.csv)"), code(source))
     for name in ("linked.csv", "marks.csv", "result.csv"):
         course.write(name, "1")
@@ -163,6 +164,7 @@ def test_book_in_a_subfolder_gets_the_requirements_of_its_repository(course, tmp
         (code('folder = Path("..") / "data"\nopen(folder / "tides.csv")'), True),
         (code("open(Path.cwd().parent / 'data' / f'ti{rest}.csv')"), True),
         (code('needed = "../data/t*.csv"', "remove-cell"), True),
+        (code("open(Path.cwd().parent / 'data' / name)"), False),
         (code("# open(os.path.join('..', 'data', 'tides.csv'))"), False),
         (markdown("[Tides](../data/tides.csv)"), True),
         (markdown("<!-- After Friday:\n[Tides](../data/tides.csv) -->"), False),

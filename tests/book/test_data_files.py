@@ -71,6 +71,14 @@ def test_data_beside_the_folder_of_demos_keeps_its_place(settings: Settings, sou
         assert archive.namelist() == ["data/rain.csv"]
 
 
+def test_joined_path_brings_no_file_and_no_warning_to_a_book_without_the_zip(settings: Settings) -> None:
+    result = result_of(settings, code("join('..', 'data', 'rain.csv'), join('..', '..', 'outside.csv')"))
+    layout = lay_out(settings, [result])
+    assert names(layout.source_by_lite_path) == {"sub/local.txt"}
+    assert layout.warnings == []
+    assert cell_program(settings, result).files == []
+
+
 def test_an_editable_cell_does_not_get_what_only_other_cells_have_read(settings: Settings) -> None:
     result = result_of(settings, code("open('../data/rain.csv')"), read=("data/rain.csv", "data/wind.csv"))
     assert cell_program(settings, result).files == [settings.root / "data/rain.csv"]

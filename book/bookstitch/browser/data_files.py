@@ -62,7 +62,9 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
         all_sources = list(map(without_comments, cell_sources + module_sources(paths)))
         code = "\n".join(all_sources)
         literal_names = {name for source in all_sources for name in named_files.names_in(source)}
-        matches_by_name = {name: named_files.matches(folder, name) for name in literal_names | joined_names(code)}
+        # Joined names need the option, so that an upgrade alone neither publishes a file nor fails -W.
+        names = literal_names | joined_names(code) if "zip" in settings.launch else literal_names
+        matches_by_name = {name: named_files.matches(folder, name) for name in names}
         name_by_folder = {path: name for name, matches in sorted(matches_by_name.items()) for path in matches if path.is_dir()}
         found_paths = {path for matches in matches_by_name.values() for path in matches if path.is_file()}
         found_paths |= imported_files([folder, *name_by_folder], code, read_paths or ())

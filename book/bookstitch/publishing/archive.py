@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from bookstitch import privacy
@@ -105,6 +106,7 @@ def requirement_files(settings: Settings, list_path: Path) -> set[Path]:
 
 def files_that_students_lack(settings: Settings, results: Iterable[Result], offered_paths: set[Path]) -> list[str]:
     """Return the names of some public files that these notebooks need, and that the site does not offer."""
+    settings = replace(settings, launch=("zip",))  # to find the files that the zip would have
     paths: list[Path] = []
     for result in results:
         with suppress(OSError):  # an unreadable module must not stop a build that does not need it
