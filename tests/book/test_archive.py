@@ -108,6 +108,24 @@ def test_zip_follows_the_course_from_build_to_build(course):
     assert not zip_path(course).exists()
 
 
+def test_module_is_zipped_without_its_solution(course):
+    course.write("week 1/gauge.py", "### BEGIN SOLUTION\nlevel = 'okapi'\n### END SOLUTION")
+    adopt_with_zip(course)
+    course.build()
+    assert b"okapi" not in zipped(course)["week 1/gauge.py"]
+
+
+def test_private_demo_that_no_page_shows_is_not_zipped(tmp_path):
+    course = ManualCourse(tmp_path)
+    course.configure(launch=["zip"], allow_unused=True)
+    course.page("index", "# Tides")
+    course.saved("01-lab", code("1"))
+    course.saved("02-exam", code("2"))
+    course.write(".gitignore", "*exam*\n")
+    course.build()
+    assert list(zipped(course)) == ["demos/01-lab.ipynb"]
+
+
 def test_private_file_that_a_lesson_writes_itself_is_not_missed(course):
     course.chapter("plot", markdown("# Plot"), code("figure.savefig('plot.png')"))
     course.write("plot.png", "")

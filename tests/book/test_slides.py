@@ -67,6 +67,7 @@ def course(tmp_path_factory):
     for name, (cells, _) in LECTURES.items():
         new_course.chapter(name, *cells)
     new_course.chapter("sizes", slide("# Sizes\n\n[The end](#End)"), slide(paragraphs(12)), slide(paragraphs(30)), slide("## End"))
+    new_course.chapter("wide", slide("# Wide\n\n<div style='width: 900px'>A diagram</div>"), slide("Later"))
     new_course.chapter("quiz", slide("# Quiz\n\n" + QUIZ), slide("Later"))
     new_course.chapter("plain", slide("# One pasted mark"), markdown("Text"))
     adopt(new_course.root, run=True)
@@ -173,6 +174,11 @@ def test_long_slide_shrinks_and_a_longer_one_scrolls_at_full_size(page):
     expect(page.get_by_text("Line 29.")).to_be_in_viewport()
     page.keyboard.press("PageDown")
     expect(counter(page)).to_have_text("4 / 4")
+
+
+def test_wide_slide_shrinks_to_the_window(page):
+    present(page, "wide")
+    expect(page.get_by_text("A diagram")).to_be_in_viewport(ratio=0.99)
 
 
 def test_plot_shrinks_to_share_its_slide_with_text(page):
