@@ -119,3 +119,13 @@ def step_through(page: Any, *, axe: bool = True, pictures: Path | None = None) -
         captions.append([frame["caption"] for frame in seen])
     assert not errors
     return captions
+
+
+@contextmanager
+def page_without_errors(browser: Any, **options: Any) -> Iterator[Any]:
+    """Yield a new page, and fail afterwards if one of its scripts has raised an error."""
+    errors: list[str] = []
+    with browser.new_page(**options) as page:
+        page.on("pageerror", lambda error: errors.append(error.message))
+        yield page
+    assert not errors, errors

@@ -9,7 +9,7 @@ from bookmaker import REPOSITORY, code, example, markdown
 from bookstitch.adoption.course import adopt
 from coursemaker import PICTURE, Course
 from sitefiles import files_with
-from stepping import chromium
+from stepping import chromium, page_without_errors
 from test_course import expect
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
@@ -84,12 +84,8 @@ def browser():
 
 @pytest.fixture
 def page(browser, course):
-    errors = []
-    with browser.new_context(base_url=(course.root / "_build/html").as_uri() + "/", has_touch=True) as context:
-        tab = context.new_page()
-        tab.on("pageerror", lambda error: errors.append(error.message))
+    with page_without_errors(browser, base_url=(course.root / "_build/html").as_uri() + "/", has_touch=True) as tab:
         yield tab
-    assert errors == []
 
 
 def counter(page):

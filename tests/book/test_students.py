@@ -11,7 +11,7 @@ from bookstitch.adoption.course import adopt
 from bs4 import BeautifulSoup
 from coursemaker import PICTURE, Course
 from PIL import Image
-from stepping import chromium
+from stepping import chromium, page_without_errors
 from test_course import expect, served
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
@@ -67,12 +67,8 @@ def browser():
 
 @pytest.fixture
 def page(browser, course):
-    errors = []
-    with served(course.root / "_build/html") as home, browser.new_context(base_url=home, reduced_motion="reduce") as context:
-        tab = context.new_page()
-        tab.on("pageerror", lambda error: errors.append(error.message))
+    with served(course.root / "_build/html") as home, page_without_errors(browser, base_url=home, reduced_motion="reduce") as tab:
         yield tab
-    assert errors == []
 
 
 def search(page, query):
