@@ -6,7 +6,7 @@ import zipfile
 
 import nbformat
 import pytest
-from bookmaker import code, markdown, marker
+from bookmaker import code, markdown, marker, printed, ran
 from bookstitch.adoption.course import adopt
 from bookstitch.config.settings import Settings
 from bookstitch.publishing.archive import Archive
@@ -119,8 +119,8 @@ def test_private_demo_that_no_page_shows_is_not_zipped(tmp_path):
     course = ManualCourse(tmp_path)
     course.configure(launch=["zip"], allow_unused=True)
     course.page("index", "# Tides")
-    course.saved("01-lab", code("1"))
-    course.saved("02-exam", code("2"))
+    course.saved("01-lab", ran("1", printed("1")))
+    course.saved("02-exam", ran("2", printed("2")))
     course.write(".gitignore", "*exam*\n")
     course.build()
     assert list(zipped(course)) == ["demos/01-lab.ipynb"]
