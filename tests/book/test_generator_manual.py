@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+import tomllib
 
 import pytest
 
@@ -18,6 +19,7 @@ from markdown_it import MarkdownIt
 from mdit_py_plugins.anchors import anchors_plugin
 from sitefiles import files_with
 from stepping import chromium
+from support.environment_variables import variables_read_by
 
 ENTRANCE = REPOSITORY / "book/README.md"
 each_page = pytest.mark.parametrize("path", [ENTRANCE, *MANUAL_PAGES], ids=lambda path: path.stem)
@@ -69,6 +71,29 @@ def test_help_names_the_entrance():
 def test_the_tables_have_every_option_with_its_default():
     rows = re.findall(r"(?m)^\| `bookstitch_(\w+) = (.*?)` \|", MANUAL)
     assert {name: ast.literal_eval(default) for name, default in rows} == DEFAULTS
+
+
+def names_in_table(heading):
+    """Return the names in the first column of a table on the page of options."""
+    table = MANUAL.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    first_cells = re.findall(r"(?m)^\| (`.*?) \|", table)
+    return set(re.findall(r"`(.*?)`", " ".join(first_cells)))
+
+
+def test_the_manual_lists_every_extra():
+    project = tomllib.loads((REPOSITORY / "book/pyproject.toml").read_text("utf8"))["project"]
+    assert names_in_table("Extras") == set(project["optional-dependencies"])
+
+
+def test_the_manual_lists_every_environment_variable():
+    of_other_programs = {"MPLBACKEND", "PATH", "PYTHONPATH", "SHELL", "SYSTEMROOT", "XDG_CONFIG_HOME"}
+    between_own_processes = {"BOOKSTITCH_BACKUP", "BOOKSTITCH_QUESTION_SIGN", "BOOKSTITCH_REPORT", "BOOKSTITCH_TRACE"}
+    variables = variables_read_by(REPOSITORY / "book/bookstitch") - of_other_programs - between_own_processes
+    assert variables - names_in_table("Environment variables") == set()
+
+
+def test_the_manual_stays_short():
+    assert len(MANUAL.split()) <= 12_000
 
 
 def test_the_manual_names_no_other_option():
@@ -226,6 +251,6 @@ def test_page_is_released_by_the_first_build_after_its_date(tmp_path):
     course.write("_toc.yml", "root: README\nentries:\n- glob: week2/*")
     for year, is_released in [("9999", False), ("2000", True)]:
         course.append("conf.py", "bookstitch_private = []")
-        course.append("conf.py", example("appearance", "date.today()").replace("2030", year))
+        course.append("conf.py", example("privacy", "date.today()").replace("2030", year))
         course.build("-W")
         assert bool(files_with(tmp_path, "okapi")) == is_released
