@@ -28,7 +28,7 @@ from typing import Any, ClassVar
 
 from bookstitch.directives.terminal import TerminalError, parse, run_session
 from bookstitch.problems import BookError
-from bookstitch.sphinx_engine.directive_cache import cached, depend_on
+from bookstitch.rendering.directive_cache import cached, depend_on
 from bookstitch.sphinx_engine.extension import stop_on_book_error
 from bookstitch.stitching.build_state import Watched, build_of, page_of
 from docutils import nodes

@@ -11,12 +11,12 @@ import pytest
 from mutants.bugs import BUGS
 
 FILE_NAMES_BY_FOLDER = {
-    "book": """
+    "build_your_own": "checker",
+    "contract": "*",
+    "generator": """
         adoption archive build caching chapter_runs command_line generator_manual handouts mathjax native_readers preview
         publishing quiz running saved_work written_files
     """,
-    "build_your_own": "checker",
-    "contract": "*",
     "peers": "*",
     "postgres": """
         backups callers django encryption fence finished_work limits mishaps move open_transactions outage refusals requests rows
@@ -34,11 +34,11 @@ FILE_PATTERNS = [f"tests/{folder}/test_{name}.py" for folder, names in FILE_NAME
 
 SINGLE_TESTS = {
     *(bug.test for bug in BUGS),  # each guards a promise
-    "book/test_privacy.py::test_a_jupyter_book_holds_back_an_unlisted_page_with_its_labels_exports_and_answers",
-    "book/test_privacy.py::test_code_in_the_browser_gets_no_private_file_and_loses_one_that_becomes_private",
-    "book/test_published_assignments.py::test_solutions_are_in_the_site_only_while_the_teacher_asks",
-    "book/test_term.py::test_init_counts_the_notebooks_that_a_jupyter_book_then_runs",
-    "book/test_term.py::test_removed_prose_is_in_no_download_and_removed_code_stays",
+    "generator/test_privacy.py::test_a_jupyter_book_holds_back_an_unlisted_page_with_its_labels_exports_and_answers",
+    "generator/test_privacy.py::test_code_in_the_browser_gets_no_private_file_and_loses_one_that_becomes_private",
+    "generator/test_published_assignments.py::test_solutions_are_in_the_site_only_while_the_teacher_asks",
+    "generator/test_term.py::test_init_counts_the_notebooks_that_a_jupyter_book_then_runs",
+    "generator/test_term.py::test_removed_prose_is_in_no_download_and_removed_code_stays",
     "postgres/test_growth.py::test_busy_partitions_move_between_two_calls",
     # The newest release's programs open its courses, which are the generator's stores.
     "released/test_released.py::test_what_a_release_with_postgres_left_behind_keeps_working[v6-check_programs.py]",

@@ -20,7 +20,7 @@ from bookstitch.adoption.toc_file import (
     without_empty_lists,
     yaml_scalar,
 )
-from bookstitch.notebooks.regions import indentation
+from bookstitch.assignments.regions import indentation
 from bookstitch.problems import BookError
 
 COMMENT_MARK = re.compile(r"^( *)# ?(?= *(?:- file|- caption|(?:- )?chapters|sections|title):)")

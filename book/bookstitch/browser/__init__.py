@@ -6,5 +6,6 @@ During the build, `downloads` fetches files from npm and PyPI, and `runtime` say
 needs, `cell_identity` tells a browser how to recognise it, and `trial` runs the author's code under Node, as a page will.
 
 In the browser, `cell_runner` runs an editable cell, and `on_demand` fetches whatever the bundle has left out.
-`ipython_display` and `ipywidgets_stand_in` take the place of two packages that a cell may import.
+`distribution` loads Matplotlib and its like, and `plot_backend` shows their plots. `ipython_display` and `ipywidgets_stand_in`
+take the place of two packages that a cell may import.
 """

@@ -20,20 +20,21 @@ from pathlib import Path
 from typing import Any
 
 from bookstitch import messages
-from bookstitch.browser import data_files, runtime
+from bookstitch.browser import runtime
 from bookstitch.browser.bytecode import MEMO, module_name, with_parent_packages
 from bookstitch.browser.downloads import KEY_CHARS, filling, node_path
 from bookstitch.config.settings import Settings, importable_from
 from bookstitch.files import files, make_zip
 from bookstitch.messages import translate
-from bookstitch.notebooks.public import public_file
+from bookstitch.privacy import data_files
+from bookstitch.privacy.public import public_file
 from bookstitch.problems import BookError
 
 HERE = Path(__file__).parent
 PACKAGE = HERE.parent
 STATIC = PACKAGE / "static" / "live"
 PORTABLE = ["cell.py", "markup.py", "messages.py", "stage.py"]  # the files of this package that code in a browser may use
-PORTABLE += ["steps.py", "quiz.py", "display.py", "formulas.py", "stitching/__init__.py", "stitching/raw_html.py"]
+PORTABLE += ["steps.py", "quiz.py", "display.py", "formulas.py", "raw_html.py"]
 PORTABLE += [f"static/{name}.{kind}" for name in ("steps", "quiz") for kind in ("css", "js")]
 PORTABLE += [f"browser/{name}.py" for name in ("__init__", "cell_runner", "ipython_display", "on_demand")]
 PORTABLE += ["browser/distribution.py", "browser/plot_backend.py"]

@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
+from bookstitch.assignments.nbgrader_marks import grading_of
 from bookstitch.caching.fingerprints import digest
 from bookstitch.notebooks.discovery import Notebook
-from bookstitch.notebooks.nbgrader_marks import grading_of
-from bookstitch.notebooks.runner import NUMBER
+from bookstitch.notebooks.results import NUMBER
 
 POSITIONAL_ID = re.compile(r"(cell-)?\d{1,4}")  # nbstripout numbers the cells, and so does a run if they have no ids
 

@@ -1,1 +1,4 @@
-"""The directives that a page can use. Each module is named after its directive, and `programs` runs the author's code for them."""
+"""The directives that a page can use: `demo`, `quiz`, `exercise`, `live`, `drawn`, `terminal` and `edition`.
+
+`programs` runs the author's code for them.
+"""

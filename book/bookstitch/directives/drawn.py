@@ -33,9 +33,9 @@ from sphinx.util.docutils import SphinxDirective
 from bookstitch.directives import programs
 from bookstitch.display import Output
 from bookstitch.messages import translate
-from bookstitch.notebooks.leaks import notebook_leaks
-from bookstitch.sphinx_engine.directive_cache import Failed, cached_call, depend_on
-from bookstitch.sphinx_engine.render import render_outputs
+from bookstitch.privacy.leaks import notebook_leaks
+from bookstitch.rendering.boxes import render_outputs
+from bookstitch.rendering.directive_cache import Failed, cached_call, depend_on
 from bookstitch.stitching.build_state import Watched, build_of, page_of, source_location
 
 

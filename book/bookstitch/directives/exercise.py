@@ -31,8 +31,8 @@ from bookstitch.directives.live import Running
 from bookstitch.display import with_code
 from bookstitch.markup import Markup, tag
 from bookstitch.messages import catalog, translate
-from bookstitch.notebooks.leaks import find_leak
-from bookstitch.sphinx_engine.directive_cache import cached_call
+from bookstitch.privacy.leaks import find_leak
+from bookstitch.rendering.directive_cache import cached_call
 from bookstitch.stitching.build_state import page_of
 
 

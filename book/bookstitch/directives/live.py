@@ -39,8 +39,8 @@ from bookstitch.config.settings import Settings
 from bookstitch.directives import programs
 from bookstitch.directives.drawn import FromCode
 from bookstitch.markup import Markup, tag
-from bookstitch.notebooks.leaks import find_leak
-from bookstitch.sphinx_engine.directive_cache import cached_call, depend_on
+from bookstitch.privacy.leaks import find_leak
+from bookstitch.rendering.directive_cache import cached_call, depend_on
 from bookstitch.sphinx_engine.language import add_catalog_to_page
 from bookstitch.stage import parse_trail
 from bookstitch.stitching.build_state import Watched, build_of, page_of

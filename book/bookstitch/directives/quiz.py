@@ -35,9 +35,9 @@ from bookstitch.display import asset
 from bookstitch.markup import escaped
 from bookstitch.messages import translate
 from bookstitch.quiz import BadQuiz, Passage, Run
-from bookstitch.sphinx_engine.directive_cache import Failed, cached_call
+from bookstitch.raw_html import balance_tags
+from bookstitch.rendering.directive_cache import Failed, cached_call
 from bookstitch.stitching.build_state import build_of, page_of, source_location
-from bookstitch.stitching.raw_html import balance_tags
 
 OPTIONS = ("predict", "folder", "name", "class")
 

@@ -52,9 +52,9 @@ from sphinx.util.docutils import SphinxDirective
 from bookstitch.caching.store import tracing_variables
 from bookstitch.config.settings import Settings, pythonpath
 from bookstitch.files import paths_to_copy
-from bookstitch.notebooks.kernel import KILLED, kill_process_group
-from bookstitch.notebooks.leaks import find_leak
-from bookstitch.sphinx_engine.directive_cache import cached
+from bookstitch.kernels.kernel import KILLED, kill_process_group
+from bookstitch.privacy.leaks import find_leak
+from bookstitch.rendering.directive_cache import cached
 from bookstitch.stitching.build_state import Watched, build_of, page_of
 
 TIMEOUT_S = 60.0

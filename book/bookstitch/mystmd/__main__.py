@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import Any
 
 from bookstitch.config.config_files import MYST
+from bookstitch.execution.scheduler import execute
 from bookstitch.mystmd import REPORT, notebook, solutions
 from bookstitch.mystmd.page import Stitcher
 from bookstitch.mystmd.project import open_book
 from bookstitch.mystmd.tree import Node
-from bookstitch.notebooks.runner import prepare_notebook, with_outputs
-from bookstitch.notebooks.scheduler import execute
+from bookstitch.notebooks.results import prepare_notebook, with_outputs
 from bookstitch.problems import BookError
 from bookstitch.stitching.build_state import Build, Page, book_problems
 

@@ -14,9 +14,9 @@ from urllib.parse import unquote
 from bookstitch.markup import tag
 from bookstitch.messages import translate
 from bookstitch.mystmd.tree import Node, outputs_of, walk
-from bookstitch.notebooks.leaks import WIDGET_STATE, widget_models
+from bookstitch.raw_html import replace_addresses
 from bookstitch.stitching.outputs import PDF, PICTURES, TEXT, WIDGET_VIEW, has_tag
-from bookstitch.stitching.raw_html import replace_addresses
+from bookstitch.widgets.trees import WIDGET_STATE, widget_models
 
 HTML = "text/html"
 WIDGETS_JS = "https://cdn.jsdelivr.net/npm/@jupyter-widgets/html-manager@1/dist/embed.js"  # where Sphinx's pages get it, too

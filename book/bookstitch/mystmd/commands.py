@@ -11,9 +11,9 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
 from bookstitch.config.config_files import LOADER, MYST
+from bookstitch.execution.scheduler import execute_some
 from bookstitch.mystmd import REPORT
 from bookstitch.mystmd.project import chapters, open_book
-from bookstitch.notebooks.scheduler import execute_some
 from bookstitch.problems import BookError
 
 

@@ -14,12 +14,12 @@ from bookstitch.mystmd import cells
 from bookstitch.mystmd.tree import Node, is_code_cell, make_node, raw_html, text, walk
 from bookstitch.mystmd.unsupported import NOT_EDITABLE, why_unsupported
 from bookstitch.notebooks.discovery import Notebook
-from bookstitch.notebooks.runner import NUMBER, cell_name
+from bookstitch.notebooks.results import NUMBER, cell_name
 from bookstitch.problems import BookError
+from bookstitch.prose.outline import take_title
 from bookstitch.stitching import outputs
 from bookstitch.stitching.cell_selection import NESTED_DEMO
 from bookstitch.stitching.markers import MARKER
-from bookstitch.stitching.outline import take_title
 
 LABELS = ("identifier", "label", "html_id")
 

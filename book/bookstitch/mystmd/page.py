@@ -16,7 +16,7 @@ from bookstitch.mystmd import cells, notebook
 from bookstitch.mystmd.tree import Node, embed, make_node, raw_html, text, walk
 from bookstitch.mystmd.unsupported import NOT_EDITABLE, why_unsupported
 from bookstitch.notebooks.discovery import Notebook
-from bookstitch.notebooks.runner import NUMBER, Result, prepare_notebook, with_outputs
+from bookstitch.notebooks.results import NUMBER, Result, prepare_notebook, with_outputs
 from bookstitch.problems import BookError
 from bookstitch.publishing import notebook_links
 from bookstitch.stitching import outputs

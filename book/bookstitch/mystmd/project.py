@@ -13,8 +13,8 @@ from bookstitch.config.config_files import MYST, read_yaml
 from bookstitch.config.options import SPHINX_ONLY
 from bookstitch.config.rules import is_text, list_of
 from bookstitch.config.settings import Settings
+from bookstitch.execution.scheduler import locate_results
 from bookstitch.notebooks.discovery import Notebook, discover, is_numbered_notebook
-from bookstitch.notebooks.scheduler import locate_results
 from bookstitch.problems import BookError
 from bookstitch.publishing import notebook_links
 from bookstitch.stitching.build_state import Build

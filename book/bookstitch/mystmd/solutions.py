@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
+from bookstitch.assignments.public_version import fault_in_marks
 from bookstitch.config.settings import Settings
 from bookstitch.mystmd.tree import Node, walk
-from bookstitch.notebooks.assignments import fault_in_marks
-from bookstitch.notebooks.public import has_secrets, read_assignment, shows_solutions, teacher_notice
+from bookstitch.privacy.public import has_secrets, read_assignment, shows_solutions, teacher_notice
 
 REMEDY = "give it the students' version, or build with Sphinx or Jupyter Book 1"
 

@@ -2,11 +2,10 @@
 
 - `notebook_links` lets a reader download a demo as `.ipynb`, or open it in JupyterLite, Colab or Binder.
 - `notebook_files` chooses the data and modules that go with a notebook, and `archive` zips them for students.
-- `jupyterlite` puts JupyterLite into the site, and `pdf` prints the site in the page order that `contents` gives.
-  `printed_solutions` moves the solutions of a handout to its back.
+- `jupyterlite` puts JupyterLite into the site, with the `jupyterlite_files`.
+- `pdf` prints the site in the order of `contents`, and `printed_solutions` moves the solutions of a handout to its back.
 - `mathjax` gives the site its own copy of MathJax.
 - `edition` gives the commit, the date and the versions of a build.
-- `site_record` remembers which of the author's files a site has.
 - `extension` joins these to Sphinx.
 - `github_pages` gives a book the workflow that publishes it, and `versions` pins the packages that it installs.
 """

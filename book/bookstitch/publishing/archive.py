@@ -9,16 +9,19 @@ from dataclasses import replace
 from pathlib import Path
 
 from bookstitch import privacy
-from bookstitch.browser import bundle, data_files
+from bookstitch.browser import bundle
 from bookstitch.caching import file_groups, store
 from bookstitch.config.settings import Settings
 from bookstitch.files import file_stamp, make_zip, write_atomically
-from bookstitch.notebooks import environment, named_files, record
-from bookstitch.notebooks.public import public_file
-from bookstitch.notebooks.runner import Result
+from bookstitch.kernels import environment
+from bookstitch.notebooks import named_files
+from bookstitch.notebooks.results import Result
+from bookstitch.privacy import data_files
+from bookstitch.privacy.public import public_file
 from bookstitch.publishing.github_pages import read_exactly
 from bookstitch.publishing.notebook_files import by_relative_path, files_beside_demos, files_of, files_used_by
 from bookstitch.publishing.notebook_links import ARCHIVE, downloads
+from bookstitch.writes import record
 
 ITEMS_LISTED = 4  # in one message
 FILES_CHECKED_MAX = 200  # for the note; asking whether each file of a large data set is private takes minutes

@@ -9,10 +9,10 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
-from bookstitch.browser import data_files
 from bookstitch.config.settings import Settings
-from bookstitch.notebooks.public import public_file
-from bookstitch.notebooks.runner import Result
+from bookstitch.notebooks.results import Result
+from bookstitch.privacy import data_files
+from bookstitch.privacy.public import public_file
 from bookstitch.publishing.notebook_files import by_relative_path, files_beside_demos, files_of
 from bookstitch.publishing.notebook_links import needs_processes
 

@@ -8,15 +8,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bookstitch import privacy
-from bookstitch.browser import data_files
+from bookstitch.assignments.public_version import is_assignment
 from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks import named_files
-from bookstitch.notebooks.assignments import is_assignment
 from bookstitch.notebooks.discovery import is_numbered_notebook
-from bookstitch.notebooks.public import for_download, for_readers
-from bookstitch.notebooks.runner import Result
-from bookstitch.notebooks.solution_files import data_files_for_students
+from bookstitch.notebooks.results import Result
+from bookstitch.privacy import data_files
+from bookstitch.privacy.public import for_download, for_readers
+from bookstitch.privacy.solution_files import data_files_for_students
 
 HTML_COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 

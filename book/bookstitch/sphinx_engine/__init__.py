@@ -1,19 +1,10 @@
-"""Builds a book with Sphinx or Jupyter Book 1.
+"""Connects the other packages to Sphinx and Jupyter Book 1: the build's events, the theme and the commands.
 
-`extension` lists the events of a build in order, and `page_discovery` tells pages from notebooks. `stitch` replaces the markers
-with what `render` makes of a notebook, helped by `mime_types`, `links`, `headings` and `gallery`. `line_wrapping` wraps long
-listings.
+`extension` lists the events of a build in order. `chapters` finds the notebooks that are pages, and `myst_nb_pages` deals with
+those that are left to MyST-NB. `report` shows the progress, and `speedups` makes Sphinx quicker.
 
-`chapters` finds the notebooks that are pages themselves, which `page_parser` reads, with `copy_links` for a README.
-`menu` tidies their titles in an adopted course, and `title_copies` gives the search and the other links those titles.
-`slides` lets a chapter present itself.
+`theme` and `language` set up the pages. `menu` tidies an adopted course's titles, `title_copies` gives them to the search and other
+links, and `sidebar` draws the menu.
 
-Demos and chapters alike go through `notebook_tokens`, and then through `renderer`, with `blocks` and `anchors`.
-
-`private_pages` and `linked_files` keep private files out of the site, and `public_copies` a teacher's solutions. `site_plan` lists
-the site's files, and `site_update` deletes those that have left it.
-
-`incremental` decides what a second build must redo, `speedups` and `sidebar` make it quick, and `report` says where it is.
-`widget_nodes` puts widgets into a page, and `directive_cache` gives a directive its result.
-`commands` and `preview` serve `python -m bookstitch`, the latter with `preview_jobs` and `drafts`.
+`commands` and `preview` serve the command line, the latter with `preview_jobs` and `drafts`.
 """

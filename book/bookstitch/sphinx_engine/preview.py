@@ -20,13 +20,14 @@ from pathlib import Path
 from typing import Any
 
 from bookstitch.config.settings import Settings
+from bookstitch.execution.scheduler import RUNS_MAX
 from bookstitch.files import PAGE_SUFFIXES, files, modified_ns
-from bookstitch.notebooks import originals
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS
-from bookstitch.notebooks.scheduler import RUNS_MAX
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import drafts
 from bookstitch.sphinx_engine.preview_jobs import Job, Outcome, run_notebooks, write_pages
+from bookstitch.stitching.build_state import DRAFT
+from bookstitch.writes import originals
 
 POLL_S = 0.2
 STATUS = "/_bookstitch/status"
@@ -124,7 +125,7 @@ class Preview:
                     continue
                 first_draft_time = math.inf
                 drafted_data |= {path for path in edited_paths if path.suffix not in EDITED_SUFFIXES}
-                draft = self.write_pages(drafts.DRAFT)
+                draft = self.write_pages(DRAFT)
                 self.show(draft, drafts.SITE_NAME)
                 if is_superseded(due_code, draft):
                     return None
@@ -133,7 +134,7 @@ class Preview:
     def after_failure(self, run_outcome: Outcome, due_code: dict[str, str]) -> Outcome:
         """Show the prose in spite of a failed run. Returns the failure, or what is due if the author has edited the code since."""
         self.watch(run_outcome.outside_paths)
-        draft = self.write_pages(drafts.DRAFT)
+        draft = self.write_pages(DRAFT)
         self.show(draft, drafts.SITE_NAME)
         return self.write_pages(drafts.UNLESS_DUE) if is_superseded(due_code, draft) else run_outcome
 

@@ -19,13 +19,13 @@ from sphinx.application import builtin_extensions
 
 from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest
-from bookstitch.notebooks.leaks import COLOUR
-from bookstitch.notebooks.runner import Result
-from bookstitch.notebooks.scheduler import execute
+from bookstitch.execution.scheduler import execute
+from bookstitch.notebooks.results import Result
+from bookstitch.privacy.leaks import COLOUR
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import drafts
 from bookstitch.sphinx_engine.commands import open_book, open_dry, status_stream
-from bookstitch.stitching.build_state import BUILDS, PREVIEW, build_of
+from bookstitch.stitching.build_state import BUILDS, DRAFT, PREVIEW, build_of
 
 PRELOADED = [__name__, "bookstitch.sphinx_engine.extension", "papermill", "jupytext", "myst_nb.sphinx_ext", *builtin_extensions]
 PRELOADED += ["jupyter_book.config", "sphinx_book_theme", "sphinx_design.extension", "sphinxcontrib.bibtex", "IPython.lib.lexers"]
@@ -110,7 +110,7 @@ def run_notebooks(report: Callable[[str], None], root: Path) -> Outcome:
 def write_pages(_report: object, root: Path, tags: list[str], verbose: bool) -> Outcome:
     """Run one build. ``tags`` may have one of those in `drafts`."""
     warnings = io.StringIO()
-    site_name = drafts.SITE_NAME if drafts.DRAFT in tags else "html"
+    site_name = drafts.SITE_NAME if DRAFT in tags else "html"
     try:
         with (
             status_stream(verbose=verbose, shows_phases=False) as status,

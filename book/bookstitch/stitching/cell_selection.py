@@ -12,14 +12,14 @@ from typing import Any
 
 from nbformat.v4 import new_output
 
+from bookstitch.assignments.public_version import WITHHELD
 from bookstitch.config.settings import Settings
 from bookstitch.messages import translate
-from bookstitch.notebooks.assignments import WITHHELD
 from bookstitch.notebooks.cell_options import OPTIONS as CELL_OPTIONS
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS, Key, number_of, unknown_demo_message
-from bookstitch.notebooks.leaks import notebook_leaks
-from bookstitch.notebooks.runner import NUMBER, Result
-from bookstitch.stitching.jupyter_cells import IS_EXCERPT
+from bookstitch.notebooks.results import NUMBER, Result
+from bookstitch.privacy.leaks import notebook_leaks
+from bookstitch.prose.jupyter_cells import IS_EXCERPT
 from bookstitch.stitching.markers import VALID_MARKER
 from bookstitch.stitching.outputs import TEXT, visible_outputs, with_loaders
 

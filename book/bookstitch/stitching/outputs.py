@@ -19,12 +19,12 @@ from bookstitch.config.settings import Settings
 from bookstitch.messages import translate
 from bookstitch.notebooks.console import say
 from bookstitch.notebooks.discovery import Notebook
-from bookstitch.notebooks.leaks import widget_models
-from bookstitch.notebooks.runner import IF_INTENDED, cell_name
+from bookstitch.notebooks.results import IF_INTENDED, cell_name
 from bookstitch.problems import BookError
-from bookstitch.stitching import ansi, widget_drawing
+from bookstitch.stitching import ansi
 from bookstitch.stitching.translated_outputs import translated_output
-from bookstitch.widgets import trees
+from bookstitch.widgets import trees, widget_drawing
+from bookstitch.widgets.trees import widget_models
 
 WIDGET_VIEW = trees.WIDGET_VIEW
 PLOTLY = trees.PLOTLY

@@ -21,6 +21,8 @@ from typing import Any
 
 from bookstitch.markup import tag
 
+WIDGET_STATE = "application/vnd.jupyter.widget-state+json"
+
 Tree = dict[str, Any]
 Models = Mapping[str, Any]  # by id
 
@@ -179,3 +181,9 @@ def models_needed(widget_ids: Iterable[str], models: Models) -> dict[str, Any]:
         needed_ids |= new_ids
         found_ids = {link_id for link_id, ends in ends_by_link.items() if ends & new_ids}.union(*map(references, new_ids))
     return {model_id: model for model_id, model in models.items() if model_id in needed_ids}
+
+
+def widget_models(notebook: dict[str, Any]) -> dict[str, Any]:
+    """Return the widgets of a notebook by id. Colab saves them without the `state` wrapper that Jupyter adds."""
+    saved_state = notebook.get("metadata", {}).get("widgets", {}).get(WIDGET_STATE, {})
+    return dict(saved_state.get("state", saved_state))

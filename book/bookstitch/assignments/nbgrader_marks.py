@@ -1,0 +1,90 @@
+"""Reads nbgrader's marks: the metadata of a cell, and the regions of solutions, hidden tests and mark schemes in its text.
+
+The result is that of `nbgrader generate_assignment` with its default stubs. A region also counts in a cell without the metadata,
+which nbgrader would refuse. The usual delimiters count beside the course's own (`nbgrader_config`).
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from typing import Any
+
+from bookstitch.assignments.regions import Delimiters, PublicCell, replace_regions, source_of, without_listings
+from bookstitch.messages import translate
+
+COMMENT_START = r"^[ \t#%/*=<!;-]*"
+MARK = r"(BEGIN|END) (SOLUTION|HIDDEN TESTS?|MARK SCHEME)\b"
+STUB = re.compile(r"# YOUR CODE HERE\s+raise NotImplementedError(\(\))?")
+SIGNATURE = re.compile(r'^ *(?:def|class) .*:[ \t\r]*$(?:\s*"""(?s:.*?)""")?', re.MULTILINE)  # with its docstring
+CODE_STUBS = {  # by the kernel's language; the comment's words fill the braces
+    "python": "# {}\nraise NotImplementedError()",
+    "r": "# {}\nfail()",
+    **dict.fromkeys(("matlab", "octave"), "% {}"),
+    **dict.fromkeys(("java", "javascript", "c", "c++", "rust", "scala"), "// {}"),
+}
+
+
+def grading_of(cell: Any) -> dict[str, Any]:
+    grading = cell.get("metadata", {}).get("nbgrader")
+    return grading if isinstance(grading, dict) else {}
+
+
+def is_marked(cell: Any, delimiters: Delimiters) -> bool:
+    if any(grading_of(cell).get(flag) for flag in ("solution", "grade", "task")):
+        return True
+    text = source_of(cell) if cell["cell_type"] == "code" else without_listings(source_of(cell))
+    course_marks = [re.escape(spelling) for spellings in delimiters.values() for spelling in spellings if spelling]
+    return any(re.search(COMMENT_START + mark, text, re.MULTILINE) for mark in (MARK, *course_marks))
+
+
+def read(cell: Any, public_cell: PublicCell, language: str, delimiters: Delimiters, *, solutions: bool) -> PublicCell:
+    """Apply the marks to ``public_cell``, what remains of the cell so far. Raises `ValueError` for a mark without its partner."""
+    if not is_marked(cell, delimiters):
+        return public_cell
+    grading = grading_of(cell)
+    code_stub = CODE_STUBS.get(language, "# {}").format(translate("YOUR CODE HERE"))
+    stub = code_stub if cell["cell_type"] == "code" else translate("YOUR ANSWER HERE")
+    visible_source = public_cell.source
+    for region_name in ("HIDDEN TESTS", "HIDDEN TEST", "MARK SCHEME"):
+        visible_source = replace_regions(visible_source, region_name, "", delimiters)
+    has_hidden_part = visible_source != public_cell.source
+    has_secret_output = public_cell.has_secret_output or has_hidden_part
+    source = replace_regions(visible_source, "SOLUTION", None if solutions else stub, delimiters)
+    if source != visible_source:
+        return PublicCell(source, "gap", has_secret_output)
+    if grading.get("solution"):  # without a region, the whole cell is the solution
+        return PublicCell(source if solutions or is_unanswered(cell) else stub, "gap", has_secret_output)
+    is_test = (grading.get("grade") or has_hidden_part) and has_code(source)
+    return PublicCell(source, "test" if is_test else public_cell.role, has_secret_output)
+
+
+def has_code(source: str) -> bool:
+    """Whether there is more than comments and a docstring. A test that has only those would pass every answer."""
+    return bool(re.sub(r'(?s)""".*?"""|#[^\n]*', "", source).strip())
+
+
+def is_stub(cell: Any) -> bool:
+    """Whether a cell is code that waits for a student's answer, and may fail without it."""
+    is_answer = cell["cell_type"] == "code" and bool(grading_of(cell).get("solution"))
+    return is_answer and (bool(STUB.search(source_of(cell))) or is_unanswered(cell))
+
+
+def is_unanswered(cell: Any) -> bool:
+    """Whether an answer's cell is already the students' version: it has no code but the stub, or the checksum of its release.
+
+    A stub among other code proves nothing in the teacher's file, where it may be left over below the solution.
+    """
+    grading = grading_of(cell)
+    other_text, stub_count = STUB.subn("", source_of(cell))
+    if stub_count and not SIGNATURE.sub("", other_text).strip():
+        return True
+    is_graded = bool(grading.get("grade"))
+    is_solution = True
+    is_locked = False
+    hashed_fields = [source_of(cell), cell["cell_type"], is_graded, is_solution, is_locked, grading.get("grade_id")]
+    if is_graded:
+        hashed_fields.append(float(grading.get("points") or 0))
+    hashed_text = "".join(map(str, hashed_fields))
+    checksum = hashlib.md5(hashed_text.encode(errors="replace"), usedforsecurity=False).hexdigest()
+    return checksum == grading.get("checksum")

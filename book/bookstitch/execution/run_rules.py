@@ -1,0 +1,57 @@
+"""Says which notebooks a build runs. The build asks here, and so do the messages that announce it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from bookstitch.assignments.public_version import is_assignment
+from bookstitch.notebooks.discovery import Notebook
+
+
+@dataclass(frozen=True)
+class RunRules:
+    """The options of a book that decide whether a chapter runs."""
+
+    run: bool | str  # `bookstitch_run`
+    mode: str  # MyST-NB's `execution_mode`
+    excluded_patterns: Sequence[str]  # MyST-NB's `execution_excludepatterns`
+
+    def will_run(self, notebook: Notebook) -> bool:
+        """Whether a build without earlier results runs a demo or a chapter."""
+        if not notebook.is_chapter:
+            return not notebook.saved
+        if not self.asks_for(notebook) or any(map(notebook.path.match, self.excluded_patterns)):
+            return False
+        if self.needs_live_kernel(notebook):
+            return True
+        has_code = any(cell["source"].strip() for cell in notebook.code_cells)
+        return has_code and not notebook.saved and self.mode_of(notebook) != "off"
+
+    def asks_for(self, chapter: Notebook) -> bool:
+        """Apply `bookstitch_run`. With False, not even a notebook's own metadata can ask for a run."""
+        cells_with_outputs = [cell for cell in chapter.code_cells if cell.get("outputs")]
+        if self.run == "empty":  # nbsphinx's rule
+            own_options = chapter.content["metadata"].get("nbsphinx")
+            never_runs = isinstance(own_options, dict) and own_options.get("execute") == "never"
+            return not cells_with_outputs and not never_runs
+        if self.run == "auto":  # MyST-NB's rule
+            return len(cells_with_outputs) < len(chapter.code_cells) or self.mode_of(chapter) != "auto"
+        return bool(self.run)
+
+    def needs_live_kernel(self, chapter: Notebook) -> bool:
+        """Whether a chapter's run is left to MyST-NB, whose `eval` asks a kernel while the page is read."""
+        return self.mode_of(chapter) == "inline" and not is_assignment(chapter.content)
+
+    def mode_of(self, chapter: Notebook) -> str:
+        return str(execution_option(chapter, "mode", self.mode))
+
+
+def execution_option(chapter: Notebook, name: str, books_value: Any) -> Any:
+    """Return one of MyST-NB's `execution_*` options. A notebook can override it in two places of its metadata."""
+    for section, key in (("mystnb", f"execution_{name}"), ("execution", name)):
+        options = chapter.content["metadata"].get(section)
+        if isinstance(options, dict) and key in options:
+            return options[key]
+    return books_value

@@ -1,0 +1,62 @@
+"""Runs a notebook with papermill, and stops a cell that prints without end. It would fill the memory long before the timeout."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from papermill.engines import Engine
+from papermill.log import logger
+
+from bookstitch.kernels.kernel import kill_process_group
+from bookstitch.widgets.client import WidgetClient
+
+DEFAULT_LIMIT_MB = 20  # of the text that one cell prints
+RICH_OUTPUT_FACTOR = 10  # pictures, videos and HTML may be this many times larger
+LINE_CHARS_MIN = 40  # a shorter line counts as this much, or a loop that prints numbers would take a minute to be stopped
+OUTPUT_CHARS_MIN = 200  # a shorter output counts as this much, for the memory of its structure
+
+
+class TooMuchOutput(Exception):
+    """A cell has passed the limit. The text says which limit."""
+
+
+class LimitedClient(WidgetClient):
+    """Counts the output of the running cell."""
+
+    limit_mb: float = DEFAULT_LIMIT_MB
+    char_count = 0
+    is_over_limit = False
+
+    def output(self, outs: list[Any], msg: dict[str, Any], display_id: str | None, cell_index: int) -> Any:
+        if not outs or self.clear_before_next_output:  # a new cell, or the next frame of an animation
+            self.char_count = 0
+        content = msg["content"]
+        rich_chars = sum(len(str(value)) for value in content.get("data", {}).values())
+        text = content.get("text", "")
+        self.char_count += max(len(text), text.count("\n") * LINE_CHARS_MIN, rich_chars // RICH_OUTPUT_FACTOR, OUTPUT_CHARS_MIN)
+        if self.char_count <= self.limit_mb * 1_000_000:
+            return super().output(outs, msg, display_id, cell_index)
+        self.is_over_limit = True
+        outs.clear()
+        if self.km.process_group:  # nbclient notices an exception here only once the cell has ended
+            kill_process_group(self.km.process_group)
+        raise TooMuchOutput
+
+
+class LimitedEngine(Engine):  # type: ignore[misc]
+    """Takes nbclient's options, ``limit_mb`` and ``recording``."""
+
+    @classmethod
+    def execute_managed_notebook(cls, nb_man: Any, kernel_name: str, *, limit_mb: float | None, **options: Any) -> None:
+        client = LimitedClient(nb_man, kernel_name=kernel_name, log=logger, **options)
+        client.limit_mb = limit_mb or DEFAULT_LIMIT_MB
+        try:
+            client.execute()
+        finally:
+            if client.is_over_limit:  # in place of the error about the dead kernel
+                raise TooMuchOutput(f"printed more than {describe_limit(client.limit_mb)}, and was stopped (output_limit)")
+
+
+def describe_limit(limit_mb: float) -> str:
+    limit_chars = int(limit_mb * 1_000_000)
+    return f"{limit_mb:g} MB, {limit_chars // LINE_CHARS_MIN:,} lines or {limit_chars // OUTPUT_CHARS_MIN:,} pieces of output"

@@ -1,0 +1,109 @@
+"""Keeps the author's secrets out of the site. Every route into the site asks `why_private`, below, about each file.
+
+`public` hands a notebook to the site without its solutions. `data_files` chooses the files that code gets in a browser, and
+`solution_files` those of an assignment. `leaks` finds the outputs that give away the machine.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+
+from bookstitch import git
+from bookstitch.config.settings import Settings
+
+# Each reason completes the sentence "It is not published, because ...".
+CHOSEN = "bookstitch_private names it"
+UNLISTED = "the table of contents leaves it out"
+ANSWER = "a solution writes it"
+GRADING = "it is students' work, or serves to grade it"
+OUTSIDE = "it lies outside the book"
+IGNORED = "git ignores it"
+HIDDEN = "it is hidden"
+
+STUDENTS_WORK = {"submitted", "autograded", "submissions", "gradebook.db"}
+NBGRADER_FOLDERS = {"feedback", "solution", "source_with_tests", "exchange"}  # these lie beside `source`
+
+
+def why_private(settings: Settings, paths: Iterable[Path]) -> dict[Path, str]:
+    """Return the private ones among these absolute paths, each with the reason. A symbolic link is judged by its target too."""
+    paths = [path for path in paths if not is_public_by_choice(settings, path)]
+    if not paths:
+        return {}
+    homes = home_folders(settings)
+    reason_by_path = {}
+    paths_by_home: dict[Path, list[Path]] = defaultdict(list)
+    for path in paths:
+        reason = reason_in_place(settings, path, homes) or reason_in_place(settings, real_path(settings, path), homes)
+        if reason:
+            reason_by_path[path] = reason
+        else:
+            paths_by_home[next(filter(path.is_relative_to, homes))].append(path)
+    for home, home_paths in paths_by_home.items():
+        reason_by_path |= dict.fromkeys(git.ignored(home_paths, home), IGNORED)
+    return reason_by_path
+
+
+def home_folders(settings: Settings) -> list[Path]:
+    """Return the folders that a book may publish from. A book in `docs` may link to `../examples` in its repository."""
+    libraries = [source if source.is_dir() else source.parent for source in settings.sources]
+    return [settings.root, settings.notebooks, settings.notebooks.resolve(), git.repository_top(settings.root), *libraries]
+
+
+def real_path(settings: Settings, path: Path) -> Path:
+    """Return a path without symbolic links, except for those that lead to the book's own folder."""
+    target = Path(os.path.realpath(path))
+    real_root = settings.root.resolve()
+    return settings.root / target.relative_to(real_root) if target.is_relative_to(real_root) else target
+
+
+def reason_in_place(settings: Settings, path: Path, homes: list[Path]) -> str:
+    """Return why a path is private whatever git says, or an empty string."""
+    if longest_match(settings, settings.private, path):
+        return CHOSEN
+    if path in settings.withheld:
+        return settings.withheld[path]
+    own_homes = [home for home in homes if path.is_relative_to(home)]
+    if not own_homes:
+        return OUTSIDE
+    home = max(own_homes, key=lambda folder: len(folder.parts))
+    steps = [step for step in (path, *path.parents) if not home.is_relative_to(step)]
+    if any(map(serves_grading, steps)):
+        return GRADING
+    return HIDDEN if any(step.name.startswith(".") for step in steps) else ""
+
+
+def serves_grading(path: Path) -> bool:
+    """Whether nbgrader or otter keeps students' work, grades or hidden tests in this file or folder."""
+    if path.name in NBGRADER_FOLDERS:
+        return any(path.parent.glob("source/**/*.ipynb"))
+    if path.name == "autograder":
+        return path.with_name("student").is_dir()
+    return path.name.lower() in STUDENTS_WORK
+
+
+def is_public_by_choice(settings: Settings, path: Path) -> bool:
+    """Whether `bookstitch_public` names a file, and more exactly than `bookstitch_private` does."""
+    if not settings.public:
+        return False
+    # `data/` does not mean `data/.env` or `data/submitted`: an entry has to spell those out.
+    steps = [step for step in (path, *path.parents) if not settings.root.is_relative_to(step)]
+    guarded_names = {step.name for step in steps if step.name.startswith(".") or serves_grading(step)}
+    entries = [entry for entry in settings.public if all(name in entry for name in guarded_names)]
+    return longest_match(settings, entries, path) > longest_match(settings, settings.private, path)
+
+
+def longest_match(settings: Settings, entries: Iterable[str], path: Path) -> int:
+    """Return the length of the longest entry of an option that names a file or one of its folders, or 0."""
+    return max((len(entry) for entry in entries if is_named_by(entry, settings.name(path))), default=0)
+
+
+def is_named_by(entry: str, name: str) -> bool:
+    """Whether an entry matches a file's name as a line of `.gitignore` would, but in any case, and with literal brackets too."""
+    pattern = entry.strip().replace("\\", "/").casefold()
+    if pattern.startswith("./"):
+        pattern = pattern.removeprefix(".")
+    is_literal_match = f"{name.casefold()}/".startswith(pattern.strip("/") + "/")
+    return is_literal_match or bool(git.parse_rules(pattern).match_file(name.casefold()))

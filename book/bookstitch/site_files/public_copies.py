@@ -1,0 +1,146 @@
+"""Gives Sphinx the public version of a notebook where it would take the author's file, and says what assignments have lost.
+
+That covers `_downloads`, `_sources`, the folders that a book copies whole, and the pages that are left to MyST-NB.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from docutils import nodes
+from sphinx.application import Sphinx
+from sphinx.environment import DownloadFiles  # type: ignore[attr-defined]  # its own module differs between versions
+from sphinx.util import logging
+
+from bookstitch.assignments.public_version import cells_from_first_gap, is_assignment
+from bookstitch.privacy import public
+from bookstitch.rendering.downloads import notebook_downloads
+from bookstitch.stitching.build_state import build_of, page_of
+
+log = logging.getLogger(__name__)
+
+
+class StableDownloads(DownloadFiles):
+    """Sphinx's list of downloads, in which a notebook keeps its address when a copy without its removed prose takes its place."""
+
+    def add_file(self, docname: str, filename: Any) -> Any:
+        address = super().add_file(docname, filename)
+        path = Path(filename)
+        if not path.match(f".bookstitch/{public.SAME_ADDRESS}/*/*"):
+            return address
+        path_type = type(address)  # Sphinx 7 has strings, and later versions have paths
+        address = path_type(f"{path.parent.name}/{path.name}")
+        docnames, _ = self[path_type(filename)]
+        self[path_type(filename)] = docnames, address
+        return address
+
+
+def on_source(app: Sphinx, docname: str, source: list[str]) -> None:
+    """Replace the text of an assignment that is a page, but not a chapter. MyST-NB runs it up to its first gap."""
+    build = build_of(app.env)
+    path = Path(app.env.doc2path(docname))
+    demo = None if build.settings.name(path) in build.results else public.read_assignment(build.settings, path)
+    if demo is None:
+        return
+    page = page_of(app.env)
+    page.assignments[str(demo.key)] = public.teacher_notice(build.settings, demo)
+    if demo.read_error and build.settings.guards_solutions:
+        page.problems.append(f"{demo.key}: {demo.read_error}")
+    if public.has_secrets(build.settings, demo):
+        notebook = public.for_readers(build.settings, demo, demo.content)
+        if public.assignment_mode(build.settings, demo) != "solutions":
+            for cell in cells_from_first_gap(notebook["cells"]):
+                cell["metadata"]["tags"] = [*cell["metadata"].get("tags", ()), "skip-execution"]
+        source[0] = public.file_text(notebook, path.suffix)
+
+
+def on_read(app: Sphinx, _doctree: nodes.document) -> None:
+    """Choose the file that readers get as the page's source."""
+    page_of(app.env).public_source = download_for(app.env, Path(app.env.doc2path(app.env.docname)))
+
+
+def download_for(env: Any, path: Path) -> Path:
+    """Return the file that readers get for a link on the page that is being read."""
+    build = build_of(env)
+    page = page_of(env)
+    if path in build.key_by_path:
+        return notebook_downloads(env, build.key_by_path[path])[0]
+    if demo := public.read_assignment(build.settings, path):
+        page.assignments[str(demo.key)] = public.teacher_notice(build.settings, demo)
+    public_path = public.public_file(build.settings, path)
+    if public_path != path:
+        env.note_dependency(str(path))
+        env.note_dependency(str(public_path))
+        page.originals[public_path] = [path]
+    return public_path
+
+
+def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+    """Write the copy of a page's source, so that the teacher's file is not in the site even for a moment."""
+    if "ipynb_source" in context:  # the book theme has copied the `.ipynb` that MyST-NB made of a Markdown notebook
+        copy_path = Path(app.outdir, "_sources", docname).with_suffix(".ipynb")
+        notebook = public.for_download(json.loads(copy_path.read_bytes()))
+        public.write_if_changed(copy_path, public.file_text(notebook, ".ipynb"))
+    if not (context.get("sourcename") and app.builder.copysource):
+        return
+    path = Path(app.env.doc2path(docname))
+    public_path = app.env.bookstitch[docname].public_source
+    if public_path != path:
+        target = Path(app.outdir, "_sources", context["sourcename"])
+        target.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(public_path, target)
+        context["sourcename"] = ""  # Sphinx then copies nothing
+
+
+def forget_removed_words(app: Any) -> list[Any]:
+    """Sphinx keeps a word in the search index after the last page has lost it, and it may be a word of a solution."""
+    indexer = app.builder.indexer
+    indexes = (indexer._mapping, indexer._title_mapping) if indexer else ()
+    for pages_by_word in indexes:
+        removed_words = [word for word, pages in pages_by_word.items() if not pages]
+        for word in removed_words:
+            del pages_by_word[word]
+    return []  # the event asks for further pages
+
+
+def finish(app: Any) -> None:
+    """Replace the assignments that Sphinx has copied with their folders, and say what the site has of all assignments."""
+    build = build_of(app.env)
+    settings = build.settings
+    assignments = [result.demo for result in build.results.values() if is_assignment(result.demo.content)]
+    for path, site_path in copied_notebooks(app):
+        demo = public.read_assignment(settings, path)
+        if demo and site_path.exists():
+            site_path.write_bytes(public.public_copy(settings, demo).read_bytes())
+            assignments.append(demo)
+    notice_by_file = {file_name: notice for page in app.env.bookstitch.values() for file_name, notice in page.assignments.items()}
+    notice_by_file |= {settings.name(demo.path): public.teacher_notice(settings, demo) for demo in assignments}
+    for notice in filter(None, dict.fromkeys(notice_by_file.values())):
+        file_names = sorted(file_name for file_name in notice_by_file if notice_by_file[file_name] == notice)
+        log.info("bookstitch: %s: %s", ", ".join(file_names), notice)
+    if not notice_by_file:
+        return
+    for folder in private_folders(app):
+        if folder.is_relative_to(app.outdir):
+            log.info("bookstitch: %s is inside the site, and has solutions; do not publish that folder", settings.name(folder))
+
+
+def copied_notebooks(app: Sphinx) -> Iterator[tuple[Path, Path]]:
+    """Yield each notebook in `html_static_path` and `html_extra_path`, with its place in the site."""
+    for entries, site_folder in ((app.config.html_static_path, "_static"), (app.config.html_extra_path, "")):
+        for source_path in (Path(app.confdir, entry) for entry in entries):
+            if source_path.is_file():
+                yield source_path, Path(app.outdir, site_folder, source_path.name)
+            for path in source_path.rglob("*.ipynb"):
+                yield path, Path(app.outdir, site_folder, path.relative_to(source_path))
+
+
+def private_folders(app: Any) -> Iterator[Path]:
+    """Yield the folders in which a build keeps the teacher's code. `sphinx-build . _build` puts both into the site."""
+    yield build_of(app.env).settings.cache
+    if any(page.programs for page in app.env.bookstitch.values()):
+        yield Path(app.doctreedir)

@@ -1,0 +1,241 @@
+"""Works out which files one run of a notebook has changed, for `originals` and for its `run_record`.
+
+The tracer sees each write of Python code, and copies the file first. It is blind to native code, commands and other languages.
+Their writes are found by comparing the book's files before and after the run. But the author may save a file meanwhile, so an
+unseen change to one of the author's files counts as the run's only if the file is a *suspect*:
+
+- a write in the code spells out its name (`writing_code`), or
+- the code names the file and has a write that may hit any file, and the run did go where the tracer is blind.
+
+Suspects are copied before the run. So are the book's smallest files, in case the code computes a name.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+from collections.abc import Iterable
+from functools import cached_property
+from pathlib import Path
+
+from bookstitch import git
+from bookstitch.assignments.public_version import is_assignment, read_marks
+from bookstitch.caching import file_tracer, store
+from bookstitch.caching.file_tracer import version_of
+from bookstitch.caching.traces import Trace, Version
+from bookstitch.files import GENERATED, files
+from bookstitch.notebooks import named_files
+from bookstitch.notebooks.discovery import Notebook
+from bookstitch.writes import backups, writing_code
+from bookstitch.writes.originals import Change, Originals, is_page, versions_in_book
+
+SUSPECT_BYTES_MAX = 500_000_000  # of the copies before one run
+SPARE_BYTES_MAX = 10_000_000  # of those that are not of suspects
+FILE_BYTES_MIN = 10_000  # a smaller file counts as this much, since each copy takes time
+WORD = re.compile(r"[\w./*-]+")
+
+
+def first_solution_number(demo: Notebook) -> int:
+    """Return the number of the first code cell that students do not get as it is, or the number after the last cell's."""
+    cells = demo.content["cells"]
+    verdicts = read_marks(demo.content, solutions=False) if is_assignment(demo.content) else []
+    for number, (cell, verdict) in enumerate(zip(cells, verdicts, strict=False), 1):
+        if cell["cell_type"] == "code" and (verdict.role == "gap" or verdict.has_secret_output):
+            return number
+    return len(cells) + 1
+
+
+class RunWatch:
+    """One run, from before its kernel starts. `changes` is complete after `finish`."""
+
+    def __init__(self, originals: Originals, demo: Notebook, trace_log: Path, *, is_python: bool) -> None:
+        self.originals = originals
+        self.settings = originals.settings
+        self.demo = demo
+        self.is_python = is_python
+        self.is_assignment = is_assignment(demo.content)
+        self.first_solution_number = first_solution_number(demo)
+        self.trace = Trace(self.settings, trace_log)
+        self.changes: dict[Path, Change] = {}
+        self.unexplained_files: set[Path] = set()  # they changed during the run, and may be the author's work
+        self.public_versions: dict[Path, Version] | None = None  # of the changed files, when the first solution began
+        originals.prepare_second_run(demo.key)
+        self.sources = writing_code.sources_with_modules(demo)
+        self.writes = writing_code.writes_in(self.sources)
+        self.relatively_named_files = set(named_files.in_code(demo.path.parent, self.sources))
+        self.may_write_anywhere = bool(self.writes.hidden) or not is_python
+        self.compares_book = self.writes.exist or self.is_assignment or not is_python
+        self.targets: set[Path] = set()  # the files that writes spell out
+        self.command_files: set[Path] = set()  # the files that commands mention
+        self.named_files: set[Path] = set()  # both kinds, and all others that the code names
+        self.versions_before = self.look_at_files()
+        self.suspects = set(filter(self.could_be_suspect, self.named_files))
+        self.safe_versions: dict[Path, Version] = {}  # of the suspects, before a cell that cannot change them unseen
+        self.copy_in_advance()
+        self.began_ns = time.time_ns()
+
+    @property
+    def variables(self) -> dict[str, str]:
+        """The variable that tells the kernel's tracer which files to copy, and where."""
+        book_folder = f"{self.settings.root}{os.sep}"
+        foreign_folders = [prefix.replace("/", os.sep) for prefix in store.foreign_folders(self.settings)]
+        skipped_folders = [prefix for prefix in foreign_folders if not book_folder.startswith(prefix)]
+        lines = [str(backups.pending_folder(self.settings)), book_folder, str(self.began_ns), *skipped_folders]
+        return {file_tracer.BACKUP_VARIABLE: "\n".join(lines)}
+
+    @property
+    def is_traced(self) -> bool:
+        return self.is_python and file_tracer.KERNEL in self.trace.kinds
+
+    @property
+    def is_blind(self) -> bool:
+        """Whether the run has done anything that the tracer cannot follow."""
+        return not self.is_traced or not self.trace.kinds.isdisjoint([file_tracer.GROUP, file_tracer.COMMAND])
+
+    @property
+    def may_have_missed_writes(self) -> bool:
+        return self.is_blind or self.may_write_anywhere
+
+    @cached_property
+    def repository(self) -> Path:
+        return git.repository_top(self.settings.root)
+
+    @cached_property
+    def real_book_files(self) -> set[Path]:
+        """Links may lead out of the book, and code may resolve them."""
+        return {Path(os.path.realpath(path)) for path in files(self.settings.root)}
+
+    def look_at_files(self) -> dict[Path, Version]:
+        """Find the files that the code names, and return the versions of all the files that are compared."""
+        versions = versions_in_book(self.settings) if self.compares_book else {}
+        self.targets |= self.files_called(self.writes.targets, versions)
+        self.command_files |= self.files_called(WORD.findall("\n".join(self.writes.hidden)), versions)
+        names = {name for source in self.sources for name in named_files.names_in(source)}
+        self.named_files |= self.targets | self.command_files | self.files_called(names, versions)
+        return versions | {path: version_of(path) for path in self.named_files}
+
+    def files_called(self, names: Iterable[str], book_files: Iterable[Path]) -> set[Path]:
+        """Return the files that these names may stand for. A name that leads nowhere may count from another folder."""
+        folder = self.demo.path.parent
+        paths: set[Path] = set()
+        stray_names = set()
+        for name in set(names):
+            is_absolute_file = Path(name).is_absolute() and os.path.isfile(name)
+            matches = [Path(os.path.normpath(name))] if is_absolute_file else named_files.matches(folder, name)
+            paths.update(path for match in matches if not folder.is_relative_to(match) for path in files(match))
+            if not matches:
+                stray_names.add(Path(name).name)
+        paths.update(path for path in book_files if path.name in stray_names)
+        foreign_prefixes = store.foreign_folders(self.settings)
+        return {path for path in paths if path != self.demo.path and store.is_authors_path(self.settings, path, foreign_prefixes)}
+
+    def copy_in_advance(self) -> None:
+        spare_files = self.versions_before.keys() if self.may_write_anywhere else self.named_files
+        self.originals.copy_in_advance(self.smallest(self.suspects, SUSPECT_BYTES_MAX), are_at_risk=True)
+        self.originals.copy_in_advance(self.smallest(spare_files - self.suspects, SPARE_BYTES_MAX), are_at_risk=False)
+
+    def could_be_suspect(self, path: Path) -> bool:
+        if path in self.targets:
+            return True
+        if path.suffix == ".py" or is_page(path):  # the author edits these at any time
+            return path in self.command_files
+        return bool(self.writes.hidden) or (self.writes.exist and not self.is_python)
+
+    def smallest(self, paths: Iterable[Path], bytes_left: int) -> dict[Path, Version]:
+        """Return the versions of as many of the author's files as fit into a number of bytes."""
+        candidates = [(version, path) for path in paths if (version := self.versions_before[path])]
+        versions: dict[Path, Version] = {}
+        for version, path in sorted(candidates):
+            if not self.originals.product_at(path, version):
+                bytes_left -= max(version[0], FILE_BYTES_MIN)
+                if bytes_left < 0:
+                    break
+                versions[path] = version
+        return versions
+
+    def has_written_unseen(self, path: Path) -> bool:
+        """Whether a change that the tracer did not see counts as this run's."""
+        version = self.versions_before.get(path)
+        if path in self.targets:
+            return True
+        if version is None or self.originals.product_at(path, version):  # no file of the author's is at stake
+            if path in self.named_files and self.may_write_anywhere:
+                return True
+            may_be_its_work = self.is_blind and (self.may_write_anywhere or self.is_assignment)
+            return may_be_its_work and not is_page(path)
+        is_running_script = path.suffix == ".py" and self.trace.first_reads.get(path) == version
+        return path in self.suspects and self.is_blind and not is_running_script
+
+    def may_have_missed_edit(self, path: Path) -> bool:
+        """Whether the author has saved a file that the run may have read unseen."""
+        is_edited = path not in self.changes and self.versions_before.get(path) not in (None, version_of(path))
+        return is_edited and self.is_blind
+
+    def version_before_write(self, path: Path) -> Version:
+        """Return what a traced write has replaced. Native code or the author may have written that earlier in the run."""
+        write = self.trace.first_writes[path]
+        if write.version and write.changed_ns < self.began_ns:
+            return write.version
+        if self.versions_before.get(path):
+            return self.versions_before[path] if self.is_blind and self.has_written_unseen(path) else write.version
+        # The file is new since the run began. It is the author's only if the run cannot have made it unseen.
+        is_temporary = self.is_blind or not path.is_relative_to(self.settings.root) or not os.path.exists(path)
+        return None if is_temporary and path not in self.originals.first_versions else write.version
+
+    def is_put_back(self, path: Path) -> bool:
+        """Demos rewrite files on purpose. Hidden folders and those outside the project hold the state of other programs."""
+        folder_names = [name for name in self.settings.name(path).split("/")[:-1] if name != os.pardir]
+        if not self.demo.is_chapter or any(name.startswith(".") or name in GENERATED for name in folder_names):
+            return False
+        if path.is_relative_to(self.settings.root) or path in self.relatively_named_files:
+            return True
+        return path.is_relative_to(self.repository) or path in self.real_book_files
+
+    def find_changes(self, compared_paths: Iterable[Path]) -> None:
+        self.trace.catch_up()
+        replaced_versions = {path: self.version_before_write(path) for path in self.trace.first_writes}
+        for path in compared_paths:
+            version = self.versions_before.get(path)
+            if version_of(path) != version and self.has_written_unseen(path):
+                replaced_versions.setdefault(path, version)
+        self.changes = {}
+        for path, before in replaced_versions.items():
+            after = version_of(path)
+            if after != before:
+                original = self.originals.original_of(path, before, self.demo.key)
+                self.changes[path] = Change(path, before, after, original, original is not None and self.is_put_back(path))
+        self.originals.note_changes(self.demo.key, self.changes)
+
+    def find_all_changes(self) -> None:
+        versions = dict.fromkeys(self.versions_before) | self.look_at_files()
+        changed_files = {path for path, version in versions.items() if version != self.versions_before.get(path)}
+        self.find_changes(changed_files)
+        self.unexplained_files = changed_files - self.changes.keys()
+
+    def may_write_unseen(self, source: str) -> bool:
+        """Whether a cell may change a suspect. A command ends with its cell, but any other write may be in a function."""
+        has_only_commands = self.is_python and all(write.startswith(("!", "%")) for write in self.writes.hidden)
+        return not has_only_commands or writing_code.writes_in([source]).exist
+
+    def clear_edited_suspects(self) -> None:
+        """A file that has changed during a cell which cannot write it was saved by the author."""
+        self.suspects -= {path for path, version in self.safe_versions.items() if version_of(path) != version}
+
+    def before_cell(self, cell_number: int) -> None:
+        """Note the changes so far, in case the build is killed."""
+        self.clear_edited_suspects()
+        is_safe_cell = cell_number and not self.may_write_unseen(self.demo.content["cells"][cell_number - 1]["source"])
+        self.safe_versions = {path: version_of(path) for path in self.suspects} if is_safe_cell else {}
+        if cell_number >= self.first_solution_number and self.public_versions is None:
+            self.find_all_changes()
+            self.public_versions = {path: version_of(path) for path in (*self.changes, *self.unexplained_files)}
+        else:
+            self.find_changes(self.targets | self.command_files)
+
+    def finish(self) -> None:
+        """Note all the changes, once the kernel has gone."""
+        self.clear_edited_suspects()
+        self.find_all_changes()
+        if self.may_have_missed_writes:
+            self.originals.may_have_missed_writes = True

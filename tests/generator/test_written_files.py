@@ -1,0 +1,312 @@
+"""However a notebook writes a file, the author's original survives, the page is fresh, and students get no answer."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sqlite3
+import sys
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import psutil
+import pytest
+from bookmaker import code, printed, ran
+from bookstitch.caching import file_tracer
+from bookstitch.execution import scheduler
+from bookstitch.privacy.solution_files import answer_files
+from bookstitch.writes import originals, record
+from lessons import PAUSE, Lessons
+
+pytestmark = pytest.mark.slow
+needs_posix = pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell and signals")
+Capture = pytest.CaptureFixture[str]
+
+# Each way writes the variable `number` to the file STEM.csv.
+WAYS = {
+    "computed name": "import pathlib\npathlib.Path('STEM').with_suffix('.csv').write_text(str(number))",
+    "append": "with open('STEM' + '.csv', 'a') as file: print('', number, file=file)",
+    "rename": "import os\nwith open('draft', 'w') as file: print(number, file=file)\nos.replace('draft', 'STEM' + '.csv')",
+    "module": "import kit\nkit.keep('STEM', number)",
+    "child": "import subprocess, sys\nsubprocess.run([sys.executable, '-c', f'import kit; kit.keep(\"STEM\", {number})']);",
+    "polars": "import polars\npath = 'STEM.csv'\npolars.DataFrame([number]).write_csv(path, include_header=False)",
+    "pyarrow, absolute": "import pyarrow\nwith pyarrow.OSFile(r'ROOT/STEM.csv', 'wb') as file: file.write(b'%d' % number)",
+    "shell": "!echo {number} > STEM.csv",
+    "shell, then Python": "!echo 1 | tee STEM.csv >/dev/null\nwith open('STEM.csv', 'a') as file: print(number, file=file)",
+}
+
+
+@pytest.fixture
+def course(tmp_path: Path) -> Lessons:
+    return Lessons(tmp_path / "course")
+
+
+def solution(source: str) -> dict[str, Any]:
+    return code(f"### BEGIN SOLUTION\n{source}\n### END SOLUTION")
+
+
+@pytest.mark.parametrize("way", [pytest.param(way, marks=[needs_posix] if "shell" in way else []) for way in WAYS])
+def test_each_way_to_write_keeps_the_three_promises(course: Lessons, way: str) -> None:
+    def writing(stem: str) -> str:
+        return WAYS[way].replace("ROOT", str(course.root)).replace("STEM", stem)
+
+    last_price = "int(open('prices' + '.csv').read().split()[-1])"
+    course.write("kit.py", "def keep(stem, number, how='w'):\n    with open(stem + '.csv', how) as file: print(number, file=file)")
+    cells = [f"number = 2 * {last_price}", writing("prices"), f"print({last_price})", writing("handout")]
+    course.chapter("sheet", *map(code, cells), solution(writing("totals")))
+    for price in (10, 300):
+        course.write("prices.csv", str(price))
+        assert course.execute() == ["sheet.ipynb"]
+        assert course.read("prices.csv") == str(price)
+        assert course.printed("sheet") == str(2 * price)
+        assert course.names(answer_files(course.settings, [course.result("sheet")])) == {"totals.csv"}
+        assert course.names(record.files_written(course.settings, course.result("sheet"))) == {"handout.csv", "totals.csv"}
+        assert course.execute() == []
+
+
+@needs_posix
+def test_deleted_and_moved_files_come_back_and_still_count_as_inputs(course: Lessons) -> None:
+    names = ["one.txt", "tree/inner/two.txt", "moved/three.txt", "shell/four.md", "../data/five.txt"]
+    for name in names:
+        course.write(name, name)
+    (course.root / "one.txt").chmod(0o750)
+    source = "import os, shutil\nopen('one' + '.txt').read()\nos.remove('one' + '.txt')\nshutil.rmtree('tr' + 'ee')"
+    course.chapter("tidy", code(source), code("os.rename('mo' + 'ved', 'new')\n!rm -r shell\n!rm ../data/five.txt"))
+    course.execute()
+    assert list(map(course.read, names)) == names
+    assert os.access(course.root / "one.txt", os.X_OK)
+    assert not scheduler.is_due(course.settings, course.result("tidy"))
+    course.write("one.txt", "edited")
+    assert scheduler.is_due(course.settings, course.result("tidy"))
+
+
+@needs_posix
+def test_file_behind_a_link_is_put_back(course: Lessons) -> None:
+    course.write("../drive/flow.csv", "by hand")
+    course.chapter("lab", code("import pathlib\npathlib.Path('data/flow.csv').resolve().write_text('')"))
+    (course.root / "data").symlink_to("../drive")
+    course.execute()
+    assert course.read("data/flow.csv") == "by hand"
+    assert course.execute() == []
+
+
+def test_kernel_of_another_language_is_guarded_without_a_tracer(course: Lessons, monkeypatch: pytest.MonkeyPatch) -> None:
+    spec = {"argv": [sys.executable, "-m", "ipykernel", "-f", "{connection_file}"], "display_name": "Odd", "language": "odd"}
+    course.write("../kernels/odd/kernel.json", json.dumps(spec))
+    monkeypatch.setenv("JUPYTER_PATH", str(course.root.parent))
+    course.write("flow.csv", "by hand")
+    source = "for name in ('flow.csv', 'o' + 'ut.csv'): open(name, 'w').close()"
+    course.chapter("lab", code(source), kernelspec={"name": "odd", "language": "odd"})
+    course.execute()
+    assert course.read("flow.csv") == "by hand"
+    assert record.paths_read(course.settings, course.result("lab")) is None
+    assert course.names(record.files_written(course.settings, course.result("lab"))) == {"out.csv"}
+    assert course.execute() == []
+
+
+def test_database_is_put_back_and_a_leftover_is_named(course: Lessons) -> None:
+    course.options = {"on_error": "saved"}
+    source = "import sqlite3\nfor name in ('own', 'new'): sqlite3.connect(name + '.db').execute('create table days (mm)')"
+    course.chapter("sql", code(source))
+    with closing(sqlite3.connect(course.root / "own.db")) as connection:
+        connection.execute("create table years (mm)")
+    original = (course.root / "own.db").read_bytes()
+    course.execute()
+    course.execute(force=True)
+    assert (course.root / "own.db").read_bytes() == original
+    assert "an earlier run left new.db;" in course.result("sql").fallback_cause
+
+
+@needs_posix
+def test_each_file_that_is_not_put_back_is_named(course: Lessons, capsys: Capture) -> None:
+    for name in ("computed.txt", "large.bin", ".state/log.txt"):
+        course.write(name, "by hand")
+    os.truncate(course.root / "large.bin", file_tracer.BACKUP_BYTES_MAX + 1)
+    source = "for name in ('large.bin', '.state/log.txt'): open(name, 'w').close()\n!echo 1 > $(echo comp)uted.txt"
+    temporary_work = "import shutil\n!mkdir work && echo 1 > work/a\nshutil.rmtree('work')"
+    course.chapter("lab", code(source), code(temporary_work))
+    course.execute()
+    assert sorted(capsys.readouterr().err.splitlines()[1:]) == [
+        "bookstitch: .state/log.txt changed while the notebooks ran; its original is .bookstitch-originals/1/.state/log.txt",
+        "bookstitch: computed.txt changed while the notebooks ran; its original is .bookstitch-originals/1/computed.txt",
+        "bookstitch: large.bin changed while the notebooks ran; there is no copy of it",
+    ]
+    assert course.kept_versions("computed.txt") == {"by hand"}
+
+
+def test_demo_keeps_its_change_and_the_original_is_copied_once(course: Lessons) -> None:
+    course.write("demos/notes.txt", "by hand\n")
+    course.notebook("01-log", code("%%writefile -a notes.txt\nmore"))
+    course.execute()
+    course.execute(force=True)
+    assert course.read("demos/notes.txt").count("more") == 2
+    assert course.kept_versions("notes.txt") == {"by hand\n"}
+
+
+def test_edits_during_a_run_are_never_lost(course: Lessons, capsys: Capture) -> None:
+    names = ["earlier.txt", "before.txt", "after.txt", "between.txt", "input.txt", "page.md"]
+    for name in (*names, "marks.csv"):
+        course.write(name, "old")
+    course.chapter("a", code("for name in ('earlier', 'between'): open(name + '.txt', 'w').close()"))
+    last_cell = "for name in ('before', 'between'): open(name + '.txt', 'w').close()\nprint(seen)"
+    course.chapter("b", code("seen = open('input.txt').read()\nopen('after.txt', 'w').close()"), code(PAUSE), code(last_cell))
+    with course.paused_execution():
+        for name in names:
+            course.write(name, "edited")
+        (course.root / "marks.csv").unlink()
+        course.write("b.ipynb", course.read("b.ipynb") + "\n")
+    for name in set(names) - {"after.txt"}:
+        assert course.read(name) == "edited", name
+    assert "edited" in course.kept_versions("after.txt")
+    assert not (course.root / "marks.csv").exists()
+    assert course.printed("b") == "edited"
+    assert "b.ipynb changed" not in capsys.readouterr().err
+
+
+def test_edit_to_the_input_of_native_code_stays_and_reaches_the_page(course: Lessons, capsys: Capture) -> None:
+    course.write("in.csv", "n\n1\n")
+    course.write("page.md", "old")
+    course.write("recordings/1.wav", "untouched")
+    source = "import polars\ntable = polars.read_csv('in.csv')\ntable.write_csv('out.csv')\nprint(table.item())"
+    course.chapter("lab", code(source), code(PAUSE))
+    with course.paused_execution():
+        copies = {path.read_text() for path in course.root.glob(".bookstitch-originals/pending-*/*")}
+        course.write("in.csv", "n\n22\n")
+        course.write("page.md", "edited")
+    assert "n\n1\n" in copies
+    assert "untouched" not in copies
+    assert course.printed("lab") == "22"
+    assert "page.md" not in capsys.readouterr().err
+
+
+@needs_posix
+def test_sigterm_kills_the_kernel_and_puts_the_originals_back(course: Lessons) -> None:
+    for name in ("data.csv", "gone.csv", "named.csv"):
+        course.write(name, "by hand")
+    source = "import os\nopen('data.csv', 'w').close()\nos.remove('gone.csv')\nopen('new.csv', 'w').close()\nopen('named.csv')"
+    course.chapter("lab", code(source + PAUSE))
+    with course.paused_process() as (process, kernel_id):
+        course.write("named.csv", "edited")
+        assert course.names(originals.in_flux(course.settings)) == {"data.csv", "gone.csv"}
+        process.terminate()
+        assert process.wait() == 3
+        assert not psutil.pid_exists(kernel_id)
+    assert course.read("data.csv") == "by hand"
+    assert course.read("gone.csv") == "by hand"
+    assert originals.in_flux(course.settings) == set()
+
+
+def test_originals_survive_a_killed_build_and_the_loss_of_its_folder(course: Lessons) -> None:
+    for name in ("data.csv", "edited.csv", "last.csv"):
+        course.write(name, "by hand")
+    first_cell = "for name in ('data', 'edited'): open(name + '.csv', 'w').close()"
+    course.chapter("lab", code(first_cell), code("open('last' + '.csv', 'w').close()" + PAUSE))
+    with course.paused_process() as (process, kernel_id):
+        kernel = psutil.Process(kernel_id)
+        kernel.suspend()  # or it might notice the loss of its parent, and end first
+        process.kill()
+        process.wait()
+        kernel.kill()
+    shutil.rmtree(course.root / "_build", ignore_errors=True)
+    (course.root / "lab.ipynb").unlink()
+    course.write("edited.csv", "after the kill")
+    course.execute()
+    assert course.read("data.csv") == "by hand"
+    assert course.read("edited.csv") == "after the kill"
+    assert course.kept_versions("edited.csv") == {"by hand"}
+    assert course.kept_versions("last.csv") == {"by hand"}
+
+
+def test_record_has_only_real_reads_and_holds_in_another_checkout(course: Lessons, tmp_path: Path) -> None:
+    course.options = {"results": "_results", "sources": ["library"]}
+    for name in ("exam/paper.tex", "data/a.csv", "maps/b.txt", "library/kit.py", "plot.svg", "same.txt", "notes.txt"):
+        course.write(name, "1")
+    reads = "import kit, os\nweights = {'exam': 1}\nopen('data/a.csv').read(), os.listdir('maps')"
+    writes = "for name, text in {'plot.svg': '2', 'same.txt': '1', 'notes.txt': '2'}.items(): open(name, 'w').write(text)"
+    course.chapter("lab", code(reads), code(writes))
+    course.execute()
+    checkout = Lessons(shutil.copytree(course.root, tmp_path / "checkout", ignore=shutil.ignore_patterns("_build")), course.options)
+    assert checkout.execute() == []
+    result = checkout.result("lab")
+    assert checkout.names(record.paths_read(checkout.settings, result)) == {"data/a.csv", "maps", "library/kit.py"}
+    assert checkout.names(record.files_written(checkout.settings, result)) == {"plot.svg", "same.txt"}
+    result.path.write_text(json.dumps({"inputs": {"exam/paper.tex": "1"}, "value": {}}))  # as earlier releases wrote it
+    assert record.paths_read(checkout.settings, result) is None
+
+
+@needs_posix
+def test_answers_include_the_files_of_earlier_runs_and_of_a_failed_one(course: Lessons) -> None:
+    course.options = {"on_error": "saved"}
+    course.write("jupyter.txt", "from the teacher's own run")
+    course.chapter("sheet", solution("open('dra' + 'ft.txt', 'w').close()"))
+    course.execute()
+    first_cell = ran("open('fir' + 'st.txt', 'w').close()", printed("saved"))
+    last_cells = [solution("!echo 7 > $(echo jup)yter.txt"), code("open('la' + 'ter.txt', 'w').close()\n1 / 0")]
+    course.chapter("sheet", first_cell, *last_cells)
+    course.execute()
+    assert course.names(answer_files(course.settings, [course.result("sheet")])) == {"draft.txt", "jupyter.txt", "later.txt"}
+    first_cell["metadata"] = {"nbgrader": {"solution": True}}
+    course.chapter("sheet", first_cell, *last_cells)
+    assert course.root / "first.txt" in answer_files(course.settings, [course.result("sheet")])
+
+
+@pytest.mark.parametrize(
+    ("source", "is_made"),
+    [
+        ("table.write_csv('out1.csv')", True),
+        ("write.csv(table, file = 'out1.csv')", True),
+        ("plt.savefig(f'out{n}.csv', dpi=90)", True),
+        ("Path('out1.csv').write_text(text)", True),
+        ("%%writefile out1.csv\n1", True),
+        ("!sort in.csv > out1.csv", True),
+        ("pd.read_csv('out1.csv')", False),
+        ("pd.read_csv('out1.csv').to_csv('out1.csv')", False),
+        ("open('out1.csv', 'a')", False),
+        ("# table.to_csv('out1.csv')", False),
+    ],
+)
+def test_saved_notebook_has_made_the_files_that_its_writes_spell_out(course: Lessons, source: str, is_made: bool) -> None:
+    course.write("out1.csv", "")
+    course.chapter("lab", code(source), bookstitch={"saved": True})
+    assert bool(record.files_written(course.settings, course.result("lab"))) == is_made
+
+
+def test_reader_of_a_file_that_is_put_back_follows_its_writers_data(course: Lessons) -> None:
+    course.write("raw.csv", "1")
+    course.write("mid.csv", "1")
+    course.chapter("a", code("with open('mid.csv', 'w') as file: file.write(open('raw.csv').read())"))
+    course.chapter("b", code("print(open('mid.csv').read())"))
+    course.execute()
+    course.write("raw.csv", "2")
+    course.execute(only=["a.ipynb"])
+    course.execute()
+    assert course.printed("b") == "2"
+    assert course.execute() == []
+    course.write("raw.csv", "1")
+    course.execute()
+    assert course.printed("b") == "1"
+
+
+@needs_posix
+def test_edit_after_a_command_has_ended_stays_and_is_seen_by_an_earlier_chapter(course: Lessons) -> None:
+    course.write("flow.csv", "old")
+    course.chapter("a", code("print(open('flow.csv').read())"))
+    course.chapter("b", code("!date"), code("open('flow.csv').read()"), code(PAUSE))
+    course.chapter("c", code("with open('flow.csv', 'a') as file: file.write('!')"))
+    with course.paused_execution():
+        course.write("flow.csv", "edited")
+    assert course.read("flow.csv") == "edited"
+    course.execute()
+    assert course.printed("a") == "edited"
+
+
+def test_answer_that_a_failed_solution_names_by_a_variable_is_withheld(course: Lessons) -> None:
+    course.options = {"on_error": "saved"}
+    course.write("out.csv", "from the teacher's own run")
+    course.write("src/helpers.py", "")
+    course.chapter("sheet", code("OUT = 'out.csv'"), solution("import helpers\nopen(OUT, 'w')"))
+    course.execute()
+    assert course.names(answer_files(course.settings, [course.result("sheet")])) == {"out.csv"}
+    assert "the course has src/helpers.py" in course.result("sheet").fallback_cause
