@@ -10,7 +10,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).parents[1]))  # for `support`
 
 from bookmaker import REPOSITORY, code, markdown
-from manual_course import example, make_course
+from manual_course import ManualCourse, example, make_course
 from nginx import nginx
 from PIL import Image, ImageOps
 from stepping import chromium
@@ -84,6 +84,25 @@ def take_pictures(course, page, home):
     save("appearance", page.screenshot(), margin=0)
 
 
+def take_pictures_of_small_books(folder, page):
+    course = ManualCourse(folder / "menu")
+    course.page("README", "# Programming")
+    course.chapter("week1/2 Values", markdown("# Values"))
+    course.chapter("week1/10 Loops", markdown("# Repeating with `for` and `while`"))
+    course.command("init")
+    course.write("_toc.yml", example("courses", "jb-book"))
+    course.build("-W")
+    page.goto((course.root / "_build/html/week1/10 Loops.html").as_uri())
+    save("menu", page.screenshot(clip={"x": 0, "y": 0, "width": WINDOW["width"], "height": 300}), margin=0)
+
+    course.command("new", str(folder / "my-book"))
+    book = ManualCourse(folder / "my-book")
+    book.build("-W")
+    page.goto((book.root / "_build/html/index.html").as_uri())
+    page.add_style_tag(content=".bd-header-article, #pst-back-to-top { display: none !important }")
+    save("demo", page.locator("#demo-1").screenshot())
+
+
 def main():
     with tempfile.TemporaryDirectory() as folder, chromium() as browser:
         course = make_course(Path(folder, "waves"))
@@ -93,6 +112,7 @@ def main():
         page.set_default_timeout(120_000)
         with nginx(course.root / "_build/html") as home:
             take_pictures(course, page, home)
+        take_pictures_of_small_books(Path(folder), page)
 
 
 if __name__ == "__main__":
