@@ -69,6 +69,19 @@ def test_a_program_is_highlighted_by_its_text_and_replaces_its_link(dice: Book, 
 
 
 @pytest.mark.slow
+def test_a_build_prints_its_phases_warnings_and_result_and_the_rest_only_with_v(dice: Book) -> None:
+    header = "---\nfile_format: mystnb\nkernelspec: {name: python3}\nmystnb: {execution_mode: force}\n---\n"
+    dice.page("text/first", header + "# First\n\n![](gone.png)\n\n```{code-cell}\n6 * 7\n```\n\n```{toctree}\nroll\n```")
+    output = dice.run("sphinx.cmd.build", "-M", "html", ".", "_build").text
+    assert "bookstitch: phase 3 of 3" in output
+    assert "image file not readable" in output
+    assert "build succeeded, 1 warning" in output
+    assert "copying" not in output
+    assert "IPKernelApp" not in output
+    assert "copying" in dice.run("sphinx.cmd.build", "-M", "html", ".", "_build", "-E", "-v").text
+
+
+@pytest.mark.slow
 def test_check_passes_on_a_page_with_a_stage(tmp_path: Path) -> None:
     book = copy_of_this_book(tmp_path / "copy")
     book.write("_toc.yml", "format: jb-book\nroot: book/chapters/stage\n")

@@ -174,7 +174,8 @@ def test_parallel_and_serial_builds_give_the_same_pages(
     marks = tmp_path / "marks"
     monkeypatch.setattr(sidebar, "mark_current_page", lambda *given: marks.open("a").write("x") and mark_current_page(*given))
     shop.runs(strict=True)
-    assert ("read 13 of 13" in capfd.readouterr().out) == hasattr(os, "fork")
+    progress = re.findall(r"read \d+ of 13", capfd.readouterr().out)
+    assert progress == (["read 13 of 13"] if hasattr(os, "fork") else [])
     assert len(marks.read_text()) >= 12, "the theme has drawn the sidebars itself"
     monkeypatch.setattr(sphinx.builders, "parallel_available", False)
     monkeypatch.setattr(sidebar, "on_page", lambda *_: None)

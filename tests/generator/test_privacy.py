@@ -18,6 +18,7 @@ from bookmaker import REPOSITORY, code, example, markdown, marker, printed, ran
 from bookstitch import privacy
 from bookstitch.adoption.course import adopt
 from bookstitch.config.settings import Settings
+from bookstitch.site_files import site_record
 from coursemaker import PICTURE, Course
 from sitefiles import files_with, site_files
 
@@ -402,3 +403,19 @@ def test_the_manuals_recipe_pushes_only_the_site_as_it_is_now(course, tmp_path, 
     assert {"lesson.html", ".nojekyll"} <= set(pushed_names)
     assert {"exam.html", "conf.py"}.isdisjoint(pushed_names)
     assert not (course.root / "_build/html/.git").exists()
+
+
+def test_a_library_joins_the_site_in_one_line_and_a_later_module_by_name(tmp_path):
+    (tmp_path / "kit").mkdir()
+    settings = Settings.make(tmp_path, tmp_path / "_build", {"sources": ["kit"]})
+    library = [site_record.Origin(f"kit/part{n}/module.py", site_record.IN_SOURCES) for n in range(9)]
+    picture = site_record.Origin("kit/logo.png", "a picture in index.md")
+    record = site_record.SiteRecord({"code.zip": library, "logo.png": [picture]})
+    assert site_record.changes(settings, record) == [
+        "bookstitch: joined the site:",
+        "  kit/: 9 files (in bookstitch_sources)",
+        "  kit/logo.png (a picture in index.md)",
+    ]
+    record.announced = list(record.reasons_by_source())
+    library.append(site_record.Origin("kit/keys.py", site_record.IN_SOURCES))
+    assert site_record.changes(settings, record)[1:] == ["  kit/keys.py (in bookstitch_sources)"]

@@ -10,7 +10,7 @@ from typing import Any
 from sphinx.util.matching import get_matching_files
 
 from bookstitch.browser import bundle
-from bookstitch.site_files.site_record import PAGE, Origin, Origins
+from bookstitch.site_files.site_record import IN_LIVE, IN_SOURCES, PAGE, Origin, Origins
 from bookstitch.stitching.build_state import Build, build_of
 
 
@@ -82,7 +82,7 @@ def files_of_options(app: Any) -> Origins:
     origins = {name: origins_of(build, [path], f"in {option}") for name, path, option in static_files(app)}
     if build.bundle_folder:
         origins["_static/live/code.zip.bin"] = [
-            *origins_of(build, bundle.live_modules(build.settings), "in bookstitch_live"),
-            *origins_of(build, bundle.library_roots(build.settings), "in bookstitch_sources"),
+            *origins_of(build, bundle.live_modules(build.settings), IN_LIVE),
+            *origins_of(build, bundle.library_roots(build.settings), IN_SOURCES),
         ]
     return origins

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import posixpath
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -20,6 +21,8 @@ from bookstitch.files import write_atomically
 from bookstitch.names import by_folder
 
 PAGE = "a page"  # the reason of a file that is a page
+IN_LIVE = "in bookstitch_live"
+IN_SOURCES = "in bookstitch_sources"
 REASONS_LISTED = 4  # for one folder, in a build's report
 NAMES_LISTED = 8  # of one folder, in a build's report
 
@@ -70,12 +73,12 @@ def record_path(settings: Settings, site: Path) -> Path:
     return settings.cache / "sites" / f"{digest(settings.name(site.resolve()))}.json"
 
 
-def summary(heading: str, reason_by_name: dict[str, str]) -> list[str]:
+def summary(heading: str, reason_by_name: dict[str, str], other_lines: Iterable[str] = ()) -> list[str]:
     """Return a heading, and a line for the files of each folder that share their reason. Without files, there are no lines."""
     names_by_reason: dict[str, list[str]] = defaultdict(list)
     for name, reason in sorted(reason_by_name.items()):
         names_by_reason[reason].append(name)
-    lines = []
+    lines = list(other_lines)
     for reason, names in names_by_reason.items():
         for folder, file_names in by_folder(names).items():
             listing = f"{folder}: {', '.join(file_names[:NAMES_LISTED])}"
@@ -87,11 +90,19 @@ def summary(heading: str, reason_by_name: dict[str, str]) -> list[str]:
     return [heading, *sorted(lines)] if lines else []
 
 
-def changes(record: SiteRecord) -> list[str]:
+def changes(settings: Settings, record: SiteRecord) -> list[str]:
     """Return the lines that say which of the author's files have joined or left the site since the author was last told."""
     reasons_by_source = record.reasons_by_source()
     announced_sources = set(record.announced)
     reason_by_new_file = {source: reasons[0] for source, reasons in reasons_by_source.items() if source not in announced_sources}
+    folder_lines = []
+    for folder, reason in [(settings.live, IN_LIVE), *((source, IN_SOURCES) for source in settings.sources)]:
+        prefix = f"{settings.name(folder)}/" if folder else ""
+        names = [name for name in reason_by_new_file if name.startswith(prefix) and reason in reasons_by_source[name]]
+        if len(names) > NAMES_LISTED:  # a few files that join later are still named
+            folder_lines.append(advice.printable(f"  {prefix}: {len(names)} files ({reason})"))
+            for name in names:
+                del reason_by_new_file[name]
     reasons_by_folder: dict[str, set[str]] = defaultdict(set)
     for source, reason in reason_by_new_file.items():
         reasons_by_folder[posixpath.dirname(source)].add(reason)
@@ -100,7 +111,9 @@ def changes(record: SiteRecord) -> list[str]:
         is_shared_folder = len(reasons_by_folder[posixpath.dirname(source)]) > REASONS_LISTED  # such as that of all pictures
         joined_files[source] = "for several pages" if is_shared_folder and reason != PAGE else reason
     departed_files = dict.fromkeys(announced_sources - reasons_by_source.keys(), "")
-    return summary("bookstitch: joined the site:", joined_files) + summary("bookstitch: left the site:", departed_files)
+    return summary("bookstitch: joined the site:", joined_files, folder_lines) + summary(
+        "bookstitch: left the site:", departed_files
+    )
 
 
 def full_listing(record: SiteRecord) -> list[str]:

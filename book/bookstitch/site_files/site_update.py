@@ -126,7 +126,7 @@ class SiteUpdate:
             held_links = self.held_links()
             record.held_back = {self.settings.name(path): reason for path, reason in self.build.excluded_pages.items()} | held_links
             listed_pages = {self.settings.name(path): f"although {reason}" for path, reason in self.build.private_by_rule.items()}
-            tell(self.app, site_record.changes(record))
+            tell(self.app, site_record.changes(self.settings, record))
             mention_held_back(self.app, held_links)
             tell(self.app, site_record.summary("bookstitch: published, because the table of contents names it:", listed_pages))
             record.announced = list(record.reasons_by_source())

@@ -19,6 +19,7 @@ from bookstitch.stitching.build_state import LINES_PER_CELL, Work
 log = logging.getLogger(__name__)
 PHASES = ("notebooks", "reading", "writing")
 SLOWEST_LISTED = 5
+PAGES_PER_LOG_LINE = 50  # a terminal shows every page, on one line
 
 
 class Report:
@@ -54,8 +55,12 @@ class Report:
         """Show a page that another process has read. Sphinx hears of those only in batches, half a minute apart."""
         if os.getpid() != self.main_pid and self.pages_read is not None:
             self.pages_read.value += 1
-            line = f"read {self.pages_read.value} of {self.page_count}: {docname}"
-            sys.stdout.write(f"\x1b[2K{line}\r" if sys.stdout.isatty() else f"{line}\n")
+            read_count = self.pages_read.value
+            line = f"read {read_count} of {self.page_count}: {docname}"
+            if sys.stdout.isatty():
+                sys.stdout.write(f"\x1b[2K{line}\r" if read_count < self.page_count else "\x1b[2K")
+            elif read_count % PAGES_PER_LOG_LINE == 0 or read_count == self.page_count:
+                sys.stdout.write(f"{line}\n")
             sys.stdout.flush()
 
     def finish(self, page_work: Iterable[Work]) -> None:
