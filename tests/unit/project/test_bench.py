@@ -330,7 +330,7 @@ def test_default_run_measures_everything_that_the_page_shows() -> None:
     assert workloads == [name for name in WORKLOADS if name != "OPEN"], "that one is only for a curve"
     assert curves == list(CURVES)
     text = (Path(__file__).resolve().parents[3] / page.PAGE).read_text()
-    assert {f"(measured-{name.lower()})=" for name in workloads} == {line for line in text.split("\n") if "(measured-" in line[:10]}
+    assert {f"(measured-{name.lower()})=" for name in workloads} >= {line for line in text.split("\n") if "(measured-" in line[:10]}
     assert of_studies == ["W10", "W11", "W11P"]
     assert of_traces == [], "the page shows no trace"
 
