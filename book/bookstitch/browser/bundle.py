@@ -8,12 +8,12 @@ into `on-demand/`, as source.
 
 from __future__ import annotations
 
-import gzip
 import hashlib
 import json
 import shutil
 import subprocess
 import zipfile
+import zlib
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -191,7 +191,8 @@ def compress_startup_binaries(target: Path) -> int:
     They end in `.bin`, because some servers declare a `.gz` as an encoding, and the browser then unpacks it too early.
     """
     for name in STARTUP_BINARIES:
-        (target / f"{name}.bin").write_bytes(gzip.compress((target / name).read_bytes(), 9, mtime=0))
+        compressor = zlib.compressobj(9, wbits=31, memLevel=7)  # gzip, in short blocks, which suit WebAssembly
+        (target / f"{name}.bin").write_bytes(compressor.compress((target / name).read_bytes()) + compressor.flush())
         (target / name).unlink()
     return sum((target / f"{name}.bin").stat().st_size for name in STARTUP_BINARIES)
 
