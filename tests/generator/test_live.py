@@ -18,6 +18,7 @@ pytest.importorskip("jupyter_book", reason="the extra `book` is not installed")
 
 import pygments
 from bookmaker import Book
+from bookstitch.config.settings import Settings
 from bookstitch.directives import terminal
 from bookstitch.directives.programs import drawn
 from bookstitch.directives.terminal import Command, TerminalError, parse, run_session
@@ -266,3 +267,11 @@ def test_failing_directive_stops_every_build(book: Book, text: str, expected: st
         built = book.build()
         assert built.status != 0
         assert expected in built.text, built.text[-2000:]
+
+
+def test_a_command_gets_the_longer_of_its_own_timeout_and_the_books(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    commands = parse(["python -c 'import time; time.sleep(0.1); print(6 * 7)'"])
+    for own_s, books_s in [(0.01, 600), (600, 0.01)]:
+        monkeypatch.setattr(terminal, "TIMEOUT_S", own_s)
+        settings = Settings.make(tmp_path, tmp_path / "_build", {"timeout": books_s})
+        assert run_session(commands, None, settings).endswith("42\n")

@@ -22,10 +22,11 @@ is run, so that the program and its output always match.
 Each command has its own session, and nothing in it outlives the command's process. So neither background processes nor the
 orphans of a kill can affect the next command.
 
-Anything else stops the build: a status that was not expected, a TEXT that never comes, more than 60 seconds for one command, more
-than a million characters of output, output that the book forbids (`leaks`). A transcript is kept until the
-library, the folder or another file that the session's Python code used has changed. If results are committed,
-a file that git ignores counts only if Python code opened it.
+Anything else stops the build: a status that was not expected, a TEXT that never comes, more than a million characters of output,
+output that the book forbids (`leaks`), or a command that outlasts both a minute and `bookstitch_timeout`.
+
+A transcript is kept until the library, the folder or another file that the session's Python code used has changed. If results are
+committed, a file that git ignores counts only if Python code opened it.
 
 Limits: bytes that are not UTF-8 are shown as �; a process that leaves the command's session survives it, and is an error only if
 it keeps the output open. On Windows the same goes for any process whose parent has ended.
@@ -57,7 +58,7 @@ from bookstitch.privacy.leaks import find_leak
 from bookstitch.rendering.directive_cache import cached
 from bookstitch.stitching.build_state import Watched, build_of, page_of
 
-TIMEOUT_S = 60.0
+TIMEOUT_S = 60.0  # for one command, unless `bookstitch_timeout` is longer
 DRAIN_S = 5.0  # draining a pipe is instant, unless another process holds it open: then it never ends
 OUTPUT_CHARS_MAX = 1_000_000
 QUOTED_LINES = 20
@@ -115,6 +116,7 @@ def run_session(
     """
     if folder is not None and not folder.is_dir():
         raise TerminalError(f"there is no folder {folder.name}")
+    timeout_s = max(TIMEOUT_S, settings.timeout_s) if settings else TIMEOUT_S
     import_folders = settings.python_path if settings else ()
     python_variables = tracing_variables(trace_log, import_folders) if trace_log else pythonpath(import_folders)
     environment = {**os.environ, **python_variables}
@@ -128,7 +130,9 @@ def run_session(
         work_folder.mkdir()
         if folder is not None:
             copy_folder(folder, work_folder)
-        transcript = "".join(f"$ {command.line}\n{run_command(command, work_folder, environment)}" for command in commands)
+        transcript = ""
+        for command in commands:
+            transcript += f"$ {command.line}\n{run_command(command, work_folder, environment, timeout_s)}"
         transcript = transcript.replace(f"{work_folder}{os.sep}", "")
     leak = find_leak(transcript, settings.root, settings.leaks) if settings else find_leak(transcript)
     if leak:
@@ -145,14 +149,14 @@ def copy_folder(folder: Path, target: Path) -> None:
             shutil.copy2(path, target / path.relative_to(folder))
 
 
-def run_command(command: Command, work_folder: Path, environment: dict[str, str]) -> str:
+def run_command(command: Command, work_folder: Path, environment: dict[str, str], timeout_s: float = TIMEOUT_S) -> str:
     """Run one command, and return its output, ending with a newline."""
     process = start_process(command, work_folder, environment)
     reader = Reader(process, command)
     has_timed_out = False
     try:
         reader.start()
-        process.wait(TIMEOUT_S)
+        process.wait(timeout_s)
     except subprocess.TimeoutExpired:
         has_timed_out = True
     finally:
@@ -163,7 +167,7 @@ def run_command(command: Command, work_folder: Path, environment: dict[str, str]
     has_failed = exit_status != 0
     problem = ""
     if has_timed_out:
-        problem = f"took more than {TIMEOUT_S:g} s"
+        problem = f"took more than {timeout_s:g} s"
     elif reader.is_alive():
         problem = "left a process behind that holds its output and has a session of its own"
     elif reader.has_too_much_output:

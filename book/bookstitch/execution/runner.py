@@ -42,7 +42,7 @@ from bookstitch.writes.originals import Originals
 from bookstitch.writes.run_record import RunRecord
 from bookstitch.writes.run_watch import RunWatch
 
-START_TIMEOUT_S = 60  # a kernel on two busy cores, first import of everything
+START_TIMEOUT_S = 300  # a kernel on two busy cores, first import of everything
 STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
 OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output arrives
 DEAD_KERNEL_ERROR = "DeadKernelError"

@@ -33,7 +33,7 @@ from bookstitch.widgets.trees import FINDINGS, Models, Tree
 
 SKIP_TAG = "skip-recording"
 BUTTON_TAG = "record-button"
-MOVE_S_MAX = 60
+MOVE_S_MAX = 600  # unless the notebook's own timeout is shorter
 
 
 class Recording(NamedTuple):

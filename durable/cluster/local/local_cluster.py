@@ -42,7 +42,7 @@ from durable.cluster.client import ClusterClient
 from durable.cluster.config import PRESETS, ClusterConfig
 from durable.cluster.local.app_loader import App, pack_app
 from durable.cluster.local.observations import Observations
-from durable.cluster.local.parent import NodeProcess
+from durable.cluster.local.parent import START_S, NodeProcess
 from durable.cluster.membership.joining import SEEDS_MAX
 from durable.cluster.membership.member import NodeId
 from durable.errors import ClusterError
@@ -173,9 +173,9 @@ class LocalCluster(Observations):
             self._processes = {name: self._processes[name] for name in names}  # not in the order in which they came up
             self._founders = tuple(names[:SEEDS_MAX])
             await asyncio.gather(*(self._join(name) for name in names))
-            await self.wait_converged()
+            await self.wait_converged(START_S)
             if self._packed_app:
-                await self.wait_owned()
+                await self.wait_owned(START_S)
         except BaseException:
             await self.close()
             raise

@@ -25,7 +25,8 @@ from durable.os_compat import KILL, Process, set_paused, start_python
 from durable.world import begin_later
 
 log = logging.getLogger("durable")
-START_S = 30.0
+START_S = 180.0
+"""The limit for each phase of a cluster's start. It guards only against a hang: many Pythons start slowly on a busy laptop."""
 LINE_BYTES_MAX = 2**26
 """Large enough for a report with the largest result, whose size can double as JSON inside JSON."""
 TAIL_BYTES = 4_000
