@@ -41,7 +41,7 @@ SINGLE_TESTS = {
     "generator/test_term.py::test_removed_prose_is_in_no_download_and_removed_code_stays",
     "postgres/test_growth.py::test_busy_partitions_move_between_two_calls",
     # The newest release's programs open its courses, which are the generator's stores.
-    "released/test_released.py::test_what_a_release_with_postgres_left_behind_keeps_working[v6-check_programs.py]",
+    "released/test_released.py::test_what_a_release_with_postgres_left_behind_keeps_working[v7-check_programs.py]",
     "unit/project/test_gate.py::test_the_short_gate_collects_each_single_test_and_no_permutation",
     # `nox -s site` runs these on the built book.
     "book/test_browser.py::test_every_page_loads_cleanly_has_enough_contrast_and_fits_a_phone[batch0-real]",
@@ -75,7 +75,7 @@ def is_permutation(item: pytest.Item) -> bool:
     """Whether a test repeats another with the delayed log, on a cluster, or with a release's programs instead of its stores."""
     words = text_parameters(item)
     is_peer_on_cluster = item.path.parent.name == "peers" and "cluster" in words
-    return is_peer_on_cluster or "delayed" in words or "check_programs.py" in words
+    return is_peer_on_cluster or not words.isdisjoint({"delayed", "check_programs.py", "check_browser.py"})
 
 
 def text_parameters(item: pytest.Item) -> set[str]:
