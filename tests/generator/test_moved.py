@@ -40,6 +40,25 @@ def test_every_released_path_gives_the_module_itself():
         assert module is sys.modules[module.__spec__.name]
 
 
+@pytest.mark.parametrize(
+    ("old_path", "new_path", "names"),
+    [
+        ("adoption.projects", "config.config_files", "SPHINX_OPTION"),
+        ("adoption.titles", "privacy.public", "REMOVING_TAGS"),
+        ("adoption.toc_file", "adoption.toc_insertion", "with_pages rows_of_parts is_in_shared_part end_of_item"),
+        ("notebooks.leaks", "widgets.trees", "WIDGET_STATE"),
+        ("notebooks.runner", "notebooks.results", "allow_errors with_outputs"),
+        ("sphinx_engine.drafts", "stitching.build_state", "DRAFT"),
+    ],
+)
+def test_a_name_that_has_moved_is_still_in_its_old_module(old_path, new_path, names):
+    old_module = importlib.import_module(f"bookstitch.{old_path}")
+    new_module = importlib.import_module(f"bookstitch.{new_path}")
+    for name in names.split():
+        assert getattr(old_module, name) is getattr(new_module, name)
+    assert not hasattr(old_module, "never_there")
+
+
 @pytest.mark.slow
 def test_pydoc_describes_a_directive_by_its_short_path():
     done = subprocess.run([sys.executable, "-m", "pydoc", "bookstitch.terminal"], capture_output=True, text=True, check=True)

@@ -33,6 +33,7 @@ def test_every_released_path_gives_the_module_itself():
     "program",
     [
         "from durable.desk import face; assert face.__name__ == 'durable.client.base'",
+        "from durable.replication import *; assert (Roster, ROSTER) == (VoterSet, VOTER_SET_PARTITION)",
         "import durable.rpc.remote; durable.rpc.remote.RemoteDesk",
         "import durable; durable.membership.NodeAddress",
         "from durable.copies import messages, rows; from durable.runtime import opening",
