@@ -9,8 +9,11 @@ import pytest
 from bookmaker import code, markdown, printed, ran
 from bookstitch.config.settings import Settings
 from bookstitch.execution import failures
+from bookstitch.execution.run_rules import UNLIMITED_S
 from bookstitch.notebooks import named_files
 from bookstitch.privacy import data_files
+from bookstitch.sphinx_engine.commands import open_dry
+from bookstitch.stitching.build_state import build_of
 from coursemaker import Course, error
 
 pytestmark = pytest.mark.slow
@@ -160,3 +163,23 @@ def test_named_files_are_those_in_strings_commands_and_imports(course: Course) -
     paths = named_files.in_code(course.root / "w", [*sources, "'.env', '../../outside.txt'"])
     withheld = data_files.withheld_files(Settings(course.root, course.root / "_build", course.root), paths)
     assert set(paths) - withheld.keys() == {course.root / name for name in used_files}
+
+
+@pytest.mark.parametrize(
+    ("conf", "metadata", "timeout_s"),
+    [
+        ("", {}, 10),
+        ("", {"mystnb": {"execution_timeout": 30}}, 60),
+        ("", {"mystnb": {"execution_timeout": 1}}, 10),
+        ("", {"execution": {"timeout": None}}, UNLIMITED_S),
+        ("nb_execution_timeout = 300", {}, 600),
+        ("nb_execution_timeout = -1", {}, UNLIMITED_S),
+        ("nb_execution_timeout = 300", {"bookstitch": {"timeout": 5}}, 5),
+    ],
+)
+def test_a_chapter_gets_at_least_the_time_that_myst_nb_was_told_to_allow(course, conf, metadata, timeout_s):
+    course.configure(conf, timeout=10)
+    course.chapter("index", markdown("# Training"), code("1"), code("2"), **metadata)
+    with open_dry(course.root) as app:
+        [result] = build_of(app.env).results.values()
+    assert result.demo.timeout == timeout_s

@@ -7,7 +7,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from bookstitch.assignments.public_version import is_assignment
+from bookstitch.config.rules import is_number
 from bookstitch.notebooks.discovery import Notebook
+
+MYST_NB_TIMEOUT_S = 30  # its default, which Jupyter Book passes on as if the author had chosen it
+UNLIMITED_S = 7 * 86_400
 
 
 @dataclass(frozen=True)
@@ -46,6 +50,16 @@ class RunRules:
 
     def mode_of(self, chapter: Notebook) -> str:
         return str(execution_option(chapter, "mode", self.mode))
+
+
+def myst_nb_timeout_s(chapter: Notebook, books_cell_s: float | None) -> float:
+    """Return the time that the author has told MyST-NB to allow for a whole chapter, or 0. MyST-NB's limit is for each cell."""
+    cell_s = execution_option(chapter, "timeout", "unset" if books_cell_s == MYST_NB_TIMEOUT_S else books_cell_s)
+    if cell_s is None:
+        return UNLIMITED_S
+    if not is_number(cell_s):
+        return 0
+    return float(cell_s) * len(chapter.code_cells) if cell_s > 0 else UNLIMITED_S
 
 
 def execution_option(chapter: Notebook, name: str, books_value: Any) -> Any:
