@@ -15,6 +15,7 @@ from bookmaker import code, example, markdown, marker, printed, ran
 from bookstitch.adoption.course import adopt
 from bookstitch.browser import bundle
 from bookstitch.config.settings import Settings
+from bookstitch.privacy.public import public_file
 from bookstitch.publishing import github_pages
 from manual_course import ManualCourse
 from sitefiles import files_with, site_files
@@ -174,6 +175,15 @@ def test_removed_prose_is_in_no_download_and_removed_code_stays(course, options)
     course.build()
     assert files_with(course.root, "zebratutor") == []
     assert "_sources/week1/lab.ipynb" in files_with(course.root, "zebrawork")
+
+
+@pytest.mark.parametrize(("source", "metadata"), [(MARKED_SOLUTION, {}), ("1", {"colab": {}})], ids=["sheet", "colab"])
+def test_removed_prose_is_not_in_a_linked_notebook_that_is_cleaned_for_another_reason(course, source, metadata):
+    course.chapter("extra", markdown("zebrawork"), removed(markdown("zebratutor")), code(source), **metadata)
+    settings = Settings.make(course.root, course.root / "_build", {})
+    text = public_file(settings, course.root / "extra.ipynb").read_text("utf8")
+    assert "zebrawork" in text
+    assert "zebratutor" not in text
 
 
 @pytest.mark.slow
