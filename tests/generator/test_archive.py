@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import zipfile
+from datetime import datetime
 
 import nbformat
 import pytest
@@ -10,6 +12,8 @@ from bookmaker import code, markdown, marker, printed, ran
 from bookstitch.adoption.course import adopt
 from bookstitch.config.settings import Settings
 from bookstitch.publishing.archive import Archive
+from bookstitch.sphinx_engine.commands import open_dry
+from bookstitch.stitching.build_state import build_of
 from manual_course import ManualCourse
 from nbclient import NotebookClient
 from sitefiles import files_with
@@ -195,3 +199,91 @@ def test_without_a_run_the_lessons_text_chooses_its_files(course, cell, is_zippe
     adopt_with_zip(course)
     course.build()
     assert [name for name in zipped(course) if name.startswith("data/")] == ["data/tides.csv"] * is_zipped
+
+
+def files_brought_by(course, source):
+    course.chapter("week 1/lab", markdown("# Lab"), code(source))
+    course.configure(launch=["zip"], run=False)
+    with open_dry(course.root) as app:
+        build = build_of(app.env)
+    return {name.as_posix() for name in Archive(build.settings, build.results.values()).source_by_name} - {"week 1/lab.ipynb"}
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "from gauge import *",
+        "from gauge import*",
+        "from gauge import(level)",
+        "from\tgauge \\\n    import level",
+        "import os, \\\n    gauge as g",
+        "importlib.import_module('gauge')",
+        "__import__('gauge')",
+        "%load_ext gauge",
+        "%aimport gauge",
+    ],
+)
+def test_every_form_of_import_brings_its_module(course, source):
+    assert files_brought_by(course, source) == {"week 1/gauge.py", "data/tides.csv"}
+
+
+def test_star_brings_the_submodules_that_a_package_exports(course):
+    course.write("week 1/kit/__init__.py", "from .saw import *\n__all__ = [\n    'drill',\n]")
+    for name in ("saw", "drill", "solved"):
+        course.write(f"week 1/kit/{name}.py", "")
+    assert files_brought_by(course, "from kit import *") == {f"week 1/kit/{name}.py" for name in ("__init__", "saw", "drill")}
+
+
+@pytest.mark.parametrize(
+    ("source", "names"),
+    [
+        ("sys.path.append('../lib'); import robot", "robot.py"),
+        ("sys.path.insert(\n    0,\n    os.path.abspath('../lib/'),\n)\nimport robot", "robot.py"),
+        ("sys.path += ['../lib']", ""),
+        ("lib = os.path.abspath('../lib')\nsys.path.append(lib)\nimport kit", "kit/__init__.py kit/maps/1.map"),
+        ("sys.path.append('../lib')\nimport fast", "fast.abi3.so"),
+        ("sys.path.append('../lib')\nimport loader", "loader.py fast.abi3.so notes.txt kit/maps/1.map"),
+        ("sys.path.append('../lib')\nimport robot\nrobot.load('../lib/' + name)", "robot.py fast.abi3.so notes.txt kit/maps/1.map"),
+    ],
+)
+def test_folder_on_the_import_path_brings_only_the_imported_modules_and_their_data(course, source, names):
+    for name in ("robot.py", "solved.py", "notes.txt", "fast.abi3.so", "kit/__init__.py", "kit/solved.py", "kit/maps/1.map"):
+        course.write(f"lib/{name}", "")
+    course.write("lib/loader.py", "here = Path(__file__).parent\nopen(here / 'notes.txt')\nopen(here / name)")
+    assert files_brought_by(course, source) == {f"lib/{name}" for name in names.split()}
+
+
+@pytest.mark.parametrize("source", ["os.listdir('../lib')", "sys.path.append('../lib')\nimport_module('ro' + rest)"])
+def test_folder_brings_every_module_if_the_code_computes_their_names(course, source):
+    course.write("lib/robot.py", "")
+    assert files_brought_by(course, source) == {"lib/robot.py"}
+
+
+def test_files_keep_their_times_and_modes_even_if_they_lose_a_solution(course):
+    course.write("week 1/gauge.py", f"open('../data/tides.csv')\n{SOLUTION}")
+    module = course.root / "week 1/gauge.py"
+    adopt_with_zip(course)
+    course.build()
+    module.chmod(0o755)
+    os.utime(module, (0, datetime(2024, 5, 6, 7, 8, 10).timestamp()))
+    course.build()
+    with zipfile.ZipFile(zip_path(course)) as archive:
+        entry = archive.getinfo("week 1/gauge.py")
+    assert entry.date_time == (2024, 5, 6, 7, 8, 10)
+    assert entry.external_attr >> 16 == module.stat().st_mode
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("remedy", [markdown("[Wells](data/wells.csv)"), code("'data/wells.csv'"), code("'data'")])
+def test_public_file_that_the_zip_lacks_is_named_until_a_lesson_brings_it(course, remedy):
+    course.write("data/wells.csv", "12")
+    os.utime(course.root / "data/wells.csv", (0, 0))  # older than a zip can say
+    course.write("data/.env", "")
+    course.chapter("wells", markdown("# Wells\n\nLoad `data/wells.csv`."))
+    adopt_with_zip(course)
+    course.append("conf.py", "bookstitch_public = ['data/', 'README.md']")
+    assert "lacks these files of bookstitch_public: data/wells.csv; " in course.build("-W").text
+    assert "data/wells.csv" not in zipped(course)
+    course.chapter("wells", markdown("# Wells"), remedy)
+    assert "lacks these files" not in course.build("-W").text
+    assert "data/wells.csv" in zipped(course)

@@ -1,7 +1,7 @@
 """Keeps the author's secrets out of the site. Every route into the site asks `why_private`, below, about each file.
 
-`public` hands a notebook to the site without its solutions. `data_files` chooses the files that code gets in a browser, and
-`solution_files` those of an assignment. `leaks` finds the outputs that give away the machine.
+`public` hands a notebook to the site without its solutions. `data_files` chooses the files that code gets in a browser, with
+the help of `import_path`, and `solution_files` those of an assignment. `leaks` finds the outputs that give away the machine.
 """
 
 from __future__ import annotations

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import json
+import shutil
+import zipfile
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 
 from bookstitch import privacy
 from bookstitch.browser import bundle
 from bookstitch.caching import file_groups, store
 from bookstitch.config.settings import Settings
-from bookstitch.files import file_stamp, make_zip, write_atomically
+from bookstitch.files import file_stamp, write_atomically
 from bookstitch.kernels import environment
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.results import Result
@@ -77,12 +80,32 @@ class Archive:
 
     def write(self, zip_path: Path) -> None:
         """Write the zip, unless it is current: a course's data may take minutes to compress."""
-        public_files = {name.as_posix(): self.public_version(name) for name in self.source_by_name}
-        input_stamps = {name: file_stamp(path) for name, path in public_files.items()}
+        public_files = {name: self.public_version(name) for name in sorted(self.source_by_name, key=Path.as_posix)}
+        input_stamps = {
+            name.as_posix(): [file_stamp(self.source_by_name[name]), file_stamp(path)] for name, path in public_files.items()
+        }
         stamps_path = self.settings.cache / "archive.json"
         if store.read(stamps_path) != {"inputs": input_stamps, "zip": file_stamp(zip_path)}:
-            zip_path.write_bytes(make_zip({name: path.read_bytes() for name, path in public_files.items()}))
+            with zipfile.ZipFile(zip_path, "w") as zip_file:
+                for name, path in public_files.items():
+                    self.write_entry(zip_file, name, path)
             write_atomically(stamps_path, json.dumps({"inputs": input_stamps, "zip": file_stamp(zip_path)}))
+
+    def write_entry(self, zip_file: zipfile.ZipFile, name: Path, public_path: Path) -> None:
+        """Add a public version with the time and mode of the author's file. Python tells by the time that a module has changed."""
+        entry = zipfile.ZipInfo.from_file(self.source_by_name[name], name, strict_timestamps=False)
+        entry.compress_type = zipfile.ZIP_DEFLATED
+        with public_path.open("rb") as content, zip_file.open(entry, "w") as target:
+            shutil.copyfileobj(content, target)
+
+    def missing_public_files(self) -> list[str]:
+        """Return the first few files of `bookstitch_public` that no notebook has brought. Perhaps only prose names them."""
+        if not self.settings.public:
+            return []
+        known_paths = {*self.source_by_name.values(), *self.settings.pages}
+        other_paths = (path for path in named_files.data_files(self.settings.root) if path not in known_paths)
+        public_paths = (path for path in other_paths if privacy.is_public_by_choice(self.settings, path))
+        return list(map(self.settings.name, islice(public_paths, ITEMS_LISTED + 1)))
 
     def public_version(self, name: Path) -> Path:
         source = self.source_by_name[name]
