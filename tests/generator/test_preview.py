@@ -101,6 +101,20 @@ def test_a_preview_that_is_stopped_early_leaves_the_site_and_the_authors_files_a
     assert (course.root / "notes.txt").read_text() == "original"
 
 
+def test_a_build_waits_while_the_preview_writes_the_site(course, tmp_path):
+    stalling = f"import os; open(os.environ['GO'] + '-awaited', 'w').close()\n{WAIT_FOR_GO}"
+    course.configure(f"def setup(app): app.connect('html-page-context', lambda *_: exec({stalling!r}))")
+    log = tmp_path / "log"
+    with serving(course), log.open("w") as stream:
+        wait_until((tmp_path / "go-awaited").exists)
+        with subprocess.Popen([sys.executable, "-m", "bookstitch", "build"], cwd=course.root, stderr=stream) as build:
+            try:
+                wait_until(lambda: "waiting for another build" in log.read_text())
+            finally:
+                (tmp_path / "go").touch()
+    assert build.returncode == 0
+
+
 def test_a_draft_survives_a_run_that_deletes_its_result(course):
     deleting = "lambda *_: [path.unlink() for path in Path(app.srcdir).glob('_build/.bookstitch/results/*/demo*.json')]"
     course.configure(f"from pathlib import Path\ndef setup(app): app.connect('env-before-read-docs', {deleting})")

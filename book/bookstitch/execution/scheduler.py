@@ -199,7 +199,14 @@ def lock(settings: Settings) -> Iterator[None]:
     """Lock the results for this process, waiting if another process has them."""
     settings.cache.mkdir(parents=True, exist_ok=True)
     (settings.cache / ".gitignore").write_text("*\n")
-    file_lock = FileLock(settings.cache / "lock")
+    with hold_lock(settings.cache / "lock"):
+        yield
+
+
+@contextlib.contextmanager
+def hold_lock(path: Path) -> Iterator[None]:
+    """Hold a file's lock, and tell the author if that means waiting."""
+    file_lock = FileLock(path)
     try:
         held_lock = file_lock.acquire(blocking=False)
     except Timeout:
