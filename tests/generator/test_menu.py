@@ -52,6 +52,8 @@ def menu_after_adding(root: Path, lessons: dict[str, str]) -> list[tuple[str | N
         ({"a": "# Introduction to heat", "b": "# Introduction to ice"}, ["a", "b"]),
         ({"01_a": "# Step 5: Heat", "02_b": "# Step 6: Ice"}, ["01_a", "02_b"]),
         ({"week1/notes": "# Heat", "week2/notes": "Ice."}, ["Week 1: Heat", "Week 2: Notes"]),
+        ({"1 - Heat/Heat": "# Heat", "2. Ice/ice": "# Ice"}, ["1 - Heat", "2. Ice"]),
+        ({"week1_heat/heat": "# Heat", "week2_dry_ice/ice": "# Ice"}, ["Week 1: Heat", "Week 2 dry ice: Ice"]),
         ({"week1/index": "# Heat", "week2/index": "# Ice"}, ["Week 1: Heat", "Week 2: Ice"]),
         ({"week1/a": "# Heat", "week2/b": "# Ice", "week2/c": "# Hail"}, ["Week 1: Heat", "Week 2: Ice", "Week 2: Hail"]),
         (

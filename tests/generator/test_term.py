@@ -411,3 +411,22 @@ def test_browser_gets_an_ignored_module_of_a_library_until_it_is_private(course)
 
 def test_init_names_the_option_for_the_language(course):
     assert 'language = "en"' in init(course)
+
+
+@pytest.mark.parametrize("command", [["add", "week2"], ["init"]])
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        ("root: README  # café".encode("cp1252"), "is not UTF-8"),
+        ("root: README".encode("utf-16"), "is not UTF-8"),
+        (b"root: README\nparts:\n- caption: Week 1: Waves", "is not valid YAML: mapping values are not allowed here at line 3"),
+    ],
+)
+def test_unreadable_table_of_contents_is_named_with_the_cause_and_left_alone(course, command, content, cause):
+    init(course)
+    course.chapter("week2/lab", markdown("# Second lab"))
+    (course.root / "_toc.yml").write_bytes(content)
+    outcome = course.command(*command)
+    assert outcome.status == 1
+    assert f"_toc.yml: {cause}" in outcome.text
+    assert (course.root / "_toc.yml").read_bytes() == content

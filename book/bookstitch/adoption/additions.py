@@ -24,7 +24,7 @@ def add(root: Path, paths: list[Path]) -> list[str]:
     named_paths = [path_in_book(root, path) for path in paths]
     settings = course.settings_for(configuration)
     survey = pages.survey(settings, toc_file.known_pages(root))
-    toc_text = toc_path.read_bytes().decode("utf8")
+    toc_text = toc_file.read_text(toc_path)
     named_files = [file for file in (*survey.pages, *survey.reason_by_omitted_file) if any(map(file.is_relative_to, named_paths))]
     if not named_files:
         raise BookError(f"{path.as_posix()}: has no notebook or text that can be a page" for path in named_paths)
