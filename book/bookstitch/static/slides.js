@@ -1,4 +1,4 @@
-// Shows a chapter as slides while its address ends in #slide=N (see sphinx_engine/slides.py).
+// Shows a chapter as slides while its address ends in #slide=N (see rendering/slides.py).
 // No element is moved or copied, so formulas, sliders and quizzes go on working.
 addEventListener("DOMContentLoaded", async () => {
   const MARKER = ".bookstitch-cell-start";
