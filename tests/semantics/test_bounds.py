@@ -176,6 +176,7 @@ async def test_invalid_sleep_times_are_refused_and_extreme_ones_work() -> None:
         assert winner == "now"
 
 
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # the refusal of the first leaves the second unstarted
 @asynchronous
 async def test_as_completed_over_coroutines_raises_and_suggests_ctx_first() -> None:
     @workflow("bound-as-completed")
