@@ -220,7 +220,9 @@ def files_brought_by(course, source):
         "importlib.import_module('gauge')",
         "__import__('gauge')",
         "%load_ext gauge",
-        "%aimport gauge",
+        "%aimport os, gauge",
+        "%run -m gauge",
+        "try: from gauge import *",
     ],
 )
 def test_every_form_of_import_brings_its_module(course, source):
@@ -240,6 +242,11 @@ def test_star_brings_the_submodules_that_a_package_exports(course):
         ("sys.path.append('../lib'); import robot", "robot.py"),
         ("sys.path.insert(\n    0,\n    os.path.abspath('../lib/'),\n)\nimport robot", "robot.py"),
         ("sys.path += ['../lib']", ""),
+        ("if '../lib' not in sys.path: sys.path.append('../lib')\nimport robot", "robot.py"),
+        ("sys.path.append('../lib')\nfor name in ['json', 'robot']: import_module(name)", "robot.py"),
+        ("from sys import path\npath.append('../lib')\nimport kit", "kit/__init__.py kit/maps/1.map"),
+        ("lib = Path('../lib')\nsys.path.append(str(lib / 'kit'))\nimport saw", "kit/saw.py kit/maps/1.map"),
+        ("for folder in ['../lib']:\n    sys.path.append(folder)", "fast.abi3.so notes.txt kit/maps/1.map"),
         ("lib = os.path.abspath('../lib')\nsys.path.append(lib)\nimport kit", "kit/__init__.py kit/maps/1.map"),
         ("sys.path.append('../lib')\nimport fast", "fast.abi3.so"),
         ("sys.path.append('../lib')\nimport loader", "loader.py fast.abi3.so notes.txt kit/maps/1.map"),
@@ -247,16 +254,20 @@ def test_star_brings_the_submodules_that_a_package_exports(course):
     ],
 )
 def test_folder_on_the_import_path_brings_only_the_imported_modules_and_their_data(course, source, names):
-    for name in ("robot.py", "solved.py", "notes.txt", "fast.abi3.so", "kit/__init__.py", "kit/solved.py", "kit/maps/1.map"):
+    for name in ("robot.py", "solved.py", "notes.txt", "fast.abi3.so", "kit/__init__.py", "kit/saw.py", "kit/maps/1.map"):
         course.write(f"lib/{name}", "")
     course.write("lib/loader.py", "here = Path(__file__).parent\nopen(here / 'notes.txt')\nopen(here / name)")
     assert files_brought_by(course, source) == {f"lib/{name}" for name in names.split()}
 
 
-@pytest.mark.parametrize("source", ["os.listdir('../lib')", "sys.path.append('../lib')\nimport_module('ro' + rest)"])
-def test_folder_brings_every_module_if_the_code_computes_their_names(course, source):
-    course.write("lib/robot.py", "")
-    assert files_brought_by(course, source) == {"lib/robot.py"}
+@pytest.mark.parametrize("setup", ["", "sys.path.append('..')", "path.append(1)"])
+def test_folder_that_is_not_on_the_import_path_comes_whole(course, setup):
+    course.write("data/model.py", "")
+    assert files_brought_by(course, f"{setup}\npath = '../data/'\nos.listdir(path)") == {"data/model.py", "data/tides.csv"}
+
+
+def test_sentence_about_a_star_import_brings_no_module(course):
+    assert files_brought_by(course, "print('Staff may use `from gauge import *`.')") == set()
 
 
 def test_files_keep_their_times_and_modes_even_if_they_lose_a_solution(course):

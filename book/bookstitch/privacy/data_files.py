@@ -21,8 +21,10 @@ from bookstitch.notebooks.results import Result
 from bookstitch.privacy import import_path
 from bookstitch.writes import record
 
-IMPORT_STATEMENT = re.compile(r"(?:\bfrom +[\w.]+ +)?\bimport\b *(?:\([^)]*\)|[\w.,* ]+)")
-IMPORT_BY_NAME = re.compile(r"""(?:\b(?:import_module|__import__)\(\s*["']|%(?:aimport|(?:re)?load_ext) +)([\w.]+)""")
+IMPORT_STATEMENT = re.compile(r"(?:\bfrom +[\w.]+ +)?\bimport(?: *\([^)]*\)| +[\w., ]+)")
+STAR_IMPORT = re.compile(r"(?:^|[;:]) *(from +[\w.]+ +import) *\*", re.MULTILINE)
+IMPORT_CALL = re.compile(r"\b(?:import_module|__import__|run_module)\(\s*")
+IMPORT_BY_NAME = re.compile(rf"""(?:{IMPORT_CALL.pattern}["']|%(?:aimport|(?:re)?load_ext|run +-m) +)([\w., ]+)""")
 EXPORTED_NAMES = re.compile(r"\b__all__\b[^=\n]*= *[(\[]([^)\]]*)")
 COMPILED_SUFFIXES = {".pyc", ".pyd", ".pyx", ".so"}
 STRING_OR_COMMENT = re.compile(r""""[^"\n]*"|'[^'\n]*'|#.*""")
@@ -63,7 +65,7 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
     read_paths = record.paths_read(settings, result)
     cell_sources = list(sources)
     paths: set[Path] = set()
-    files_by_unexplained_folder: dict[Path, list[Path]] = {}  # kept across rounds, since a module may name only some of its data
+    unexplained_folders: set[Path] = set()  # kept across rounds, since a module may name only some of its data
     while True:
         all_sources = list(map(without_comments, cell_sources + module_sources(paths)))
         code = "\n".join(all_sources)
@@ -75,7 +77,6 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
         found_paths = {path for matches in matches_by_name.values() for path in matches if path.is_file()}
         found_paths |= imported_files([folder, *name_by_folder], code, read_paths or ())
         unmatched_names = {name for name, matches in matches_by_name.items() if not matches}
-        import_folders = import_path.folders_on_path(folder, code)
         for named_folder, name in name_by_folder.items():
             if not folder.is_relative_to(named_folder):  # as in `sys.path.append("..")`
                 is_path = "/" in name or bool(re.search(rf"""{BEFORE_A_PATH}["']{re.escape(name)}["']""", code))
@@ -83,13 +84,9 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
                 meant_paths = files_meant_in(settings, named_folder, unmatched_names, read_paths, is_path=is_path)
                 found_paths |= meant_paths
                 if is_path and read_paths is None and not meant_paths:  # the code computes its names, and no run has told which
-                    files_by_unexplained_folder[named_folder] = named_files.data_files(named_folder)
-        for named_folder, folder_files in files_by_unexplained_folder.items():
-            if named_folder in import_folders:
-                modules = imported_files([named_folder], code, ()) | compiled_modules(folder_files, code)
-                found_paths |= modules | import_path.data_of_modules(folder, named_folder, modules, code, folder_files)
-            else:
-                found_paths.update(folder_files)
+                    unexplained_folders.add(named_folder)
+        for named_folder in unexplained_folders:
+            found_paths |= files_guessed_in(folder, named_folder, code)
         if found_paths <= paths:
             return paths
         paths |= found_paths
@@ -106,17 +103,13 @@ def joined_names(code: str) -> set[str]:
 
 def imports_in(code: str) -> str:
     """Return every import of some code as a plain statement on a line of its own. The code may have magics, or gaps to fill in."""
-    statements = IMPORT_STATEMENT.findall(re.sub(r"\\\r?\n|\t", " ", code))
-    statements += [f"import {name}" for name in IMPORT_BY_NAME.findall(code)]
-    if any("*" in statement for statement in statements):  # a star imports the submodules in a package's `__all__`
+    code = re.sub(r"\\\r?\n|\t", " ", code)
+    star_imports = STAR_IMPORT.findall(code)
+    statements = [*IMPORT_STATEMENT.findall(code), *star_imports]
+    statements += [f"import {names}" for names in IMPORT_BY_NAME.findall(code)]
+    if star_imports:  # a star imports the submodules in a package's `__all__`
         statements += [f"from . import {names}" for names in EXPORTED_NAMES.findall(code)]
     return "\n".join(statements)
-
-
-def compiled_modules(paths: Iterable[Path], code: str) -> set[Path]:
-    """Return the files such as `fast.cpython-312-darwin.so` that code imports."""
-    module_names = set(re.findall(r"\w+", imports_in(code)))
-    return {path for path in paths if path.suffix in COMPILED_SUFFIXES and path.name.partition(".")[0] in module_names}
 
 
 def imported_files(import_folders: list[Path], code: str, read_paths: Collection[Path]) -> set[Path]:
@@ -148,6 +141,21 @@ def files_meant_in(settings: Settings, folder: Path, names: set[str], read_paths
     if not is_path:
         return paths
     return paths | {path for name in names for path in named_files.matches(folder, name) if path.is_file()}
+
+
+def files_guessed_in(lesson_folder: Path, folder: Path, code: str) -> set[Path]:
+    """Return all the files of a folder, or only the imported modules and their data if it may be on the import path."""
+    folder_files = set(named_files.data_files(folder))
+    if not import_path.may_be_on_path(lesson_folder, folder, code):
+        return folder_files
+    imports = code
+    if IMPORT_CALL.search(code):  # as in `for name in ["robot", "maze"]: import_module(name)`
+        imports += "".join(f"\nimport {name}" for name in named_files.names_in(code) if name.isidentifier())
+    subfolders = filter(Path.is_dir, import_path.paths_named(folder, code))  # as in `lib / "week1"`
+    modules = imported_files([folder, *subfolders], imports, ()) & folder_files
+    module_names = set(re.findall(r"\w+", imports_in(imports)))
+    modules |= {path for path in folder_files if path.suffix in COMPILED_SUFFIXES and path.name.partition(".")[0] in module_names}
+    return modules | import_path.data_of_modules(lesson_folder, folder, modules, code)
 
 
 def mentioned_files(paths: Iterable[Path], sources: Iterable[str], top: Path) -> set[Path]:

@@ -1,38 +1,43 @@
-"""Chooses the files of a folder that a lesson puts on `sys.path`. Worked solutions often lie there, beside the lesson's modules."""
+"""Recognises a folder that a lesson puts on `sys.path`. Worked solutions often lie there, beside the lesson's modules.
+
+Only a run can tell what a variable holds. Without a run, any folder that may be on the path counts as being there.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 from pathlib import Path
 
 from bookstitch.notebooks import named_files
 
-PATH_STATEMENT = re.compile(r"\b(?:sys\.path|path\.(?:append|insert|extend)|addsitedir)\b(?:.*[(\[,] *\n)*[^;\n]*")
-ASSIGNMENT = re.compile(r"^[ \t]*(?:for +)?(\w+)(?: *=| +in )(.*)", re.MULTILINE)
+PATH_STATEMENT = re.compile(
+    r"""(?:^|;) [^;\n]*
+    \b(?:sys\.path|addsitedir|from\ sys\ import\ .*path)\b
+    (?:.*[(\[,]\ *\n)* [^;\n]*  # it continues after a line that ends in a bracket or a comma
+    """,
+    re.MULTILINE | re.VERBOSE,
+)
 CODE_SUFFIXES = {".py", ".pyc", ".pyx"}  # not `.so`, which a module may load with ctypes
-IMPORT_BY_COMPUTED_NAME = re.compile(r"""\b(?:import_module|__import__)\((?!\s*["'][\w.]+["']\s*[,)])""")
 
 
-def folders_on_path(lesson_folder: Path, code: str) -> set[Path]:
-    """Return the folders that code puts on the import path, directly or through a variable."""
-    statements = PATH_STATEMENT.findall(code)
-    words = set(re.findall(r"\w+", named_files.STRING.sub("", "\n".join(statements))))
-    values = [value for variable, value in ASSIGNMENT.findall(code) if variable in words]
-    return paths_named(lesson_folder, "\n".join(statements + values))
+def may_be_on_path(lesson_folder: Path, folder: Path, code: str) -> bool:
+    """Whether a statement about the import path names this folder, or names no folder and so may take it from a variable."""
+    paths_of_statements = [paths_named(lesson_folder, statement) for statement in PATH_STATEMENT.findall(code)]
+    return any(folder in paths or not paths for paths in paths_of_statements)
 
 
-def paths_named(lesson_folder: Path, code: str) -> set[Path]:
-    return {path for name in named_files.names_in(code) for path in named_files.matches(lesson_folder, name)}
+def paths_named(folder: Path, code: str) -> set[Path]:
+    return {path for name in named_files.names_in(code) for path in named_files.matches(folder, name)}
 
 
-def data_of_modules(lesson_folder: Path, import_folder: Path, modules: set[Path], code: str, paths: Iterable[Path]) -> set[Path]:
-    """Return those of ``paths`` that the imported ``modules`` may open by a computed name: the data in and below their folders."""
-    if IMPORT_BY_COMPUTED_NAME.search(code):  # any module may be meant
-        return set(paths)
-    module_folders = {module.parent for module in modules}
+def data_of_modules(lesson_folder: Path, folder: Path, modules: set[Path], code: str) -> set[Path]:
+    """Return the data in ``folder`` that code may open by a computed name: the files in and below the folders of ``modules``."""
     other_code = PATH_STATEMENT.sub("", code)
-    can_find_import_folder = "__file__" in other_code or import_folder in paths_named(lesson_folder, other_code)
-    if not can_find_import_folder:
-        module_folders.discard(import_folder)
-    return {path for path in paths if path.suffix not in CODE_SUFFIXES and module_folders.intersection(path.parents)}
+    is_named_elsewhere = folder in paths_named(lesson_folder, other_code)
+    data_folders = {module.parent for module in modules}
+    if is_named_elsewhere and not modules:  # it may be a plain folder of data
+        data_folders.add(folder)
+    if not is_named_elsewhere and "__file__" not in other_code:  # no code can tell where the folder is
+        data_folders.discard(folder)
+    data_paths = [path for path in named_files.data_files(folder) if path.suffix not in CODE_SUFFIXES]
+    return {path for path in data_paths if data_folders.intersection(path.parents)}
