@@ -54,6 +54,7 @@ def menu_after_adding(root: Path, lessons: dict[str, str]) -> list[tuple[str | N
         ({"week1/notes": "# Heat", "week2/notes": "Ice."}, ["Week 1: Heat", "Week 2: Notes"]),
         ({"1 - Heat/Heat": "# Heat", "2. Ice/ice": "# Ice"}, ["1 - Heat", "2. Ice"]),
         ({"week1_heat/heat": "# Heat", "week2_dry_ice/ice": "# Ice"}, ["Week 1: Heat", "Week 2 dry ice: Ice"]),
+        ({"1_DryIce/dry_ice": "Cold.", "2_Heat/heat": "Hot."}, ["1 Dry ice", "2 Heat"]),
         ({"week1/index": "# Heat", "week2/index": "# Ice"}, ["Week 1: Heat", "Week 2: Ice"]),
         ({"week1/a": "# Heat", "week2/b": "# Ice", "week2/c": "# Hail"}, ["Week 1: Heat", "Week 2: Ice", "Week 2: Hail"]),
         (

@@ -419,6 +419,7 @@ def test_init_names_the_option_for_the_language(course):
     [
         ("root: README  # café".encode("cp1252"), "is not UTF-8"),
         ("root: README".encode("utf-16"), "is not UTF-8"),
+        (b"- file: README", "is not a table of contents: toc is not a mapping"),
         (b"root: README\nparts:\n- caption: Week 1: Waves", "is not valid YAML: mapping values are not allowed here at line 3"),
     ],
 )

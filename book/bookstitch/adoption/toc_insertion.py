@@ -38,6 +38,10 @@ def with_pages(toc_text: str, outline: Outline, new_pages: list[Path]) -> str:
         extended_text = newline.join([*lines, ""])
         if adds_only(new_pages, toc_text, extended_text):
             return extended_text
+    try:
+        parse_toc_data(read_contents(toc_text))
+    except (MalformedError, yaml.YAMLError) as error:
+        raise BookError([f"{NAME}: is not a table of contents: {error}"]) from error
     raise BookError(f"{NAME}: cannot be extended as it is laid out; add `{entry_line(page)}` yourself" for page in new_pages)
 
 
