@@ -27,8 +27,8 @@ from __future__ import annotations
 
 import asyncio
 import os
-import sys
 import threading
+from functools import cache
 from typing import IO, Any
 
 import msgspec
@@ -38,6 +38,7 @@ from durable.cluster.admin import seal_of
 from durable.cluster.config import ClusterConfig
 from durable.cluster.local.app_loader import unpack_app
 from durable.cluster.local.faulty_transport import FaultyTransport
+from durable.cluster.local.printing import passing_on_prints
 from durable.cluster.node import ClusterNode
 from durable.errors import DurableError
 from durable.journal.codec import encode_value
@@ -60,6 +61,7 @@ class Orders(msgspec.Struct):
 def main() -> None:
     """Read the configuration, and run until told otherwise."""
     die_with_parent(os.getppid())
+    _report_pipe()  # before the app is imported, which may print
     asyncio.run(_Child(take_stdin()).run())
 
 
@@ -74,7 +76,6 @@ class _Child:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def run(self) -> None:
-        loop = asyncio.get_running_loop()
         try:
             unpack_app(self._setup.app)
             node = self._node = self._make_node()
@@ -82,6 +83,11 @@ class _Child:
         except (OSError, DurableError, ValueError) as error:
             _report(error=str(error))
             return
+        with passing_on_prints(lambda line: _report(printed=line)):
+            await self._serve(node, address)
+
+    async def _serve(self, node: ClusterNode, address: NodeAddress) -> None:
+        loop = asyncio.get_running_loop()
         threading.Thread(target=self._read_orders, args=(loop,), daemon=True).start()
         _report(started=str(address), boot=node.members()[0].boot, members=_members_as_builtins(node))
         self._tasks.append(begin_later(self._report_ownership(node)))
@@ -151,9 +157,17 @@ def _members_as_builtins(node: ClusterNode) -> Any:
     return msgspec.to_builtins(node.members())
 
 
+@cache
+def _report_pipe() -> IO[bytes]:
+    """Take standard output for the reports. Anything else that writes there, such as a command, reaches standard error."""
+    pipe = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)
+    return pipe
+
+
 def _report(**fields: Any) -> None:
-    sys.stdout.buffer.write(msgspec.json.encode(fields) + b"\n")
-    sys.stdout.buffer.flush()
+    _report_pipe().write(msgspec.json.encode(fields) + b"\n")  # in one call, so that the lines of two threads cannot mix
+    _report_pipe().flush()
 
 
 if __name__ == "__main__":

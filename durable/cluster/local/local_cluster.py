@@ -76,6 +76,9 @@ class LocalCluster(Observations):
             await handle.send("address", "12 Mill Lane")
             print(await handle.result())  # another node has taken it over
 
+    A line that a function prints appears here, behind its node's name. The output of a command or of a function with its own
+    process does not.
+
     Args:
         n: how many nodes to start, 1 to 64.
         app: the code to run: one or more module names, or definitions from this notebook. Without it, nodes are only members.
@@ -281,7 +284,8 @@ class LocalCluster(Observations):
     async def _end_by_order(self, node: str, order: str) -> None:
         self._check_open()
         process = self._process(node)
-        self._record_deed(f"{node} {order}s")
+        if process.state == "running":  # otherwise the order fails
+            self._record_deed(f"{node} {order}s")
         await process.order(order)
         await process.wait_until_gone()
         self._notify()

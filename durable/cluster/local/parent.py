@@ -154,6 +154,9 @@ class NodeProcess:
         self._notify_listener(None, None)
 
     def _handle_report(self, report: dict[str, Any]) -> None:
+        if "printed" in report:
+            self._print(report["printed"])
+            return
         if "members" in report:
             self.members = {member.node_id: member for member in msgspec.convert(report["members"], tuple[Member, ...])}
         if "owned" in report:
@@ -177,6 +180,11 @@ class NodeProcess:
             self._notify_listener(msgspec.convert(report["changed"], Member), previous_status)
         else:
             self._notify_listener(None, None)
+
+    def _print(self, line: str) -> None:
+        encoding = getattr(sys.stdout, "encoding", None) or "utf8"
+        with contextlib.suppress(OSError, ValueError):  # a closed output must not harm the node
+            print(f"{self.node_id} │ {line}".encode(encoding, "replace").decode(encoding))  # noqa: T201
 
     def _notify_listener(self, member: Member | None, previous_status: MemberStatus | None) -> None:
         try:
