@@ -40,7 +40,7 @@ PORTABLE += [f"browser/{name}.py" for name in ("__init__", "cell_runner", "ipyth
 PORTABLE += ["browser/distribution.py", "browser/plot_backend.py"]
 ENTRIES = ["bookstitch.stage", *(f"bookstitch.browser.{name}" for name in ("cell_runner", "ipython_display", "plot_backend"))]
 SCRIPTS = ("editor.js", "exercise.js")  # appended to live.js, so that a page loads one script
-PACK_TIMEOUT_S = 600
+PACK_TIMEOUT_S = 1800  # only against a hang: a busy laptop needs several minutes
 EDITION_CHARS = 8
 STARTUP_BINARIES = ("pyodide.asm.wasm", "python_stdlib.zip", "code.zip")
 """The files that the worker unpacks itself, so that no host has to compress them. It counts their bytes as they load."""
