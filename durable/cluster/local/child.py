@@ -12,6 +12,7 @@ cut      ``peers``, ``deaf``, ``mute``  cuts itself off from exactly these peers
 disturb  ``loss``, ``delay_s``, ...     sends as if over a bad network (`FaultyTransport.faults`)
 stop                                    hands over its work, answers and exits, but stays a voter
 leave                                   leaves the cluster for good, answers and exits
+trace    ``on``                         starts or stops reporting `trace_events`
 view                                    answers with its `NodeView`
 submit   a workflow's name, ...         submits the workflow, and answers with the id
 result   ``workflow_id``                waits for the result, and answers with it in JSON
@@ -39,6 +40,7 @@ from durable.cluster.config import ClusterConfig
 from durable.cluster.local.app_loader import unpack_app
 from durable.cluster.local.faulty_transport import FaultyTransport
 from durable.cluster.local.printing import passing_on_prints
+from durable.cluster.local.tracer import Tracer
 from durable.cluster.node import ClusterNode
 from durable.errors import DurableError
 from durable.journal.codec import encode_value
@@ -56,6 +58,7 @@ class Orders(msgspec.Struct):
     config: dict[str, Any]
     store: str | None = None
     app: dict[str, str] = {}
+    trace: bool = False
 
 
 def main() -> None:
@@ -73,6 +76,7 @@ class _Child:
         seal = seal_of(self._config.secrets, self._config.cluster_name)
         self._transport = FaultyTransport(SocketTransport(self._config.bind_address, seal, self._config.advertise_address))
         self._node: ClusterNode | None = None
+        self._tracer: Tracer | None = None
         self._tasks: list[asyncio.Task[None]] = []
 
     async def run(self) -> None:
@@ -89,9 +93,12 @@ class _Child:
     async def _serve(self, node: ClusterNode, address: NodeAddress) -> None:
         loop = asyncio.get_running_loop()
         threading.Thread(target=self._read_orders, args=(loop,), daemon=True).start()
+        self._set_tracing(node, self._setup.trace)
         _report(started=str(address), boot=node.members()[0].boot, members=_members_as_builtins(node))
         self._tasks.append(begin_later(self._report_ownership(node)))
         async for change in node.events():
+            if self._tracer is not None:
+                self._tracer.believed(change.member)
             previous_status = change.was.name if change.was is not None else None
             _report(changed=msgspec.to_builtins(change.member), was=previous_status, members=_members_as_builtins(node))
         try:
@@ -103,6 +110,11 @@ class _Child:
     def _make_node(self) -> ClusterNode:
         storage = NodeStorage.make(open_store(self._setup.store)) if self._setup.store else None
         return ClusterNode(self._config, storage, transport=self._transport)
+
+    def _set_tracing(self, node: ClusterNode, is_on: bool) -> None:
+        if self._tracer is not None:
+            self._tracer.detach()
+        self._tracer = Tracer(node, lambda event: _report(event=event)) if is_on else None
 
     async def _report_ownership(self, node: ClusterNode) -> None:
         async for epoch_by_partition in node.ownership():
@@ -131,6 +143,8 @@ class _Child:
                     self._transport.cut(cut_peers, deaf=deaf_to, mute=mute_towards)
                 case "disturb":
                     self._transport.faults(**order["faults"])
+                case "trace":
+                    self._set_tracing(self._node, order["on"])
                 case "stop":
                     await self._node.stop()
                 case "leave":
@@ -138,6 +152,8 @@ class _Child:
                 case "submit":
                     definition = REGISTRY.workflow(order["workflow"], version=order["version"])
                     workflow_input = definition.decode_input(order["input"].encode())
+                    if self._tracer is not None and order["workflow_id"]:
+                        self._tracer.asked(order["workflow_id"])
                     handle = await self._node.submit(definition, workflow_input, order["workflow_id"])
                     answer = handle.workflow_id
                 case "result":

@@ -43,6 +43,7 @@ from durable.cluster.config import PRESETS, ClusterConfig
 from durable.cluster.local.app_loader import App, pack_app
 from durable.cluster.local.observations import Observations
 from durable.cluster.local.parent import START_S, NodeProcess
+from durable.cluster.local.trace_events import Cut, Joining, ProcessChanged
 from durable.cluster.membership.joining import SEEDS_MAX
 from durable.cluster.membership.member import NodeId
 from durable.errors import ClusterError
@@ -212,6 +213,7 @@ class LocalCluster(Observations):
             node: the node's name.
         """
         self._record_deed(f"{node} is killed")
+        self._stamp(ProcessChanged, node, "killed")
         await self._process(node).kill()
         self._notify()
 
@@ -222,6 +224,7 @@ class LocalCluster(Observations):
             node: the node's name.
         """
         self._record_deed(f"{node} stands still")
+        self._stamp(ProcessChanged, node, "frozen")
         self._process(node).pause()
         self._notify()
 
@@ -233,6 +236,7 @@ class LocalCluster(Observations):
         """
         process = self._process(node)
         self._record_deed(f"{node} goes on")
+        self._stamp(ProcessChanged, node, "running")
         process.resume()
         if process.node_id in self._nodes_to_update:
             await self._send_faults([process.node_id])
@@ -286,6 +290,7 @@ class LocalCluster(Observations):
         process = self._process(node)
         if process.state == "running":  # otherwise the order fails
             self._record_deed(f"{node} {order}s")
+            self._stamp(ProcessChanged, node, "leaving")
         await process.order(order)
         await process.wait_until_gone()
         self._notify()
@@ -316,6 +321,9 @@ class LocalCluster(Observations):
         self._cut_pairs = {(self._process(node).node_id, self._process(peer).node_id): None for node, peer in directed_pairs}
         self._deaf_pairs = {(self._process(node).node_id, self._process(peer).node_id): None for node, peer in deaf}
         self._record_deed("the network parts" if directed_pairs or self._deaf_pairs else "the network heals")
+        unheard_pairs = self._cut_pairs | self._deaf_pairs
+        for name in self._processes:
+            self._stamp(Cut, name, [peer for peer in self._processes if peer != name and (name, peer) in unheard_pairs])
         await self._send_faults(self._processes)
         self._notify()
 
@@ -434,12 +442,12 @@ class LocalCluster(Observations):
     async def _launch(self, name: NodeId, address: NodeAddress | None = None, node_index: int | None = None) -> None:
         config_fields = {**self._config_fields, "node_id": name, "bind_address": str(address or NodeAddress("127.0.0.1", 0))}
         ClusterConfig(**config_fields)  # so that an invalid field raises here
-        setup: dict[str, Any] = {"config": config_fields}
+        setup: dict[str, Any] = {"config": config_fields, "trace": self._trace is not None}
         if self._packed_app:
             if node_index is None:
                 node_index = list(self._processes).index(name)
             setup |= {"app": self._packed_app, "store": self._store_url_of(name, node_index)}
-        self._processes[name] = await NodeProcess.start(name, setup, self._on_report)
+        self._processes[name] = await NodeProcess.start(name, setup, self._on_report, self._on_event)
 
     async def _join(self, name: NodeId) -> None:
         """Join through reachable nodes. A founder also gets the other founders, which it needs if its store is empty."""
@@ -447,6 +455,7 @@ class LocalCluster(Observations):
         founders = self._founders if self._packed_app and name in self._founders else ()
         seed_names = dict.fromkeys([*founders, *reachable_peers[: self._seed_count]])
         seeds = [str(self._processes[peer].address) for peer in seed_names][:SEEDS_MAX]
+        self._stamp(Joining, name, [peer for peer in seed_names if peer != name])
         await self._processes[name].order("join", seeds=seeds)
 
     async def _send_faults(self, names: Iterable[NodeId]) -> None:

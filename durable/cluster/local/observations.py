@@ -9,16 +9,19 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from typing import Any
 
 import msgspec
 
 from durable.address import NodeAddress
 from durable.cluster.local.parent import NodeProcess
+from durable.cluster.local.trace_events import ProcessChanged, Stamped
 from durable.cluster.membership.member import Member, MemberStatus, NodeId
 from durable.cluster.routing.partitions import PartitionRing, first_hash, partition_of
 from durable.errors import ClusterError
 
 HISTORY_MAX = 10_000
+TRACE_MAX = 100_000
 PATIENCE_S = 30.0
 
 
@@ -56,6 +59,8 @@ class Observations:
         self._began_at = 0.0
         self._listeners: list[Callable[[], None]] = []
         self._is_closed = False
+        self._trace: list[Stamped] | None = None
+        """The first `TRACE_MAX` events of the film that is being recorded, if any."""
 
     # The nodes' reports
 
@@ -268,7 +273,25 @@ class Observations:
         if member is not None:
             at_s = asyncio.get_running_loop().time() - self._began_at
             self.history.append(Observation(at_s, process.node_id, member, previous_status))
+        if process.state == "gone":
+            self._stamp(ProcessChanged, process.node_id, "gone")
         self._notify()
+
+    async def _set_trace(self, trace: list[Stamped] | None) -> None:
+        """Collect the cluster's events in a list, or stop doing so."""
+        if trace is not None:
+            self._trace = trace
+        try:
+            await asyncio.gather(*(process.set_tracing(trace is not None) for process in self._processes.values()))
+        finally:
+            self._trace = trace  # only now, so that a trace that ends has the last events too
+
+    def _on_event(self, event: Stamped) -> None:
+        if self._trace is not None and len(self._trace) < TRACE_MAX and not self._is_closed:
+            self._trace.append(event)
+
+    def _stamp(self, event_type: type[Stamped], node: str, *fields: Any) -> None:
+        self._on_event(event_type(asyncio.get_running_loop().time(), NodeId(node), *fields))
 
     def _notify(self) -> None:
         self._change_event.set()

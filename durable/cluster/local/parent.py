@@ -19,6 +19,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from durable.address import NodeAddress
+from durable.cluster.local.trace_events import NodeEvent, Stamped
 from durable.cluster.membership.member import Member, MemberStatus, NodeId
 from durable.errors import ClusterError
 from durable.os_compat import KILL, Process, set_paused, start_python
@@ -32,6 +33,7 @@ LINE_BYTES_MAX = 2**26
 TAIL_BYTES = 4_000
 
 OnReport: TypeAlias = Callable[["NodeProcess", Member | None, MemberStatus | None], None]
+OnEvent: TypeAlias = Callable[[Stamped], None]
 
 _running_pids: dict[int, None] = {}
 
@@ -49,7 +51,7 @@ class NodeProcess:
     ``members`` is its last reported view, and ``owned`` its last reported partitions, with their epochs.
     """
 
-    def __init__(self, node_id: NodeId, process: Process, on_report: OnReport) -> None:
+    def __init__(self, node_id: NodeId, process: Process, on_report: OnReport, on_event: OnEvent | None = None) -> None:
         self.node_id = node_id
         self.address = NodeAddress("127.0.0.1", 0)
         self.boot = 0
@@ -59,6 +61,7 @@ class NodeProcess:
         self.process_id = process.pid
         self._process = process
         self._on_report = on_report
+        self._on_event = on_event
         self._last_order_number = 0
         self._pending_answers: dict[int, asyncio.Future[Any]] = {}
         self._start_future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -66,7 +69,9 @@ class NodeProcess:
         _running_pids[process.pid] = None
 
     @classmethod
-    async def start(cls, node_id: NodeId, setup: dict[str, Any], on_report: OnReport) -> NodeProcess:
+    async def start(
+        cls, node_id: NodeId, setup: dict[str, Any], on_report: OnReport, on_event: OnEvent | None = None
+    ) -> NodeProcess:
         """Start a process, and return once it listens. If it fails, raises `ClusterError` with its message."""
         pipe = asyncio.subprocess.PIPE
         child_program = "import sys; sys.path[:] = eval(sys.argv[1]); from durable.cluster.local.child import main; main()"
@@ -79,7 +84,7 @@ class NodeProcess:
             start_new_session=True,  # Jupyter's stop button interrupts the kernel's whole process group
             env={**os.environ, "CLUSTER_NODE_ID": node_id},
         )
-        child = cls(node_id, process, on_report)
+        child = cls(node_id, process, on_report, on_event)
         child._reader_task = begin_later(child._read_reports())
         try:
             child._write(setup)
@@ -94,11 +99,22 @@ class NodeProcess:
         """Send an order, and return its answer. Raises `ClusterError` if it fails, or the process is paused or ends first."""
         if self.state != "running":
             raise ClusterError(f"{self.node_id} is {self.state}, and cannot be told to {action}")
+        return await self._send_order(action, **arguments)
+
+    async def set_tracing(self, is_on: bool) -> None:
+        """Return once the node's earlier events have arrived. A paused node gets the order when it wakes."""
+        if self.state == "paused":
+            self._send_order("trace", on=is_on).cancel()
+        else:
+            with contextlib.suppress(ClusterError):  # it is gone
+                await self.order("trace", on=is_on)
+
+    def _send_order(self, action: str, **arguments: Any) -> asyncio.Future[Any]:
         self._last_order_number += 1
         answer = asyncio.get_running_loop().create_future()
         self._pending_answers[self._last_order_number] = answer
         self._write({"number": self._last_order_number, "do": action, **arguments})
-        return await answer
+        return answer
 
     def pause(self) -> None:
         """SIGSTOP."""
@@ -156,6 +172,9 @@ class NodeProcess:
     def _handle_report(self, report: dict[str, Any]) -> None:
         if "printed" in report:
             self._print(report["printed"])
+            return
+        if "event" in report and self._on_event is not None:
+            self._on_event(msgspec.convert(report["event"], NodeEvent, str_keys=True))
             return
         if "members" in report:
             self.members = {member.node_id: member for member in msgspec.convert(report["members"], tuple[Member, ...])}

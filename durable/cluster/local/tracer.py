@@ -1,0 +1,97 @@
+"""`Tracer`: watches a node of a `LocalCluster` from the inside, and reports `trace_events`. It exists only while somebody films."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from durable.cluster.local import trace_events as events
+from durable.cluster.membership.member import Member, NodeId
+from durable.cluster.node import ClusterNode
+from durable.cluster.partition_host import Host
+from durable.cluster.replication.effects import Effect, Lost, Owned, Send, SendSynced, VoterSetChanged
+from durable.cluster.replication.messages import Ack, Refused
+from durable.cluster.routing.partitions import PARTITIONS, partition_of
+from durable.workflows.observer import ObservedCall, ObservedEnd, Observer, Observers
+
+
+class Tracer(Observer):
+    """Hooks into the node's engine and log until `detach`. A node without an app has neither, and reports only its beliefs."""
+
+    def __init__(self, node: ClusterNode, report: Callable[[events.Stamped], None]) -> None:
+        self._node = node
+        self._node_id = NodeId(node.config.node_id)
+        self._report = report
+        self._loop = asyncio.get_running_loop()
+        self._step_by_call: dict[ObservedCall, events.Step] = {}
+        self._emit(events.Attached, node.members(), node.owned())
+        if node._host is not None:
+            self._set_hooks(Observers([self]), self._on_effects)
+            self._emit_placement()
+
+    def detach(self) -> None:
+        if self._node._host is not None:
+            self._set_hooks(None, None)
+
+    def believed(self, member: Member) -> None:
+        # The node may have passed this news on already, so the event takes the time of the change.
+        self._report(events.Believed(member.since, self._node_id, member))
+
+    def asked(self, workflow_id: str) -> None:
+        self._emit(events.Asked, workflow_id, self._node.ring.get_node(workflow_id))
+
+    def submitted(self, workflow: str, workflow_id: str, parent_trace: str) -> None:
+        replica = self._node.copy(workflow_id)
+        if replica is not None and replica.role == "owner":  # a parent's node hears of a child too
+            self._emit(events.Accepted, workflow_id, replica.last)
+
+    def began(self, call: ObservedCall) -> None:
+        execution = self._host.engine.live[call.workflow_id]
+        step = (execution.run, call.step, call.function)
+        self._step_by_call[call] = step
+        self._emit(events.Began, call.workflow_id, step, execution.epoch)
+
+    def ended(self, call: ObservedCall, error: BaseException | None) -> None:
+        step = self._step_by_call.pop(call, None)
+        if step is None:  # it began before the trace
+            return
+        is_owner = partition_of(call.workflow_id) in self._host.owned_epoch_by_partition
+        if isinstance(error, asyncio.CancelledError) or not is_owner:
+            self._emit(events.Ended, call.workflow_id, step, "lost")
+        else:
+            self._emit(events.Ended, call.workflow_id, step, "returned" if error is None else "raised")
+
+    def finished(self, execution: ObservedEnd) -> None:
+        self._emit(events.Finished, execution.workflow_id, execution.status.name.lower())
+
+    @property
+    def _host(self) -> Host:
+        assert self._node._host is not None
+        return self._node._host
+
+    def _set_hooks(self, observers: Observers | None, tap: Callable[[Sequence[Effect]], None] | None) -> None:
+        self._host.engine.observers = observers
+        self._host.engine.runner.observers = observers
+        self._host.log.tap = tap
+
+    def _on_effects(self, effects: Sequence[Effect]) -> None:
+        for effect in effects:
+            match effect:
+                case Owned(partition=partition, epoch=(epoch, _)):
+                    self._emit(events.Owns, partition, epoch)
+                case Lost(partition=partition):
+                    self._emit(events.Owns, partition, None)
+                case SendSynced(message=Ack(partition=partition, last=last_index)):
+                    self._emit(events.Copied, partition, last_index)
+                case Send(to=sender, message=Refused(partition=partition, epoch=(epoch, _), promised=(promised_epoch, _))):
+                    self._emit(events.Fenced, partition, sender, epoch, promised_epoch)
+                case VoterSetChanged():
+                    self._emit_placement()
+
+    def _emit_placement(self) -> None:
+        if self._host.voters:
+            self._emit(events.Placed, [self._host.core.replica_set(partition) for partition in range(PARTITIONS)])
+
+    def _emit(self, event_type: type[events.Stamped], *fields: Any) -> None:
+        self._report(event_type(self._loop.time(), self._node_id, *fields))
