@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from math import cos, dist, hypot, pi, sin
+from math import atan2, cos, dist, hypot, pi, sin
 from typing import NamedTuple
 
 from durable.cluster.routing.ring import hash_of
@@ -35,6 +35,7 @@ DISCS_MAX = 16
 NAMES_MAX = 16
 
 DEGREE = CIRCLE // 360
+ICE = "#e3f4ff"
 
 STYLE = """
 .ring-dial{width:100%;max-width:max(20rem,68vh);margin:auto}
@@ -59,6 +60,14 @@ class Pin(NamedTuple):
     name: str
     owner: str | None = None
     marked: bool = False
+
+
+class Chord(NamedTuple):
+    """A message between two positions: an arrow in the sender's colour. If it is refused or unanswered, it ends in a cross."""
+
+    sender: int
+    receiver: int
+    has_failed: bool = False
 
 
 class Box(NamedTuple):
@@ -105,6 +114,9 @@ class Dial:
     """Arrows, each from a point clockwise to a position."""
     description: str = ""
     """What a screen reader says, if the lines in the middle don't read as a sentence."""
+    frozen: Collection[str] = ()
+    """The nodes whose positions are drawn as ice."""
+    chords: Sequence[Chord] = ()
 
     def html(self, extra_svg: str = "") -> str:
         """Draw the dial, without `STYLE`. ``extra_svg`` is put on top; its origin is the centre."""
@@ -121,6 +133,7 @@ class Dial:
         for index, line in enumerate(self.middle):
             parts.append(text(0, 20 * index - 6, line, class_=None if index else "ring-big"))
         parts += [_walk(begin, end) for begin, end in self.walks]
+        parts += [_chord(chord, self.palette.get(self.positions.get(chord.sender, ""), "#888")) for chord in self.chords]
         parts += self._discs()
         labels = label_boxes([pin.name for pin in self.pins])
         parts += [self._pin(pin, labels.get(pin.name)) for pin in self.pins]
@@ -152,13 +165,16 @@ class Dial:
         short_name = short_names(names)[node]
         prefix = prefix_of(names).removesuffix("-")
         colour = "#ddd" if node in self.gone else self.palette[node]
+        if node in self.frozen:
+            colour = ICE
+            prefix = prefix and "❄\ufe0e"
         if radius == SMALL_DISC:
             words = text(0, 5, short_name[:2])
         elif prefix and len(short_name) <= 2:
             words = text(0, -4, prefix[:5], class_="ring-prefix") + text(0, 15, short_name, class_="ring-number")
         else:
             words = text(0, 4, short_name, class_="ring-prefix")
-        parts = [tag("circle", tag("title", esc(node)), r=radius, fill=colour)]
+        parts = [tag("circle", tag("title", esc(node)), r=radius, fill=colour, stroke_dasharray=4 if node in self.frozen else None)]
         if node in self.gone:
             reach = round(radius * 0.8)
             parts.append(
@@ -238,3 +254,20 @@ def _walk(begin: int, end: int) -> str:
     corners = [_at(barb, KEY_RADIUS + 6), _at(tip, KEY_RADIUS), _at(barb, KEY_RADIUS - 6)]
     head = "M" + "L".join(f"{x:g} {y:g}" for x, y in corners)
     return tag("path", d=_path(begin, tip, KEY_RADIUS) + head, class_="ring-walk", data_key=f"walk {begin} {end}")
+
+
+def _chord(chord: Chord, colour: str) -> str:
+    """A curve between the rims of two discs, which bends around the words in the middle."""
+    rim_radius = BAND_RADIUS - LARGE_DISC - 4
+    span = (chord.receiver - chord.sender + CIRCLE // 2) % CIRCLE - CIRCLE // 2  # the shorter way round
+    start_x, start_y = _at(chord.sender + (4 if span > 0 else -4) * DEGREE, rim_radius + 3)  # beside any arrow that arrives there
+    bend_x, bend_y = _at(chord.sender + span // 2, 90)
+    end_x, end_y = _at(chord.receiver, rim_radius)
+    heading = round(atan2(end_y - bend_y, end_x - bend_x) * 180 / pi)
+    curve = tag("path", d=f"M{start_x:g} {start_y:g}Q{bend_x:g} {bend_y:g} {end_x:g} {end_y:g}")
+    placement = f"translate({end_x:g} {end_y:g}) rotate({heading})"
+    if chord.has_failed:
+        tip = tag("path", d="M-14 -8L2 8M-14 8L2 -8", transform=placement, class_="ring-cross")
+    else:
+        tip = tag("path", d="M-11 -6L0 0L-11 6", transform=placement)
+    return tag("g", curve + tip, style=f"stroke:{colour};stroke-width:3.5", class_="ring-walk")

@@ -1,0 +1,112 @@
+"""`Film`: records a `LocalCluster`."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Self
+
+from durable.cluster.local.trace_events import Attached, ProcessChanged, Stamped
+from durable.errors import ClusterError
+from durable.notebook.figure import Figure
+from durable.notebook.film import failover, gossip, routing
+from durable.notebook.film.frames import Trace
+
+if TYPE_CHECKING:
+    from durable.cluster.local.local_cluster import LocalCluster
+
+
+class Film:
+    """Records a running cluster during an ``async with`` block. Afterwards, it makes figures to step through, one event at a time.
+
+    In a notebook::
+
+        import durable
+        from durable.cluster import LocalCluster
+        from durable.notebook import Film
+
+        @durable.workflow
+        async def order(ctx: durable.Context) -> str:
+            return await ctx.receive("address", str)
+
+        async with LocalCluster(3, app=[order], virtual_nodes_per_node=1) as cluster, Film(cluster) as film:
+            handle = await cluster.submit(order, workflow_id="order-7")
+            await cluster.kill(cluster.ring().get_node("order-7"))
+            await handle.send("address", "12 Mill Lane")
+            await handle.result()
+        film.failover()
+
+    A figure has at most 60 frames, 12 workflows and 5 steps, from the first 100,000 events, and says what it leaves out.
+    Its steps are the calls and side effects that began in the block. Eight nodes have distinct colours, and the ring shows the
+    nodes if they have at most 16 positions in all.
+
+    Args:
+        cluster: a running `LocalCluster`, which no other film is recording.
+    """
+
+    def __init__(self, cluster: LocalCluster) -> None:
+        self._cluster = cluster
+        self._events: list[Stamped] = []
+        self._began_at: float | None = None
+
+    def __repr__(self) -> str:
+        return f"<Film of {len(self._events):,} events: call gossip(), routing() or failover()>"
+
+    async def __aenter__(self) -> Self:
+        cluster = self._cluster
+        if not cluster.running:
+            raise ClusterError("a film needs a running cluster; start the cluster first")
+        if cluster._trace is not None:
+            raise ClusterError("another film is recording this cluster; one film can make several figures")
+        loop = asyncio.get_running_loop()
+        self._events = []
+        for node, state in cluster.states().items():
+            if state != "running":  # it cannot speak for itself
+                self._events.append(Attached(loop.time(), node, tuple(cluster.members()[node].values()), {}))
+                self._events.append(ProcessChanged(loop.time(), node, "frozen" if state == "paused" else "gone"))
+        try:
+            await cluster._set_trace(self._events)
+        except asyncio.CancelledError:
+            await cluster._set_trace(None)
+            raise
+        self._began_at = loop.time()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._cluster._set_trace(None)
+
+    def gossip(self, title: str = "Who knows what?") -> Figure:
+        """Show each node's list of members as the news spreads, beside the ring that one node computes from its list.
+
+        Its records have each change of belief: `at_s`, `observer`, `member` and `status`.
+
+        Args:
+            title: the figure's heading.
+        """
+        return gossip.figure(self._trace(), title)
+
+    def routing(self, workflow_id: str, title: str = "Who runs it?") -> Figure:
+        """Follow one execution to its owner and its replicas. Raises `ValueError` unless the film saw it being submitted.
+
+        Args:
+            workflow_id: the execution's id. If you submitted that id with ``at=``, the figure begins at that node.
+            title: the figure's heading.
+        """
+        return routing.figure(self._trace(), workflow_id, title)
+
+    def failover(self, title: str = "Who finishes the work?", *, still: bool = False) -> Figure:
+        """Show the owners, the beliefs, and each workflow's replicas and steps, from the first failure on.
+
+        Its records have each attempt at a step: `workflow_id`, `function`, `node`, `epoch` and `outcome`. The outcome is "running",
+        "returned", "raised", "lost" or "refused".
+
+        Args:
+            title: the figure's heading.
+            still: show only the frame that the figure opens at: a refusal, or else a wait for a majority, or else a repeated step.
+        """
+        return failover.figure(self._trace(), title, still=still)
+
+    def _trace(self) -> Trace:
+        if self._began_at is None:
+            raise ValueError("this film is empty; record it with `async with Film(cluster) as film:`")
+        events = sorted(self._events, key=lambda event: event.at_s)
+        return Trace(events, self._began_at, self._cluster._virtual_nodes, self._cluster._partitions)
