@@ -43,6 +43,18 @@ EXERCISES = {
     "10 no heartbeats": ({"saved = call.last_heartbeat or 0": "saved = 0"}, "Done twice: 1 to 8."),
     "10 a heartbeat for each picture": ({"if picture % 3 == 0:": "if True:"}, "Done twice: 5"),
     "10 never continues as new": ({"min(3,": "min(8,"}, "answered from the journal: 1 to 7"),
+    "11 kill the seed": ({"kill(victim)": "kill(seed)"}, "in vain for node-1"),
+    "11 freeze": ({"cluster.kill": "cluster.pause"}, "in vain for node-2"),
+    "12 ask the owner": ({'"order-3"': '"order-1"'}, "node-1 owns order-1"),
+    "12 many positions": ({"virtual_nodes_per_node=1\n": "virtual_nodes_per_node=150\n"}, "60 of 60"),
+    "13 the gate in the first step, and a print": (
+        {
+            "    gate.wait(timeout=None)\n": "",
+            "def pack(parcel: str) -> str:\n": 'def pack(parcel: str) -> str:\n    gate.wait(None)\n    print("through", parcel)\n',
+        },
+        "only `pack` of parcel-5 ran",
+    ),
+    "13 three nodes": ({"node_count = 5": "node_count = 3"}, "parcel-1, parcel-4, parcel-5, parcel-7 and parcel-9 must wait"),
     "14 a key for each request": (
         {"key = current_call().idempotency_key": "import time; key = str(time.time())"},
         "requests to pay: 2\npayments: 2",

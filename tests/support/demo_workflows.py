@@ -299,11 +299,6 @@ SCENES = {
     "10 a film": Scene("10-checkpoint-recovery", "archive", 9, "archived 9 pictures"),
     "10 a mailing": Scene("10-checkpoint-recovery", "mailing", 5, 250),
     "12 an order": Scene("12-distributed-execution", "order", "a teapot", "the notebook"),
-    "12 an errand": Scene(
-        "12-distributed-execution",
-        {"store-room": ["store_room"], "errand": ["errand", "store-room"]},
-        result={"store-room": "served errand", "errand": "a teapot, packed on the notebook"},
-    ),
     "13 a parcel": Scene("13-node-failure", "ship", "a teapot", ["the notebook"] * 3),
     "14 an invoice": Scene("14-agent-killed", "settle", "Please settle invoice 7", "Invoice 7 is paid."),
     "15 a station": Scene("15-long-computation", "climate", 2),
