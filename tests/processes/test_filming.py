@@ -95,6 +95,21 @@ def test_film_agrees_with_the_journals_the_gate_and_the_membership_history(failu
     asyncio.run(main())
 
 
+def test_film_has_a_step_that_was_under_way_when_it_began():
+    async def main():
+        gate = Gate()
+        ship = shipping(gate)
+        async with LocalCluster(1, app=[ship]) as cluster:
+            handle = await cluster.submit(ship)
+            await gate.came()
+            async with Film(cluster) as film:
+                gate.open()
+                await handle.result()
+        assert [(each["function"], each["outcome"]) for each in film.failover().records] == [("film-weigh", "returned")]
+
+    asyncio.run(main())
+
+
 def counted(history):
     return Counter((note.observer, note.member.node_id, note.member.status.name) for note in history)
 

@@ -22,7 +22,7 @@ FILE_NAMES_BY_FOLDER = {
         backups callers django encryption fence finished_work limits mishaps move open_transactions outage refusals requests rows
         sagas schema sqlalchemy submits transactions upgrade
     """,
-    "processes": "child_programs kill pools program_ends saga_ledger sharing",
+    "processes": "child_programs filming kill pools program_ends saga_ledger sharing",
     "released": "released",
     "semantics": "*",
     "type_checking": "*",

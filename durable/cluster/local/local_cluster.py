@@ -43,7 +43,7 @@ from durable.cluster.config import PRESETS, ClusterConfig
 from durable.cluster.local.app_loader import App, pack_app
 from durable.cluster.local.observations import Observations
 from durable.cluster.local.parent import START_S, NodeProcess
-from durable.cluster.local.trace_events import Cut, Joining, ProcessChanged
+from durable.cluster.local.trace_events import Joining, ProcessChanged
 from durable.cluster.membership.joining import SEEDS_MAX
 from durable.cluster.membership.member import NodeId
 from durable.errors import ClusterError
@@ -77,8 +77,8 @@ class LocalCluster(Observations):
             await handle.send("address", "12 Mill Lane")
             print(await handle.result())  # another node has taken it over
 
-    A line that a function prints appears here, behind its node's name. The output of a command or of a function with its own
-    process does not.
+    Each whole line that a function prints appears here, behind its node's name. The output of a command or of a function
+    with its own process does not.
 
     Args:
         n: how many nodes to start, 1 to 64.
@@ -321,9 +321,7 @@ class LocalCluster(Observations):
         self._cut_pairs = {(self._process(node).node_id, self._process(peer).node_id): None for node, peer in directed_pairs}
         self._deaf_pairs = {(self._process(node).node_id, self._process(peer).node_id): None for node, peer in deaf}
         self._record_deed("the network parts" if directed_pairs or self._deaf_pairs else "the network heals")
-        unheard_pairs = self._cut_pairs | self._deaf_pairs
-        for name in self._processes:
-            self._stamp(Cut, name, [peer for peer in self._processes if peer != name and (name, peer) in unheard_pairs])
+        self._stamp_cuts()
         await self._send_faults(self._processes)
         self._notify()
 

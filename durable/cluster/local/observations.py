@@ -15,7 +15,7 @@ import msgspec
 
 from durable.address import NodeAddress
 from durable.cluster.local.parent import NodeProcess
-from durable.cluster.local.trace_events import ProcessChanged, Stamped
+from durable.cluster.local.trace_events import Cut, ProcessChanged, Stamped
 from durable.cluster.membership.member import Member, MemberStatus, NodeId
 from durable.cluster.routing.partitions import PartitionRing, first_hash, partition_of
 from durable.errors import ClusterError
@@ -281,6 +281,7 @@ class Observations:
         """Collect the cluster's events in a list, or stop doing so."""
         if trace is not None:
             self._trace = trace
+            self._stamp_cuts()
         try:
             await asyncio.gather(*(process.set_tracing(trace is not None) for process in self._processes.values()))
         finally:
@@ -289,6 +290,11 @@ class Observations:
     def _on_event(self, event: Stamped) -> None:
         if self._trace is not None and len(self._trace) < TRACE_MAX and not self._is_closed:
             self._trace.append(event)
+
+    def _stamp_cuts(self) -> None:
+        unheard_pairs = self._cut_pairs | self._deaf_pairs
+        for node in self._processes:
+            self._stamp(Cut, node, [peer for peer in self._processes if peer != node and (node, peer) in unheard_pairs])
 
     def _stamp(self, event_type: type[Stamped], node: str, *fields: Any) -> None:
         self._on_event(event_type(asyncio.get_running_loop().time(), NodeId(node), *fields))

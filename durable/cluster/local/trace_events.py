@@ -64,6 +64,7 @@ class Accepted(Stamped, frozen=True):
 
     workflow_id: str
     last_index: int
+    epoch: int
 
 
 class Copied(Stamped, frozen=True):
@@ -71,6 +72,7 @@ class Copied(Stamped, frozen=True):
 
     partition: int
     last_index: int
+    epoch: int
 
 
 class Fenced(Stamped, frozen=True):

@@ -13,6 +13,7 @@ from durable.cluster.partition_host import Host
 from durable.cluster.replication.effects import Effect, Lost, Owned, Send, SendSynced, VoterSetChanged
 from durable.cluster.replication.messages import Ack, Refused
 from durable.cluster.routing.partitions import PARTITIONS, partition_of
+from durable.runtime.execution import Folded
 from durable.workflows.observer import ObservedCall, ObservedEnd, Observer, Observers
 
 
@@ -29,6 +30,7 @@ class Tracer(Observer):
         if node._host is not None:
             self._set_hooks(Observers([self]), self._on_effects)
             self._emit_placement()
+            self._observe_running_calls()
 
     def detach(self) -> None:
         if self._node._host is not None:
@@ -44,7 +46,8 @@ class Tracer(Observer):
     def submitted(self, workflow: str, workflow_id: str, parent_trace: str) -> None:
         replica = self._node.copy(workflow_id)
         if replica is not None and replica.role == "owner":  # a parent's node hears of a child too
-            self._emit(events.Accepted, workflow_id, replica.last)
+            epoch, _ = replica.epoch
+            self._emit(events.Accepted, workflow_id, replica.last, epoch)
 
     def began(self, call: ObservedCall) -> None:
         execution = self._host.engine.live[call.workflow_id]
@@ -54,7 +57,7 @@ class Tracer(Observer):
 
     def ended(self, call: ObservedCall, error: BaseException | None) -> None:
         step = self._step_by_call.pop(call, None)
-        if step is None:  # it began before the trace
+        if step is None:  # it was abandoned before the trace began
             return
         is_owner = partition_of(call.workflow_id) in self._host.owned_epoch_by_partition
         if isinstance(error, asyncio.CancelledError) or not is_owner:
@@ -75,6 +78,17 @@ class Tracer(Observer):
         self._host.engine.runner.observers = observers
         self._host.log.tap = tap
 
+    def _observe_running_calls(self) -> None:
+        """Report the calls that began before the trace, and have the runner report their ends."""
+        for workflow_id, execution in self._host.engine.live.items():
+            running_calls = {} if isinstance(execution, Folded) else execution.running_calls
+            for step_number, running_call in running_calls.items():
+                function = running_call.operation.name
+                running_call.observed_call = ObservedCall(
+                    "", workflow_id, "", function, step_number, attempt=1, is_side_effect=False
+                )
+                self.began(running_call.observed_call)
+
     def _on_effects(self, effects: Sequence[Effect]) -> None:
         for effect in effects:
             match effect:
@@ -82,8 +96,8 @@ class Tracer(Observer):
                     self._emit(events.Owns, partition, epoch)
                 case Lost(partition=partition):
                     self._emit(events.Owns, partition, None)
-                case SendSynced(message=Ack(partition=partition, last=last_index)):
-                    self._emit(events.Copied, partition, last_index)
+                case SendSynced(message=Ack(partition=partition, last=last_index, epoch=(epoch, _))):
+                    self._emit(events.Copied, partition, last_index, epoch)
                 case Send(to=sender, message=Refused(partition=partition, epoch=(epoch, _), promised=(promised_epoch, _))):
                     self._emit(events.Fenced, partition, sender, epoch, promised_epoch)
                 case VoterSetChanged():

@@ -32,7 +32,9 @@ STYLE = ring_picture.STYLE + (
  font-weight:700;text-align:center;border:2px solid var(--node);border-radius:10px;background:var(--node);color:var(--ink);
  z-index:0}
 .film-replica{min-width:16px;border-radius:3px}
-.film-running,.film-lost,.film-refused,.film-raised,.film-down{background:none;color:inherit}.film-down{border:2px dotted #888}
+.film-late{border-style:dashed}
+.film-late,.film-running,.film-lost,.film-refused,.film-raised,.film-down{background:none;color:inherit}
+.film-down{border:2px dotted #888}
 :is(.film-lost,.film-refused,.film-down,.film-raised)::after{content:'';position:absolute;inset:-3px;z-index:-1;
  background:linear-gradient(135deg,#0000 47%,#d55e00 0 53%,#0000 0)}
 .film .durable-legend{font-size:12px;gap:2px 10px;opacity:1;--node:#888;--ink:#000}
@@ -99,7 +101,9 @@ def lanes(trace: Trace, frames: Sequence[Frame], now_s: float, marks_by_node: di
         timeline.add_marks([(words, at_s) for words, at_s in marks if at_s <= now_s])
         # A death is not disputed just because its news is still spreading.
         timeline.add_lane(node, [band._replace(dispute="") for band in bands(node, notes, now_s)])
-    return tag("div", heading("What gossip says") + timeline.picture("what gossip says, over time"), class_="film-lanes")
+    return tag(
+        "div", heading("What gossip believes meanwhile") + timeline.picture("what gossip says, over time"), class_="film-lanes"
+    )
 
 
 def heading(words: str) -> str:

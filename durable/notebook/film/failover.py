@@ -85,13 +85,15 @@ class _Story:
         self._troubled_nodes = drawing.troubled_nodes(trace)
         work_events = [event for event in trace.events if isinstance(event, events.Accepted | events.Began | events.Finished)]
         all_names = list(dict.fromkeys(event.workflow_id for event in work_events))
+        nodes_per_workflow = Counter(name for name, _ in {(event.workflow_id, event.node) for event in work_events})
+        all_names.sort(key=lambda name: -nodes_per_workflow[name])  # a workflow that has moved must not be left out
         self.names = in_order(all_names[:WORKFLOWS_MAX])
         all_steps = sorted(
             {event.step for event in work_events if isinstance(event, events.Began) and event.workflow_id in self.names}
         )
         self._steps = all_steps[:STEPS_MAX]
         self._omissions = [
-            f"Only the first {limit} of {count:,} {noun} are shown."
+            f"Only {limit} of {count:,} {noun} are shown."
             for noun, count, limit in [("workflows", len(all_names), WORKFLOWS_MAX), ("steps", len(all_steps), STEPS_MAX)]
             if count > limit
         ]
@@ -100,18 +102,26 @@ class _Story:
 
     def frames(self) -> list[Frame]:
         first_state, frames, last_state = cut(self._trace, self._tell)
-        unfinished_count = sum(not work.status for work in first_state.work.values())
-        workflows = "1 workflow is" if unfinished_count == 1 else f"{unfinished_count or 'no'} workflows are"
-        opening = f"At first, {workflows} under way on a cluster of {sum(map(first_state.is_up, first_state.processes))}."
+        up_count = sum(map(first_state.is_up, first_state.processes))
+        opening = f"At first, {up_count} of {len(first_state.processes)} nodes are up"
+        busy_names = [name for name, work in first_state.work.items() if any(each.outcome == "running" for each in work.attempts)]
+        opening += f", and a step is under way for {name_list(busy_names)}." if busy_names else "."
         frames += [Frame(last_state, news) for news in self._tell_of_waits(last_state) if len(frames) < FRAMES_MAX - 2]
-        return [Frame(first_state, News(opening)), *frames, Frame(last_state, News(_summary(last_state)))]
+        return [
+            Frame(first_state, News(opening)),
+            *frames,
+            Frame(last_state, News(" ".join([_summary(last_state), *self._omissions]))),
+        ]
 
     def _tell(self, state: State, event: events.Stamped) -> Iterator[News]:
         node = event.node
         is_return = isinstance(event, events.Attached) or (isinstance(event, events.ProcessChanged) and event.state == "running")
         if is_return:
             yield from self._tell_of_waits(state)
-        yield from tell_of_faults(state, event)
+        for news in tell_of_faults(state, event):
+            if is_return and (names := self._names_waiting_for(state, node)):
+                news = News(f"{node} is back, so a majority of the replicas of {NAMES} is up again.", names)
+            yield news
         match event:
             case events.Attached() if node not in state.processes:
                 yield News(f"{node} starts, and joins the cluster.")
@@ -120,7 +130,10 @@ class _Story:
                     yield News(FIRST_BELIEF_SENTENCES[member.status].format(node=node, member=member.node_id))
             case events.Owns(epoch=int(epoch)):
                 if names := tuple(name for name in state.unfinished_in(event.partition) if name in self.names):
-                    yield News(f"A majority of the replicas elects {node} as the owner of {NAMES}, in epoch {epoch}.", names)
+                    former_owner = state.claimant(event.partition)  # an owner that hands over gives up its claim first
+                    opening = "A majority" if former_owner in (None, node) else f"{former_owner} is silent, so a majority"
+                    promise = f"promises to follow its epoch, {epoch}"
+                    yield News(f"{opening} of the replicas elects {node} to own {NAMES}, and {promise}.", names)
             case events.Fenced():
                 for name, work in self._shown_work(state).items():
                     if any(node not in answer.refused_by for answer in work.stale_answers(event)):
@@ -155,10 +168,13 @@ class _Story:
 
     def _tell_of_waits(self, state: State) -> Iterator[News]:
         if names := tuple(name for name, work in self._shown_work(state).items() if state.lacks_majority(work)):
-            sentence = (
-                f"{NAMES} must wait: too few of the replicas are up to make a majority, which every election and answer needs."
-            )
+            sentence = f"{NAMES} must wait: too few of the replicas are in touch to make a majority, which every election and answer needs."
             yield News(sentence, names, WAIT, is_before_event=True)
+
+    def _names_waiting_for(self, state: State, node: NodeId) -> tuple[str, ...]:
+        state_with_node = replace(state, processes=state.processes | {node: "running"})
+        waiting_work = {name: work for name, work in self._shown_work(state).items() if state.lacks_majority(work)}
+        return tuple(name for name, work in waiting_work.items() if not state_with_node.lacks_majority(work))
 
     def _shown_work(self, state: State) -> dict[str, Work]:
         return {name: state.work[name] for name in self.names if name in state.work}
@@ -168,9 +184,11 @@ class _Story:
     def draw(self, frames: Sequence[Frame], frame: Frame) -> str:
         state = frame.state
         shown_work = self._shown_work(state)
-        middle = [f"{state.at_s - self._trace.began_at:.1f} s"]
+        middle = [f"{state.at_s - self._trace.began_at:.1f} s", "elected owners"]
         if not all(map(state.owner, range(self._trace.partitions))):
             middle.append("grey: no owner")
+        deaf_nodes = [node for node, peers in state.unheard_peers.items() if peers and len(peers) == len(state.processes) - 1]
+        middle += [f"{node} is deaf" for node in deaf_nodes[:1]]
         chords = []
         if isinstance(frame.event, events.Fenced):
             position = partial(drawing.position_after, self._trace, point=first_hash(frame.event.partition))

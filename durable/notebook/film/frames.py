@@ -26,14 +26,14 @@ PROCESS_SENTENCES = {
     "killed": "{node} is killed, and can tell nobody.",
     "frozen": "{node} freezes: it keeps its memory, but does nothing.",
     "running": "{node} wakes, and carries on where it froze.",
-    "leaving": "{node} is asked to go, and says goodbye.",
+    "leaving": "{node} is asked to go, so it has time to say goodbye.",
     "gone": "The process of {node} ends.",
 }
 FIRST_BELIEF_SENTENCES = {
     MemberStatus.ALIVE: "{node} hears that {member} is alive.",
     MemberStatus.SUSPECT: "{node} pings {member}, gets no answer, and suspects it.",
     MemberStatus.DEAD: "{node} has waited in vain for {member} to deny the suspicion, and declares it dead.",
-    MemberStatus.LEFT: "{node} hears the goodbye of {member}.",
+    MemberStatus.LEFT: "{node} hears the goodbye of {member}, and takes it off its ring.",
 }
 
 

@@ -99,10 +99,12 @@ def _draw(trace: Trace, frames: Sequence[Frame], frame: Frame) -> str:
             statuses = [view[member.node_id].status for view in state.views.values() if member.node_id in view]
             if member.status is MemberStatus.SUSPECT and statuses.count(member.status) == 1:  # its own ping went unanswered
                 chords = [Chord(position(viewer), position(member.node_id), has_failed=True)]
+    departed_nodes = state.views[viewer].keys() - _live_members(state, viewer)
     dial = replace(
         drawing.owners_dial(trace, state),
         middle=[f"{state.at_s - trace.began_at:.2f} s", "the arcs, as", f"{viewer} sees them"],
         arcs=arcs(trace.ring_of(_live_members(state, viewer))),
+        positions=dict(trace.ring_of(state.processes.keys() - departed_nodes)),
         chords=chords,
     )
     legend = status_legend(
@@ -129,5 +131,5 @@ def _lists(trace: Trace, frame: Frame) -> str:
             mark = svg(status_mark(status, 10, 10), WORDS[status], 20, 20)
             row.append(tag("div", mark, class_="film-news" if is_news else None if state.is_up(node) else "film-old"))
         rows.append(row)
-    head = ["about node", *map(esc, short_names(trace.nodes).values())]
+    head = ["list of ↓ about →", *map(esc, short_names(trace.nodes).values())]
     return tag("div", html_table(head, rows), class_="film-table film-lists")

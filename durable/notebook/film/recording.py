@@ -36,7 +36,7 @@ class Film:
         film.failover()
 
     A figure has at most 60 frames, 12 workflows and 5 steps, from the first 100,000 events, and says what it leaves out.
-    Its steps are the calls and side effects that began in the block. Eight nodes have distinct colours, and the ring shows the
+    Its steps are the calls and side effects that ran during the block. Eight nodes have distinct colours, and the ring shows the
     nodes if they have at most 16 positions in all.
 
     Args:
@@ -97,7 +97,7 @@ class Film:
         """Show the owners, the beliefs, and each workflow's replicas and steps, from the first failure on.
 
         Its records have each attempt at a step: `workflow_id`, `function`, `node`, `epoch` and `outcome`. The outcome is "running",
-        "returned", "raised", "lost" or "refused".
+        "returned", "raised", "lost", "late" (a former owner's answer), or "refused" (a late answer that a replica has refused).
 
         Args:
             title: the figure's heading.

@@ -34,16 +34,14 @@ class _Route:
         acceptances = [event for event in own_events if isinstance(event, events.Accepted)]
         if not acceptances:
             raise ValueError(f"the film has no submit of {workflow_id!r}; submit a new id inside the film's block")
-        self._accepted = acceptances[0]
-        self._asked = own_events[0] if isinstance(own_events[0], events.Asked) else None
+        self._accepted = acceptances[-1]  # any earlier one never reached a majority
+        requests = [event for event in own_events if isinstance(event, events.Asked) and event.at_s <= self._accepted.at_s]
+        self._asked = requests[-1] if requests else None
         self._first_copies: dict[NodeId, events.Copied] = {}
-        for event in trace.events:
-            if (
-                isinstance(event, events.Copied)
-                and event.partition == self._partition
-                and event.last_index > self._accepted.last_index
-            ):
-                self._first_copies.setdefault(event.node, event)
+        for copy in (event for event in trace.events if isinstance(event, events.Copied)):
+            is_from_owner = (copy.partition, copy.epoch) == (self._partition, self._accepted.epoch)
+            if is_from_owner and copy.last_index > self._accepted.last_index:
+                self._first_copies.setdefault(copy.node, copy)
 
     def tell(self, state: State, event: events.Stamped) -> Iterator[News]:
         yield from tell_of_faults(state, event)
@@ -62,7 +60,10 @@ class _Route:
                 copy_count = 2 + list(self._first_copies).index(node)  # the owner has the first
                 replica_count = len(state.replica_sets[self._partition])
                 majority = ", a majority" if copy_count == replica_count // 2 + 1 else ""
-                yield News(f"{node} gets a copy of the journal: that makes {copy_count} of {replica_count} replicas{majority}.")
+                if copy_count > replica_count:
+                    yield News(f"The replicas change, and {node} gets a copy of the journal too.")
+                else:
+                    yield News(f"{node} gets a copy of the journal: that makes {copy_count} of {replica_count} replicas{majority}.")
             case events.Began(workflow_id=self._workflow_id, step=(_, _, function)):
                 yield News(f"{node} runs {quoted(function)}, now that a majority has that call on disk.")
             case events.Finished(workflow_id=self._workflow_id):
@@ -85,9 +86,10 @@ class _Route:
                 case events.Asked():
                     walks = [(point, position(event.owner))]
                 case events.Accepted():
-                    notes[owner] = "owner"
+                    notes[owner] = "owner, replica"
                     chips[owner].append(chip("journal", "marked", "journal", "request"))
                     if self._asked is not None and self._asked.node != owner:
+                        chips[self._asked.node] = [chip("forwarded it", "next", "request")]
                         chords.append(Chord(position(self._asked.node), position(owner)))
                 case events.Copied():
                     notes[event.node] = "replica"

@@ -68,26 +68,36 @@ class State:
     def has_process(self, node: NodeId) -> bool:
         return self.processes.get(node, "gone") not in DEAD_STATES
 
-    def owner(self, partition: int) -> NodeId | None:
-        """Return the node that claims a partition in the latest epoch, unless that node is down."""
+    def claimant(self, partition: int) -> NodeId | None:
+        """Return the node that claims a partition in the latest epoch, even if that node is down."""
         claims = [(epochs[partition], node) for node, epochs in self.claims.items() if partition in epochs]
-        _, node = max(claims, default=(0, NodeId("")))
-        return node if self.is_up(node) else None
+        _, node = max(claims, default=(0, None))
+        return node
+
+    def owner(self, partition: int) -> NodeId | None:
+        node = self.claimant(partition)
+        return node if node is not None and self.is_up(node) else None
 
     def replicas(self, work: Work) -> tuple[NodeId, ...]:
         return self.replica_sets[work.partition]
 
     def lacks_majority(self, work: Work) -> bool:
         replicas = self.replicas(work)
-        return not work.status and 2 * sum(map(self.is_up, replicas)) <= len(replicas)
+        largest_group = max(sum(self._are_in_touch(node, peer) for peer in replicas) for node in replicas)
+        return not work.status and 2 * largest_group <= len(replicas)
+
+    def _are_in_touch(self, node: NodeId, peer: NodeId) -> bool:
+        is_cut = peer in self.unheard_peers.get(node, ()) or node in self.unheard_peers.get(peer, ())
+        return self.is_up(node) and self.is_up(peer) and not is_cut
 
     def outcome_of(self, work: Work, attempt: Attempt) -> str:
-        """A superseded answer stands until a replica refuses it, or until its node no longer claims that epoch."""
+        """A superseded answer is "late" until a replica refuses it, or until its node no longer claims that epoch."""
         if attempt.refused_by:
             return "refused"
+        if attempt.outcome != "returned" or not work.is_superseded(attempt):
+            return attempt.outcome
         claims_epoch = self.is_up(attempt.node) and self.claims[attempt.node].get(work.partition) == attempt.epoch
-        is_abandoned = attempt.outcome == "returned" and work.is_superseded(attempt) and not claims_epoch
-        return "lost" if is_abandoned else attempt.outcome
+        return "late" if claims_epoch else "lost"
 
     def is_first_to_believe(self, member: Member) -> bool:
         """Whether no other node holds this claim yet, or a later one."""

@@ -92,18 +92,29 @@ def test_a_retry_and_a_new_run_are_not_takeovers():
 def test_a_long_film_says_what_it_leaves_out():
     calls = [(events.Began, "node-1", f"vase-{vase}", (0, step, f"step{step}"), 1) for vase in range(13) for step in range(6)]
     figure = film_of(*calls).failover()
-    assert "Only the first 12 of 13 workflows are shown." in figure.html
-    assert "Only the first 5 of 6 steps are shown." in figure.html
+    assert "Only 12 of 13 workflows are shown." in figure.html
+    assert "Only 5 of 6 steps are shown." in figure.html
     assert len(captions(figure)) == 60
     assert captions(figure)[-2].startswith("The rest is left out")
     assert len(figure.records) == len(calls)
+
+
+def test_a_workflow_that_moved_is_never_left_out():
+    others = [(events.Began, "node-1", f"cup-{number}", PACK, 1) for number in range(20)]
+    film = film_of(*others, (events.Began, "node-1", "vase", PACK, 1), (events.Began, "node-2", "vase", PACK, 2))
+    assert "journal of vase" in str(film.failover())
+
+
+def test_work_waits_if_no_two_replicas_hear_each_other():
+    cuts = [(events.Cut, "node-1", ["node-2", "node-3"]), (events.Cut, "node-2", ["node-3"])]
+    assert "vase must wait" in str(film_of((events.Began, "node-1", "vase", PACK, 1), *cuts).failover())
 
 
 def test_a_users_names_stay_text():
     name = "<u>$a$`{}"
     film = film_of(
         (events.Asked, "node-2", name, "node-1"),
-        (events.Accepted, "node-1", name, 0),
+        (events.Accepted, "node-1", name, 0, 1),
         (events.Began, "node-1", name, (0, 0, name), 1),
     )
     html = tabs({name: film.failover(name), "route": film.routing(name)}).html
@@ -113,13 +124,20 @@ def test_a_users_names_stay_text():
 
 def test_a_route_counts_only_copies_that_have_the_order():
     film = film_of(
-        (events.Accepted, "node-1", "vase", 7),
-        (events.Copied, "node-2", PARTITION, 7),
-        (events.Copied, "node-2", PARTITION + 1, 8),
-        (events.Copied, "node-3", PARTITION, 8),
-        (events.Copied, "node-3", PARTITION, 9),
+        (events.Accepted, "node-1", "vase", 7, 1),
+        (events.Copied, "node-2", PARTITION, 7, 1),
+        (events.Copied, "node-2", PARTITION + 1, 8, 1),
+        (events.Copied, "node-3", PARTITION, 8, 1),
+        (events.Copied, "node-3", PARTITION, 9, 1),
+        (events.Copied, "node-1", PARTITION, 9, 2),  # from its heir
     )
     assert captions(film.routing("vase"))[1:] == ["node-3 gets a copy of the journal: that makes 2 of 3 replicas, a majority."]
+
+
+def test_a_route_does_not_count_more_copies_than_replicas():
+    copies = [(events.Copied, node, PARTITION, 8, 1) for node in ("node-2", "node-3", "node-4")]
+    film = film_of((events.Attached, "node-4", (), {}), (events.Accepted, "node-1", "vase", 7, 1), *copies)
+    assert captions(film.routing("vase"))[-1].startswith("The replicas change")
 
 
 def test_only_the_first_node_to_suspect_is_said_to_have_pinged():
