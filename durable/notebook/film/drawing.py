@@ -17,11 +17,12 @@ from durable.notebook.ring_arcs import CIRCLE, Arc
 from durable.notebook.ring_dial import Dial
 from durable.notebook.steps import steps
 
+MARGIN_S = 0.3  # at the end of the axis, for the label of the last band
 STYLE = ring_picture.STYLE + (
     """
 .durable-fig:has(>.film){margin:0}.film .ring{gap:4px 16px}.film .ring>div,.film .ring>div:first-child{flex:1 1 290px}
 .film .ring-shelf{min-height:34px}.film-heading{font-size:13px;font-weight:650;margin-top:4px}
-.film-table{overflow-x:auto}.film-table table{width:100%!important;font-size:13px!important}
+.film-table th{font-size:11px!important}.film-table{overflow-x:auto}.film-table table{width:100%!important;font-size:13px!important}
 .film-table :is(td,th){padding:2px 4px!important;white-space:nowrap!important;vertical-align:middle!important}
 .film-table td{height:28px}
 .film-table :is(td:has(.film-news),tr:has(td:first-child .film-news) td){background:#e69f0038!important}
@@ -94,7 +95,7 @@ def lanes(trace: Trace, frames: Sequence[Frame], now_s: float, marks_by_node: di
         return ""
     first_state = frames[0].state
     times_s = [frame.state.at_s for frame in frames]
-    timeline = Lanes(times_s[0], max(times_s[-1], times_s[0] + 1), quiet_stretches(times_s))
+    timeline = Lanes(times_s[0], times_s[-1] + MARGIN_S, quiet_stretches(times_s))
     notes = [events.Believed(times_s[0], node, member) for node, view in first_state.views.items() for member in view.values()]
     notes += [event for event in beliefs(trace) if times_s[0] < event.at_s <= now_s]
     for node, marks in marks_by_node.items():

@@ -168,7 +168,7 @@ class _Story:
 
     def _tell_of_waits(self, state: State) -> Iterator[News]:
         if names := tuple(name for name, work in self._shown_work(state).items() if state.lacks_majority(work)):
-            sentence = f"{NAMES} must wait: too few of the replicas are in touch to make a majority, which every election and answer needs."
+            sentence = f"{NAMES} must wait: every election and answer needs a majority of the replicas, and too few are left."
             yield News(sentence, names, WAIT, is_before_event=True)
 
     def _names_waiting_for(self, state: State, node: NodeId) -> tuple[str, ...]:
