@@ -9,6 +9,7 @@ import pytest
 import durable
 from durable.cluster import LocalCluster
 from durable.errors import ClusterError
+from durable.net.transports.links import KEEPALIVE_S, SILENT_TICKS
 from durable.notebook import Film, Gate, current_node, refused_appends
 
 pytestmark = pytest.mark.slow
@@ -57,6 +58,7 @@ async def make_a_zombie(cluster, owner, gate):
     gate.open()
     await cluster.wait_converged()
     await cluster.result("parcel-5", at=cluster.running[0])
+    await asyncio.sleep((SILENT_TICKS + 1) * KEEPALIVE_S)  # an ordinary link would have been closed by now
     refusals = await refused_appends(cluster)
     await cluster.resume(owner)
     await refused_appends(cluster, nodes=2, than=refusals)

@@ -21,6 +21,7 @@ question  reaches the peer; its answer is lost        `Unreachable`
 link      works in one direction; no new one is made  works in one direction; no new one is made
 ========  ==========================================  ==========================================
 
+A one-way link stays open while its peer is paused, because the peer could not dial again when it wakes.
 A link that has lost a frame is closed when the cut ends, because links must not have gaps.
 
 Tell both sides about a cut. The receiver of a question cannot identify its sender, so the sender has to block it.
@@ -38,7 +39,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from durable.errors import Unreachable
-from durable.net.transports.links import LINK_BYTES_MAX
+from durable.net.transports.links import LINK_BYTES_MAX, SocketLink
 
 if TYPE_CHECKING:
     from durable.address import NodeAddress
@@ -78,7 +79,10 @@ class FaultyTransport:
         self._deaf_to = frozenset(deaf)
         self._mute_towards = frozenset(mute)
         for link in list(self._links.values()):
-            would_resume_with_gap = link.has_lost_frame and link.peer not in self._deaf_to | self._mute_towards
+            is_one_way = link.peer in self._deaf_to | self._mute_towards
+            if isinstance(link._link, SocketLink):
+                link._link.outlasts_silence = is_one_way
+            would_resume_with_gap = link.has_lost_frame and not is_one_way
             if link.peer in self._cut_peers or would_resume_with_gap:
                 self.dropped["cut"] += 1
                 link.abort()

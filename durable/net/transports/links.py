@@ -79,6 +79,7 @@ class SocketLink:
         self._closed = False
         self._loop = asyncio.get_running_loop()
         self.lost = self._loop.create_future()
+        self.outlasts_silence = False  # for experiments: see `FaultyTransport`
         self._silent_ticks = 0
         self._spoke = True
         self._timer = self._loop.call_later(KEEPALIVE_S, self._tick)
@@ -163,7 +164,7 @@ class SocketLink:
 
     def _tick(self) -> None:
         self._silent_ticks += 1
-        if self._silent_ticks > SILENT_TICKS:
+        if self._silent_ticks > SILENT_TICKS and not self.outlasts_silence:
             self._dropped["link is silent"] += 1
             self.abort()
             return
