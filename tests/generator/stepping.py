@@ -89,7 +89,7 @@ def step_through(page: Any, *, axe: bool = True, pictures: Path | None = None) -
     errors: list[object] = []
     page.on("pageerror", lambda error: errors.append(error))
     page.evaluate("async () => { await document.fonts.ready; }")
-    figures = page.locator(STEPPABLE).all()
+    figures = page.locator(f"{STEPPABLE}:not(.durable-tabs *), .durable-tabs .steps:visible").all()
     assert figures, "the page has no figure to step through"
     captions = []
     for index, figure in enumerate(figures, 1):

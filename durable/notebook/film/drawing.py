@@ -9,7 +9,7 @@ from durable.cluster.local import trace_events as events
 from durable.cluster.membership.member import MemberStatus, NodeId
 from durable.cluster.routing.partitions import first_hash
 from durable.notebook import ring_picture
-from durable.notebook.figure import Figure, tag
+from durable.notebook.figure import Figure, esc, tag
 from durable.notebook.film.frames import Frame, Trace
 from durable.notebook.film.state import State
 from durable.notebook.membership_history import Lanes, bands, quiet_stretches
@@ -36,12 +36,12 @@ STYLE = ring_picture.STYLE + (
 .film-late{border-style:dashed}
 .film-late,.film-running,.film-lost,.film-refused,.film-raised,.film-down{background:none;color:inherit}
 .film-down{border:2px dotted #888}
-:is(.film-lost,.film-refused,.film-down,.film-raised)::after{content:'';position:absolute;inset:-3px;z-index:-1;
- background:linear-gradient(135deg,#0000 47%,#d55e00 0 53%,#0000 0)}
+:is(.film-lost,.film-refused,.film-down,.film-raised)::after{content:'';position:absolute;z-index:-1;
+ left:-4px;right:-4px;top:calc(50% - 1px);border-top:2px solid #d55e00;rotate:-45deg}
 .film .durable-legend{font-size:12px;gap:2px 10px;opacity:1;--node:#888;--ink:#000}
 .film .durable-legend .film-mark{min-width:13px;line-height:9px;margin-right:4px}
-.film-still bookstitch-steps{display:none!important}.film-still .steps-frames{grid-template-columns:100%;zoom:1}
-.film-still .steps-caption::before{content:none}
+.film-still{container-type:inline-size;max-width:46rem;break-inside:avoid;print-color-adjust:exact}
+.film-still>.film-heading{font-size:17px}.film-caption{font-size:16px;margin:8px 0}
 @container (max-width:480px){.film .ring-dial{max-width:270px}.film-table table{font-size:12px!important}
  .film-table :is(td,th){padding:1px 2px!important}.film-table td{height:24px}}
 """.replace("\n", "")
@@ -51,6 +51,14 @@ STYLE = ring_picture.STYLE + (
 def stepped(frames: Sequence[Frame], draw: Callable[[Frame], str], title: str) -> Figure:
     pictures = [(Figure(tag("div", draw(frame), class_="film"), ""), frame.caption) for frame in frames]
     return steps(pictures, title, STYLE, key_frame_index(frames))
+
+
+def key_frame(frames: Sequence[Frame], draw: Callable[[Frame], str], title: str) -> Figure:
+    from bookstitch.display import with_code  # as in `steps`, only when it is needed
+
+    frame = frames[key_frame_index(frames)]
+    body = heading(esc(title) or " ") + draw(frame) + tag("div", str(with_code(frame.caption)), class_="film-caption")
+    return Figure(tag("style", STYLE) + tag("div", body, class_="film film-still"), f"{title}\n{frame.caption}")
 
 
 def key_frame_index(frames: Sequence[Frame]) -> int:
@@ -102,9 +110,7 @@ def lanes(trace: Trace, frames: Sequence[Frame], now_s: float, marks_by_node: di
         timeline.add_marks([(words, at_s) for words, at_s in marks if at_s <= now_s])
         # A death is not disputed just because its news is still spreading.
         timeline.add_lane(node, [band._replace(dispute="") for band in bands(node, notes, now_s)])
-    return tag(
-        "div", heading("What gossip believes meanwhile") + timeline.picture("what gossip says, over time"), class_="film-lanes"
-    )
+    return tag("div", heading("What gossip believes meanwhile") + timeline.picture("what gossip says, over time"))
 
 
 def heading(words: str) -> str:

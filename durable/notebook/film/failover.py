@@ -54,11 +54,8 @@ def figure(trace: Trace, title: str, *, still: bool) -> Figure:
         return nothing("no workflow ran during this film; submit one inside its block")
     frames = story.frames()
     draw = partial(story.draw, frames)
-    if still:
-        picture = drawing.stepped([frames[drawing.key_frame_index(frames)]], draw, title)
-        film = Figure(tag("div", picture.html, class_="film-still"), str(picture))
-    else:
-        film = drawing.stepped(frames, draw, title)
+    show = drawing.key_frame if still else drawing.stepped
+    film = show(frames, draw, title)
     last_state = frames[-1].state
     for name, work in last_state.work.items():
         for attempt in work.attempts:

@@ -57,7 +57,7 @@ def test_only_the_zombies_late_answer_is_refused_and_each_replica_says_so_once()
     )
     refusals = [caption for caption in captions(film.failover()) if "refuses" in caption]
     assert refusals == ["node-2 refuses node-1's answer for vase: it is from epoch 1, and node-2 has promised to follow epoch 2."]
-    assert captions(film.failover(still=True)) == refusals
+    assert str(film.failover(still=True)).splitlines()[1:] == refusals
     assert [record["outcome"] for record in film.failover().records] == ["returned", "refused", "running"]
 
 
