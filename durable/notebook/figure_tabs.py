@@ -1,4 +1,4 @@
-"""`tabs`: the reader chooses one of several figures. Radio buttons and CSS do it, so it needs no kernel and no script."""
+"""`tabs`: the reader chooses one of several figures. Radio buttons and CSS do it, so it needs no kernel."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ STYLE = """
 .durable-tabs>form label:has(:checked){background:#8883;border-color:currentColor}
 @media print{.durable-tabs>form label:not(:has(:checked)){display:none}}
 """.replace("\n", "")
+OWN_KEYS = {"data_lm_suppress_shortcuts": "true", "onkeydown": "event.stopPropagation()"}
+"""Without these attributes, JupyterLab takes the arrow keys."""
 
 
 def tabs(figures: Mapping[str, Figure]) -> Figure:
@@ -31,6 +33,6 @@ def tabs(figures: Mapping[str, Figure]) -> Figure:
         panels.append(tag("div", chosen_figure.html.replace(f"<style>{figure.STYLE}</style>", "")))
         style += f'.durable-tabs>form:has([value="{number}"]:checked)~div:nth-of-type({number}){{display:block}}'
     # The form keeps these buttons apart from another figure's. Its method stops the Enter key from reloading the page.
-    form = tag("form", "".join(buttons) or " ", method="dialog", data_lm_suppress_shortcuts="true")
+    form = tag("form", "".join(buttons) or " ", method="dialog", **OWN_KEYS)
     words = "\n\n".join(f"[{label}]\n{chosen_figure}" for label, chosen_figure in figures.items())
     return Figure(tag("style", style) + tag("div", form + "".join(panels), class_="durable-tabs"), words)

@@ -42,7 +42,7 @@ STYLE = ring_picture.STYLE + (
 .film .durable-legend .film-mark{min-width:13px;line-height:9px;margin-right:4px}
 .film-still{container-type:inline-size;max-width:46rem;break-inside:avoid;print-color-adjust:exact}
 .film-still>.film-heading{font-size:17px}.film-caption{font-size:16px;margin:8px 0}
-@container (max-width:480px){.film .ring-dial{max-width:270px}.film-table table{font-size:12px!important}
+@container (max-width:595px){.film .ring-dial{max-width:270px}.film-table table{font-size:12px!important}
  .film-table :is(td,th){padding:1px 2px!important}.film-table td{height:24px}}
 """.replace("\n", "")
 )

@@ -32,7 +32,7 @@ class Film:
             handle = await cluster.submit(order, workflow_id="order-7")
             await cluster.kill(cluster.ring().get_node("order-7"))
             await handle.send("address", "12 Mill Lane")
-            await handle.result()
+            print(await handle.result())
         film.failover()
 
     A figure has at most 60 frames, 12 workflows and 5 steps, from the first 100,000 events, and says what it leaves out.
