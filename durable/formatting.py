@@ -12,7 +12,7 @@ from os.path import commonprefix
 from typing import Any
 
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, QueueWait
-from durable.journal.unawaited_operations import TIMEOUT
+from durable.journal.unawaited_operations import TIMEOUT, is_saga_timer
 from durable.journal.values.summaries import summarized
 from durable.os_compat import utc_datetime
 
@@ -88,6 +88,8 @@ def _call(entry: JournalEntry, given: Any) -> str:
 
 
 def _sleep(entry: JournalEntry, given: Any) -> str:
+    if is_saga_timer(entry):
+        return f"up to {given / 1000:g} s"
     if entry.name == "until_ms":
         return duration(given - entry.timestamp)
     return f"{given / 1000:g} s" if given < 60_000 else duration(given)  # as the author wrote it
@@ -124,7 +126,7 @@ def _json(value: Any) -> str:
 
 def name(entry: JournalEntry) -> str:
     """The name of an operation, where it has one."""
-    return "" if entry.entry_type is EntryType.SLEEP and entry.name != TIMEOUT else entry.name
+    return "" if entry.entry_type is EntryType.SLEEP and entry.name != TIMEOUT and not is_saga_timer(entry) else entry.name
 
 
 def label(entry: JournalEntry) -> str:
@@ -136,7 +138,7 @@ def label(entry: JournalEntry) -> str:
     is_refusal = entry.entry_type is EntryType.PATCH and entry.error is not None
     if entry.entry_type is EntryType.CANCEL or is_refusal:
         return entry.name
-    word = "" if entry.entry_type is EntryType.SLEEP and entry.name == TIMEOUT else entry.entry_type.value.lower()
+    word = "" if entry.entry_type is EntryType.SLEEP and name(entry) else entry.entry_type.value.lower()
     return " ".join(part for part in (word, name(entry), arguments(entry)) if part)
 
 

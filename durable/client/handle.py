@@ -251,8 +251,7 @@ class WorkflowHandle(Displayed, Generic[R]):
           ends at once, unless a message or a timer is due, or the deployed workflow has a ``try`` or a ``with``, in its own code or
           in an async function that it calls by name. A handler in a method, or in ``module.helper()``, is not seen. So if an
           ``except`` block releases a seat, take that seat in a step, and not before the submit.
-        - A saga first waits for its steps that are under way. A last function that has a compensation is undone with the
-          others. A last transaction that has committed completes the saga, unless every step has its compensation before it.
+        - A saga first waits for its steps that are under way, and then undoes them with the others.
         - A saga's rollback goes on despite a cancel.
         - The cancel travels down one generation at a time, so a descendant may take another step.
         """

@@ -11,7 +11,7 @@ from itertools import pairwise
 
 import msgspec
 
-from durable.journal.entries import EntryType, JournalEntry
+from durable.journal.entries import SAGA_WAITS, Command, EntryType, JournalEntry
 
 TIMEOUT = "timeout"
 """The name that `entries_for_display` gives to the timer of a receive."""
@@ -28,17 +28,24 @@ def timeout_timers(journal: Sequence[JournalEntry]) -> dict[int, JournalEntry]:
     }
 
 
+def is_saga_timer(entry: Command | JournalEntry) -> bool:
+    """Whether this is the sleep during which a saga lets a call end."""
+    return entry.entry_type is EntryType.SLEEP and entry.name.startswith(SAGA_WAITS)
+
+
 def dropped_at(journal: Sequence[JournalEntry]) -> dict[int, int]:
-    """Return when the workflow stopped waiting, by sequence number, for a receive and its timer, and for the losers of a race."""
+    """Return when the workflow stopped waiting, by sequence number, for a wait and its timer, and for the losers of a race."""
     timers_by_receive = timeout_timers(journal)
+    timers_by_call = {int(timer.name.rpartition("#")[2]): timer for timer in journal if is_saga_timer(timer)}
+    timers_by_type = {EntryType.RECEIVE: timers_by_receive, EntryType.CALL: timers_by_call}
     dropped_ms_by_number = dict[int, int]()
-    for receive in journal:
-        timer = timers_by_receive.get(receive.sequence_number) if receive.entry_type is EntryType.RECEIVE else None
+    for wait in journal:
+        timer = timers_by_type.get(wait.entry_type, {}).get(wait.sequence_number)
         if timer is None:
             continue
-        ended_ms = receive.completed_at or timer.completed_at
+        ended_ms = wait.completed_at or timer.completed_at
         if ended_ms:
-            dropped_ms_by_number |= dict.fromkeys((receive.sequence_number, timer.sequence_number), ended_ms)
+            dropped_ms_by_number |= dict.fromkeys((wait.sequence_number, timer.sequence_number), ended_ms)
     timer_numbers = {timer.sequence_number for timer in timers_by_receive.values()}
     steps_without_timers = [step for step in journal if step.sequence_number not in timer_numbers]
     for loser, ended_ms in _losers(steps_without_timers):

@@ -20,6 +20,8 @@ before it. So its journal is always that of a possible run.
 
 Both waits share one bound for each step: see `_patience_s`. None of this is stored, except for a held cancel and the sagas
 that are kept open for it.
+
+A cancel or a failure does not abandon a paired step (`durable.workflows.saga_step`), so only the first row applies to it.
 """
 
 from __future__ import annotations
@@ -50,6 +52,8 @@ if TYPE_CHECKING:
     from durable.workflows.saga import SagaScope
 
 log = logging.getLogger("durable")
+REMINDER_S = 600
+"""How often the log repeats that a saga waits without a bound."""
 TIMEOUT_MAX_S = 60
 """The longest timeout that a saga waits out. A longer one marks a job, which may end only when its compensation stops it."""
 
@@ -72,6 +76,14 @@ def _is_timeout_of_transaction(step: Pending, answer: Answer) -> bool:
 
 def _is_transaction(step: Pending) -> bool:
     return isinstance(step.payload, CallWork) and step.payload.function.look_up_commit is not None
+
+
+def _is_paired_call(step: Pending) -> bool:
+    return isinstance(step.payload, CallWork) and step.sequence_number in step.machine.sagas.paired_numbers
+
+
+def _longest_timeout_s(work: CallWork) -> float:
+    return max(work.timeout_s or 0, work.function.heartbeat_timeout or 0)
 
 
 def warn_of_step(workflow_id: str, step: Pending, problem: str) -> None:
@@ -221,7 +233,7 @@ class SagaWaits:
             if (is_cancel_or_failure(event) and cannot_be_stopped) or self._may_have_committed(call):
                 calls[number] = call
         for saga in machine.sagas.newly_failed:
-            for number in sorted(machine.pending_operations.keys() & saga.step_numbers):
+            for number in sorted((machine.pending_operations.keys() & saga.step_numbers) - machine.sagas.paired_numbers):
                 operation = machine.pending_operations[number]
                 if not isinstance(operation, CallOperation):
                     continue
@@ -446,7 +458,12 @@ class SagaWaits:
         number = call.sequence_number
         if (saga := machine.sagas.by_compensation.get(number)) is not None:
             return self._wait_for(self._working_steps(machine, saga))
-        return any(saga.is_rolling_back and number not in saga.clean_up_numbers for saga in machine.sagas.by_step.get(number, ()))
+        sagas = machine.sagas.by_step.get(number, ())
+        is_in_rollback = any(saga.is_rolling_back and number not in saga.clean_up_numbers for saga in sagas)
+        must_wait = is_in_rollback or number in machine.sagas.stopping_numbers
+        if must_wait and machine.sagas.stopping_numbers:
+            self._lend_slot()  # the rollback may wait for a paired child, which needs a slot to end
+        return must_wait
 
     def _working_steps(self, machine: WorkflowMachine, saga: SagaScope) -> list[Pending]:
         execution = self._execution
@@ -475,7 +492,11 @@ class SagaWaits:
             if number in self._overdue_numbers:
                 continue
             deadline_s = self._deadlines_s.setdefault(number, loop.time() + self._patience_s(step))
-            if deadline_s <= loop.time():
+            if deadline_s <= loop.time() and self._has_no_bound(step):
+                log.warning("a saga of execution %r still waits for %r (entry %d)", self._execution.workflow_id, step.name, number)
+                deadline_s = loop.time() + REMINDER_S
+                self._deadlines_s[number] = deadline_s
+            elif deadline_s <= loop.time():
                 self._overdue_numbers.add(number)
                 self._warn(step, f"is still under way after a wait of {self._patience_s(step):g} s")
                 continue
@@ -485,9 +506,15 @@ class SagaWaits:
                 self._lend_slot()  # the child may need it to clean up
         return is_waiting
 
+    def _has_no_bound(self, step: Pending) -> bool:
+        """Only its own timeout ends the wait for a paired call, and nothing ends the wait for its look-up."""
+        return _is_paired_call(step) and (not _longest_timeout_s(step.payload) or step.sequence_number in self._look_ups)
+
     def _patience_s(self, step: Pending) -> float:
         timeout_s = step.payload.timeout_s if isinstance(step.payload, CallWork) else None
-        if timeout_s is None or timeout_s > TIMEOUT_MAX_S:
+        if _is_paired_call(step):
+            timeout_s = _longest_timeout_s(step.payload)
+        elif timeout_s is None or timeout_s > TIMEOUT_MAX_S:
             timeout_s = 0
         return max(timeout_s, self._engine.config.drain, CLEAN_UP_S)
 

@@ -1,7 +1,7 @@
 """Finds functions that this store cannot run, so that nobody learns of it halfway through an execution.
 
 A worker names them in its log when it starts. It does not refuse to start, since one program may have workflows for two stores.
-It does refuse to submit a workflow that is certain to call one.
+It does refuse to submit a workflow that is certain to call one, or to rely on one as a compensation.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def _resolve_name(body: Any, name: str) -> object:
 
 @lru_cache(maxsize=1024)
 def _always_called_names(body: Callable[..., Any]) -> list[list[str]]:
-    """Return the dotted name in each ``await ctx.call(name, ...)`` that no branch, handler or early return can avoid."""
+    """Return the dotted name in each ``await ctx.call(name, ...)`` and ``undo=name`` that no branch, handler or return avoids."""
     try:
         (definition,) = ast.parse(textwrap.dedent(inspect.getsource(body))).body
     except Exception:  # without the source, the call itself raises
@@ -83,6 +83,9 @@ def _always_called_names(body: Callable[..., Any]) -> list[list[str]]:
             match node:
                 case ast.Await(ast.Call(ast.Attribute(ast.Name(), "call"), [target, *_])):
                     called_names.append(ast.unparse(target).split("."))
+            match node:
+                case ast.Call(ast.Attribute(ast.Name(), "call" | "start"), _, keywords):
+                    called_names += [ast.unparse(keyword.value).split(".") for keyword in keywords if keyword.arg == "undo"]
         if any(_ends_run(node) for node in ast.walk(statement)):
             break
     return called_names

@@ -11,6 +11,7 @@ from markupsafe import Markup
 
 from durable.formatting import queue, shorten, wakes_at
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, Status, WorkflowMetadata
+from durable.journal.unawaited_operations import is_saga_timer
 from durable.journal.values.summaries import summarized
 from durable.os_compat import utc_datetime
 from durable.ui.markup import el, join
@@ -99,6 +100,8 @@ def doing(step: Command | JournalEntry, now_ms: int) -> Markup:
     if isinstance(step, JournalEntry) and step.attempts and (next_ms := step.attempts[-1].next_at_ms) > now_ms:
         return join("tries ", name, " again ", when(next_ms, now_ms))
     match step.entry_type:
+        case EntryType.SLEEP if is_saga_timer(step):
+            return name
         case EntryType.SLEEP:
             until_ms = wakes_at(step)
             return join("sleeps, and wakes " if until_ms > now_ms else "was due to wake ", when(until_ms, now_ms))

@@ -2,8 +2,7 @@
 
 In reading order: `definition` (``@workflow``, ``@function``), what they make (`workflow_definition`, `function_definition`,
 `signatures`), `registry` (code by its name), `call_context` (what a function sees), `call_messages` (the same for another
-process), `context` (what an author calls), `operation`
-(what a call returns), `event_loop` (asyncio without I/O), `machine` (completions in, commands out), `replayer` (a machine from a
-journal), `refusals` (operations that raise at once). Then the features on top: `saga`, `questions`, `lint`, `limit`, `schedules`,
-`cron`, `observer`.
+process), `context` (what an author calls), `operation` and `child` (what a call returns), `event_loop` (asyncio without I/O),
+`machine` (completions in, commands out), `replayer` (a machine from a journal), `refusals` (operations that raise at once). Then
+the features on top: `saga` with `saga_step` and `compensation`, `questions`, `lint`, `limit`, `schedules`, `cron`, `observer`.
 """

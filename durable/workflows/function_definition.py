@@ -101,6 +101,10 @@ class Function(Generic[P, R_co]):
         }
         """Its parameters named ``retry`` or ``timeout``, each with the most positional arguments that leave it unfilled."""
 
+    def takes_option(self, name: str, value: object, positional_count: int) -> bool:
+        """Whether the ``retry`` or ``timeout`` that is passed to ``ctx.call`` is an argument of the function itself."""
+        return positional_count <= self.own_keywords.get(name, -1) and not isinstance(value, RetryPolicy)
+
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
         if type(events._get_running_loop()) is WorkflowLoop:
             raise NotAllowedHere(

@@ -1,4 +1,4 @@
-"""Sagas are cancelled, timed out and killed at random moments, on all three stores. Each ends with all of its steps, or none."""
+"""Sagas are cancelled, timed out, stopped and killed at random moments, on all three stores. Each keeps all steps, or none."""
 
 import asyncio
 import random
@@ -28,8 +28,9 @@ SLOW_LEDGER = """
 
 
 @contextmanager
-def workers(store, *arguments):
-    """Run a worker, and a server of routed calls. Both get SIGKILL at the end."""
+def workers(store, *arguments, stops=False):
+    """Run a worker, and a server of routed calls. Both get SIGKILL at the end, unless the worker ``stops`` first."""
+    processes = {}
     with ExitStack() as stack:
         for role in store, "server":
             command = [sys.executable, "-m", "support.saga_app", role, *arguments]
@@ -37,13 +38,24 @@ def workers(store, *arguments):
             stack.enter_context(process)
             stack.callback(process.kill)
             assert process.stdout.readline() == b"ready\n"
+            processes[role] = process
         yield
+        if stops:
+            processes[store].stdin.close()
+            assert processes[store].wait(PATIENCE_S) == 0
 
 
-async def place_order(client, order_id, trouble):
+def kinds_of(order_id):
+    """Return an order's steps. The first orders of a round also have the kinds that are costly, or fail after a kill."""
+    number = int(order_id.rpartition("-")[2])
+    return STEP_KINDS + (["once", "limited", "process"] if number < TROUBLES.index("none") else [])
+
+
+async def place_order(client, order_id, trouble, paired_share):
     draw = random.Random(f"{SEED} {order_id}")
     after_s = draw.uniform(0.01, 0.6)
-    plan = draw.sample(STEP_KINDS, len(STEP_KINDS)), trouble, after_s
+    kinds = kinds_of(order_id)
+    plan = draw.sample(kinds, len(kinds)), trouble, after_s, draw.random() < paired_share
     await asyncio.sleep(draw.uniform(0, 0.3))
     handle = await client.submit("order", plan, order_id, timeout=after_s if trouble == "deadline" else None)
     if trouble == "cancel":
@@ -51,9 +63,9 @@ async def place_order(client, order_id, trouble):
         await handle.cancel()
 
 
-async def place_orders(client, round_name):
+async def place_orders(client, round_name, paired_share):
     troubles_by_id = {f"{round_name}-{number}": TROUBLES[number % len(TROUBLES)] for number in range(ORDERS_PER_ROUND)}
-    await asyncio.gather(*(place_order(client, order_id, trouble) for order_id, trouble in troubles_by_id.items()))
+    await asyncio.gather(*(place_order(client, order_id, trouble, paired_share) for order_id, trouble in troubles_by_id.items()))
     return list(troubles_by_id)
 
 
@@ -68,6 +80,16 @@ async def completed_among(client, order_ids):
 
 @pytest.mark.parametrize("store", KINDS)
 def test_every_ledger_balances(store, tmp_path):
+    check_ledger(store, tmp_path, ["killed"], paired_share=0.5)
+
+
+@pytest.mark.parametrize("store", KINDS)
+def test_two_hundred_sagas_balance_through_stops_and_kills(store, tmp_path):
+    check_ledger(store, tmp_path, ["killed", *["stopped", "killed"] * 4], paired_share=1)
+
+
+def check_ledger(store, tmp_path, endings, paired_share):
+    """Each of ``endings`` interrupts one round of orders. A calm round follows."""
     schema = postgres_servers.Schema()
     schema.sql(SLOW_LEDGER)
     (tmp_path / "booked").mkdir()
@@ -75,19 +97,22 @@ def test_every_ledger_balances(store, tmp_path):
     address = addresses[store]
 
     async def run_orders():
+        order_ids = []
+        for index, ending in enumerate(endings):
+            with workers(store, address, tmp_path, schema.url, stops=ending == "stopped"):
+                async with durable.connect(address) as client:
+                    await completed_among(client, order_ids)
+                    order_ids += await place_orders(client, f"{ending}{index}", paired_share)
         with workers(store, address, tmp_path, schema.url):
             async with durable.connect(address) as client:
-                completed_ids = await completed_among(client, await place_orders(client, "calm"))
-                killed_ids = await place_orders(client, "killed")
-        with workers(store, address, tmp_path, schema.url):
-            async with durable.connect(address) as client:
-                return completed_ids + await completed_among(client, killed_ids)
+                order_ids += await place_orders(client, "calm", paired_share)
+                return await completed_among(client, order_ids)
 
     completed_ids = asyncio.run(run_orders())
 
     ledger = Counter(file.name for file in (tmp_path / "booked").iterdir())
     ledger.update(dict(schema.sql("select booking, sum(amount) from durable.ledger group by 1 having sum(amount) <> 0")))
-    assert dict(ledger) == {f"{order_id} {kind}": 1 for order_id in completed_ids for kind in STEP_KINDS}
-    assert {"calm-7", "killed-7"} <= set(completed_ids)  # these have no trouble
-    assert not {"calm-8", "killed-8"} & set(completed_ids)  # these are cancelled in their last step
+    assert dict(ledger) == {f"{order_id} {kind}": 1 for order_id in completed_ids for kind in kinds_of(order_id)}
+    assert {"calm-7", "killed0-7"} <= set(completed_ids)  # these have no trouble
+    assert not {"calm-8", "killed0-8"} & set(completed_ids)  # these are cancelled in their last step
     assert schema.sql("select 1 from durable.ledger where amount < 0")

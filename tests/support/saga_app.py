@@ -1,4 +1,4 @@
-"""Sagas that follow the manual, with a step of each kind, and the processes that run them.
+"""Sagas in both spellings, with a step of each kind, and the processes that run them.
 
     python -m support.saga_app folder|postgres|cluster|server ADDRESS FOLDER DATABASE
 
@@ -10,6 +10,7 @@ import asyncio
 import random
 import sys
 import time
+from functools import partial
 from pathlib import Path
 
 import durable
@@ -80,6 +81,10 @@ FUNCTIONS = {
     "thread": durable.function("here")(book),
     "routed": durable.function("there", on="remote")(book),
     "async": book_on_loop,
+    "once": durable.function("once", once=True)(book),
+    "limited": durable.function("limited", limit=durable.Limit("few", at_once=3))(book),
+    "process": durable.function("apart", executor="process")(book),
+    "cancelling": book_after_own_cancel,
 }
 TRANSACTIONS = {"transaction": add_in_thread, "async-transaction": add_on_loop}
 
@@ -88,13 +93,22 @@ async def book_in_child(ctx: durable.Context, timeout_s: float | None) -> None:
     await ctx.call(FUNCTIONS["thread"], "child", timeout=timeout_s)
 
 
-async def order(ctx: durable.Context, plan: tuple[list[str], str, float]) -> None:
-    kinds, trouble, after_s = plan
+async def order(ctx: durable.Context, plan: tuple[list[str], str, float, bool]) -> None:
+    kinds, trouble, after_s, is_paired = plan
     timeout_s = after_s / 4 if trouble == "step timeout" else None
+
+    def take_paired_step(kind: str):
+        if kind in TRANSACTIONS:
+            return saga.call(TRANSACTIONS[kind], kind, 1, timeout=timeout_s, undo=partial(TRANSACTIONS[kind], amount=-1))
+        if kind == "child":
+            return saga.start("book_in_child", timeout_s, f"{ctx.workflow_id}/child", undo=partial(release, kind))
+        return saga.call(FUNCTIONS[kind], kind, timeout=timeout_s, undo=release)
 
     async def take_steps(kinds: list[str]) -> None:
         for kind in kinds:
-            if kind in TRANSACTIONS:
+            if is_paired:
+                await take_paired_step(kind)
+            elif kind in TRANSACTIONS:
                 await ctx.call(TRANSACTIONS[kind], kind, 1, timeout=timeout_s)
                 saga.on_rollback(TRANSACTIONS[kind], kind, -1)
             elif kind == "child":
@@ -106,17 +120,14 @@ async def order(ctx: durable.Context, plan: tuple[list[str], str, float]) -> Non
 
     async with asyncio.timeout(after_s if trouble == "timeout" else None), ctx.saga() as saga:
         if trouble == "gather":
-            # The child has a branch of its own. As the manual warns, a child that `gather` starts during a rollback is not undone.
-            calls = [kind for kind in kinds if kind != "child"]
-            await asyncio.gather(take_steps(["child"]), take_steps(calls[:2]), take_steps(calls[2:]), ctx.call(fail, after_s))
+            await asyncio.gather(take_steps(kinds[:1]), take_steps(kinds[1:3]), take_steps(kinds[3:]), ctx.call(fail, after_s))
         elif trouble == "task group":
             async with asyncio.TaskGroup() as group:
                 for branch in take_steps(kinds[:2]), take_steps(kinds[2:]), ctx.call(fail, after_s):
                     group.create_task(branch)
         elif trouble == "last step":
-            await take_steps([kind for kind in kinds if kind != "thread"])
-            saga.on_rollback(release, "thread")
-            await ctx.call(book_after_own_cancel, "thread")
+            await take_steps(kinds)
+            await take_steps(["cancelling"])
         else:
             await take_steps(kinds)
 
@@ -136,7 +147,10 @@ async def main() -> None:
         durable.workflow(book_in_child)
         _node = await durable.open(ADDRESS, CONFIG)
     print("ready", flush=True)
-    await asyncio.to_thread(sys.stdin.read)  # until the test's process is gone
+    await asyncio.to_thread(sys.stdin.read)  # until the test stops it, or is gone
+    if ROLE != "server":
+        await _node.close()
 
 
-asyncio.run(main())
+if __name__ == "__main__":
+    asyncio.run(main())

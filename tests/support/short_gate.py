@@ -22,7 +22,7 @@ FILE_NAMES_BY_FOLDER = {
         backups callers django encryption fence finished_work limits mishaps move open_transactions outage refusals requests rows
         sagas schema sqlalchemy submits transactions upgrade
     """,
-    "processes": "child_programs filming kill pools program_ends saga_ledger sharing",
+    "processes": "child_programs filming kill pools program_ends sharing",
     "released": "released",
     "semantics": "*",
     "type_checking": "*",
@@ -40,6 +40,7 @@ SINGLE_TESTS = {
     "generator/test_term.py::test_init_counts_the_notebooks_that_a_jupyter_book_then_runs",
     "generator/test_term.py::test_removed_prose_is_in_no_download_and_removed_code_stays",
     "postgres/test_growth.py::test_busy_partitions_move_between_two_calls",
+    "processes/test_saga_ledger.py::test_every_ledger_balances",
     # The newest release's programs open its courses, which are the generator's stores.
     "released/test_released.py::test_what_a_release_with_postgres_left_behind_keeps_working[v7-check_programs.py]",
     "unit/project/test_gate.py::test_the_short_gate_collects_each_single_test_and_no_permutation",

@@ -1,6 +1,7 @@
 """A user's program, for type checkers only. They must flag exactly the lines that end in ``# wrong``."""
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Literal, assert_type
 
 import durable
@@ -117,3 +118,27 @@ def show(item: StreamItem) -> None:
 def packages_need_no_import() -> None:
     assert_type(durable.testing.run(report(Context.__new__(Context))), str)
     print(durable.postgres.__name__, durable.cluster.ClusterNode, durable.notebook.table)
+
+
+@durable.function
+def weigh(order: Order, unit: str = "kg") -> float:
+    return 0.5
+
+
+@durable.function
+async def reserve(order: Order) -> int:
+    return 13
+
+
+async def sagas(ctx: Context, order: Order) -> None:
+    async with ctx.saga() as saga:
+        assert_type(await saga.call(reserve, order, undo=weigh, timeout=5), int)
+        assert_type(await saga.call(weigh, order, undo="release"), float)
+        assert_type(await saga.call(weigh, order, unit="g", undo=reserve), float)
+        assert_type(await saga.call(partial(reserve, order=order), undo=partial(weigh, unit="g")), int)
+        assert_type(await saga.call("weigh", order, undo=reserve), Any)
+        assert_type(await saga.start(ship, order, undo=reserve), int)
+        assert_type(saga.start(report, undo=reserve).workflow_id, str)
+        await saga.call(reserve, "tea", undo=weigh)  # wrong
+        await saga.call(reserve, order)  # wrong
+        await saga.start(ship, "tea", undo=reserve)  # wrong

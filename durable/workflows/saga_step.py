@@ -1,0 +1,105 @@
+"""`SagaStep`: a call or a child that is paired with its compensation.
+
+The code awaits the step, and not the operation behind it. So a cancel ends only the code's wait: the operation stays open, and its
+answer still enters the journal. A rollback therefore reads from the journal what to undo, and the runtime has nothing to guess.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from durable.errors import FunctionTimeout, OutcomeUnknown, WorkflowAlreadyExists
+from durable.journal.codec import ANY
+from durable.journal.entries import SAGA_WAITS, EntryType
+from durable.workflows.child import Child
+from durable.workflows.operation import CallOperation, Operation
+
+if TYPE_CHECKING:
+    from durable.workflows.compensation import Compensation
+    from durable.workflows.saga import SagaScope
+
+R = TypeVar("R")
+GRACE_MS = 5000
+"""How long a call may go on once the code has given it up. Without this wait, a compensation would overtake a request in flight.
+Without its end, a call that hangs would block the rollback. Journals record the number, so it must never change."""
+
+
+class SagaStep(Operation[R]):
+    """Await it for the step's result."""
+
+    def __init__(self, operation: Operation[R], compensation: Compensation, saga: SagaScope) -> None:
+        super().__init__(loop=operation.machine.loop)
+        self.machine = operation.machine
+        self.entry_type = operation.entry_type
+        self.name = operation.name
+        self.payload = operation.payload
+        self.sequence_number = operation.sequence_number
+        self.compensation = compensation
+        self.ended = asyncio.Event()
+        """Set when the operation has its answer, or is cancelled. Its thread may still work; the runtime waits for that."""
+        self._operation = operation
+        self._saga = saga
+        operation.add_done_callback(self._on_end)
+
+    def _on_end(self, operation: asyncio.Future[R]) -> None:
+        self.ended.set()
+        if operation.cancelled():
+            self.cancel()
+        elif (error := operation.exception()) is None:
+            self.compensation.take_result(operation.result())
+            if not self.done():
+                self.set_result(operation.result())
+        elif not self.done():
+            self.set_exception(error)
+            self._mark_exception_retrieved()
+
+    @property
+    def may_have_taken_effect(self) -> bool:
+        """A step that has failed may have done its work first. But a transaction that has committed always gets its result,
+        because the runtime asks the database before it lets the call time out or be cancelled."""
+        operation = self._operation
+        if not operation.done():
+            return True
+        error = asyncio.CancelledError() if operation.cancelled() else operation.exception()
+        if isinstance(operation, CallOperation):
+            return error is None or operation.function.look_up_commit is None
+        return not isinstance(error, WorkflowAlreadyExists)  # the id was taken, so the work is another execution's
+
+    def warn_if_result_is_unknown(self) -> None:
+        is_unknown = self._operation.cancelled() or isinstance(self._operation.exception(), FunctionTimeout | OutcomeUnknown)
+        if is_unknown and self.compensation.wants_result:
+            self.machine.context.logger.warning("%s may have taken effect, but its saga has no result to undo it with", self.name)
+
+    def on_saga_succeeded(self) -> None:
+        """Stop a step that the code has given up, such as the loser of a race."""
+        if self.cancelled() and self.may_have_taken_effect:
+            self.machine.context.logger.warning("%s was given up and may stand: its saga has succeeded without it", self.name)
+            self._operation.cancel()
+
+    def cancel(self, msg: Any | None = None) -> bool:
+        """Stop waiting. A child is asked to stop now, and a call after `GRACE_MS`."""
+        was_waiting = asyncio.Future.cancel(self, msg)
+        if was_waiting:
+            self.machine.loop.call_soon(self._stop)  # a cancel from outside arrives while the workflow's loop is not running
+        return was_waiting
+
+    def _stop(self) -> None:
+        machine = self.machine
+        operation = self._operation
+        if operation.done() or not machine.can_make_commands:
+            return
+        machine.sagas.stopping_numbers.add(self.sequence_number)
+        if self._saga.has_ended:
+            operation.cancel()
+        elif isinstance(operation, Child):
+            machine.abandoned_operations.append(operation)  # its answer is still wanted, so it stays pending
+        else:
+            timer_name = f"{SAGA_WAITS}{self.name} #{self.sequence_number}"
+            timer = machine.make(EntryType.SLEEP, timer_name, b"%d" % GRACE_MS, ANY, GRACE_MS)
+            timer.add_done_callback(lambda _: operation.cancel())
+            operation.add_done_callback(lambda _: timer.cancel())
+
+
+class SagaChild(SagaStep[R], Child[R]):
+    """A step that is a child workflow."""

@@ -1,0 +1,312 @@
+"""`Saga.call` and `Saga.start`, to the second, in virtual time. `properties.test_saga_plans` disturbs them at random."""
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+
+import pytest
+from support.memory_nodes import in_virtual_time, open_node
+
+from durable import RetryPolicy, WorkflowError, WorkflowFailed, formatting, function, workflow
+from durable.journal.unawaited_operations import entries_for_display
+from durable.testing import crash_everywhere
+
+pytestmark = pytest.mark.usefixtures("own_registrations")
+EVENTS = []
+CLIENT = object()
+
+
+def note(event):
+    EVENTS.append(f"{event} at {asyncio.get_running_loop().time():.0f}")
+
+
+@function("steps-book")
+async def book(part: str, duration_s: float = 0, overrun_s: float = 0, fails: bool = False) -> str:
+    try:
+        await asyncio.sleep(duration_s)
+    except asyncio.CancelledError:
+        if not overrun_s:
+            raise
+        await asyncio.sleep(overrun_s)  # like a thread
+    note(part)
+    if fails:
+        raise LookupError(part)
+    return part.upper()
+
+
+@function("steps-release")
+async def release(part: str, result: str | None = None) -> None:
+    note(f"release {part} {result}")
+
+
+@workflow("steps-child")
+async def child(ctx, part: str) -> str:
+    try:
+        return await ctx.receive("answer", str)
+    finally:
+        await ctx.call(book, "clean-up", 30)
+
+
+def order_with(block):
+    @workflow("steps-order")
+    async def order(ctx) -> None:
+        async with ctx.saga() as saga:
+            await block(ctx, saga)
+
+    EVENTS.clear()
+    return order
+
+
+async def run(block, **config):
+    """Run ``block(ctx, saga)`` in a saga, cancel it in second 10, and return the journal."""
+    async with await open_node(drain=5, **config) as node:
+        handle = await node.submit(order_with(block), workflow_id="order")
+        await asyncio.sleep(10)
+        await handle.cancel()
+        await asyncio.sleep(2000)
+        assert (await handle.status()).finished
+        return await handle.journal()
+
+
+# --- a rollback
+
+
+@pytest.mark.parametrize(
+    ("options", "events"),
+    [
+        ({"duration_s": 14}, ["car at 14", "release car CAR at 14"]),
+        ({"duration_s": 16}, ["release car None at 15"]),
+        ({"duration_s": 16, "overrun_s": 900}, ["car at 915", "release car None at 915"]),
+        ({"duration_s": 16, "overrun_s": 900, "timeout": 100}, ["release car None at 115", "car at 915"]),
+        ({"fails": True}, ["car at 0", "release car None at 0"]),
+        ({"fails": True, "retry": RetryPolicy(initial_delay=12, jitter=0)}, ["car at 0", "release car None at 15"]),
+    ],
+)
+@in_virtual_time
+async def test_step_under_way_ends_before_it_is_undone(options, events):
+    await run(lambda ctx, saga: saga.call(book, "car", undo=release, **options))
+    assert events == EVENTS
+
+
+@in_virtual_time
+async def test_log_names_a_long_wait_and_a_missing_result(caplog):
+    await run(lambda ctx, saga: saga.call(book, "car", 16, 900, undo=release))
+    assert caplog.text.count("still waits for 'steps-book'") == 2
+    assert "has no result to undo it with" in caplog.text
+
+
+@in_virtual_time
+async def test_journal_says_what_the_sleep_is_for_and_that_it_is_over():
+    journal = await run(lambda ctx, saga: saga.call(book, "car", 12, undo=release))
+    call, _cancel, sleep, _undo = entries_for_display(journal)
+    assert formatting.label(sleep) == "saga waits for steps-book #0 up to 5 s"
+    assert sleep.completed_at == call.completed_at
+
+
+@in_virtual_time
+async def test_both_spellings_share_one_order():
+    async def block(ctx, saga):
+        await saga.call(book, "a", undo=release)
+        saga.on_rollback(release, "b")
+        await saga.call("steps-book", "c", fails=True, undo="steps-release")
+
+    await run(block)
+    assert EVENTS[2:] == ["release c None at 0", "release b None at 0", "release a A at 0"]
+
+
+@pytest.mark.parametrize("spelling", ["saga.call", "call", "child"])
+@pytest.mark.parametrize("delay_s", [2, 5])
+@in_virtual_time
+async def test_branch_takes_no_step_during_or_after_the_rollback(spelling, delay_s, caplog):
+    async def late_branch(ctx, saga):
+        await ctx.sleep(delay_s)
+        if spelling == "saga.call":
+            return await saga.call(book, "late", undo=release)
+        saga.on_rollback(release, "late")
+        return await (ctx.call(book, "late") if spelling == "call" else ctx.start(booking))
+
+    @workflow("steps-booking")
+    async def booking(ctx) -> None:
+        await ctx.call(book, "late")
+
+    async def block(ctx, _):
+        with suppress(LookupError):
+            async with ctx.saga() as saga:
+                saga.on_rollback(book, "undo", 3)
+                await asyncio.gather(late_branch(ctx, saga), ctx.call(book, "card", 1, fails=True))
+        await ctx.sleep(5)
+
+    await run(block)
+    assert EVENTS == ["card at 1", "undo at 4"]
+    assert ("rollback had already begun" in caplog.text) == (spelling != "saga.call")
+
+
+@in_virtual_time
+async def test_saga_that_succeeds_stops_and_names_the_loser_of_a_race(caplog):
+    await run(lambda ctx, saga: ctx.first(slow=saga.call(book, "slow", 3, undo=release), fast=ctx.sleep(1)))
+    assert EVENTS == []
+    assert "steps-book was given up" in caplog.text
+
+
+@in_virtual_time
+async def test_saga_that_is_entered_again_undoes_no_step_twice():
+    async def block(ctx, _):
+        saga = ctx.saga()
+        for part in "ab":
+            with suppress(LookupError):
+                async with saga:
+                    await saga.call(book, part, fails=True, undo=release)
+
+    await run(block)
+    assert EVENTS == ["a at 0", "release a None at 0", "b at 0", "release b None at 0"]
+
+
+def test_rollback_survives_a_crash_at_every_write():
+    def block(ctx, saga):
+        return asyncio.gather(saga.call(book, "a", 3, undo=release), saga.call(book, "b", 1, fails=True, undo=release))
+
+    crash_everywhere(order_with(block)).check()
+
+
+# --- children
+
+
+@in_virtual_time
+async def test_child_takes_a_message_and_its_compensation_gets_the_result():
+    async def block(ctx, saga):
+        hotel = saga.start(child, "hotel", "hotel-1", undo=release)
+        await hotel.send("answer", hotel.workflow_id)
+        raise LookupError(await hotel)
+
+    async with await open_node() as node:
+        with pytest.raises(WorkflowFailed, match="hotel-1"):
+            await (await node.submit(order_with(block))).result()
+    assert EVENTS == ["clean-up at 30", "release hotel hotel-1 at 30"]
+
+
+@in_virtual_time
+async def test_postponed_call_leaves_the_only_slot_to_the_child():
+    async def block(ctx, saga):
+        saga.start("steps-child", "hotel", undo=release)
+        await ctx.sleep(1)
+        ctx.call(book, "letter", 1)
+        raise LookupError
+
+    await run(block, max_concurrent_workflows=1)
+    assert EVENTS[-1].startswith("release hotel None")
+
+
+@in_virtual_time
+async def test_child_whose_id_is_taken_is_not_undone():
+    await run(lambda ctx, saga: saga.start(child, "hotel", "order", undo=release))
+    assert EVENTS == []
+
+
+# --- the compensation's arguments
+
+
+async def undo_with(undo):
+    """Return the message with which an order fails after its charge."""
+
+    @function("steps-charge")
+    async def charge(items: list[str], timeout: int, currency: str = "EUR", client=CLIENT, **extras: int) -> list[int]:
+        EVENTS.append("charge")
+        return [7]
+
+    async def block(ctx, saga):
+        items = ["tea"]
+        result = await saga.call(partial(charge, items), timeout=3, tip=1, retry=RetryPolicy(), undo=undo)
+        items.clear()
+        result.clear()
+        raise LookupError("sold out")
+
+    async with await open_node() as node:
+        with pytest.raises(WorkflowFailed) as failure:
+            await (await node.submit(order_with(block))).result()
+    return str(failure.value)
+
+
+@pytest.mark.parametrize(
+    ("body", "arguments"),
+    [
+        (lambda: EVENTS.append(()), ()),
+        (lambda timeout, items, /: EVENTS.append((timeout, items)), (3, ["tea"])),
+        (lambda *, timeout, tip: EVENTS.append((timeout, tip)), (3, 1)),
+        (lambda reason="regret", result=None: EVENTS.append((reason, result)), ("regret", [7])),
+        (lambda currency="USD", client=CLIENT: EVENTS.append((currency, client)), ("EUR", CLIENT)),
+        (lambda items, **others: EVENTS.append(others), {"timeout": 3, "tip": 1}),
+    ],
+)
+@in_virtual_time
+async def test_compensation_gets_the_values_that_its_step_had(body, arguments):
+    await undo_with(function("steps-refund")(body))
+    assert ["charge", arguments] == EVENTS
+
+
+@in_virtual_time
+async def test_partial_gives_a_compensation_further_arguments():
+    await undo_with(partial(book, part="letter"))
+    assert EVENTS == ["charge", "letter at 0"]
+
+
+def refund_of_other_type(items: int) -> None: ...
+
+
+@pytest.mark.parametrize(
+    ("body", "cure"),
+    [
+        (lambda payment: None, "Name the parameter after one that it has (items, timeout, tip)"),
+        (lambda result: None, "Declare the parameter as `result=None`"),
+        (refund_of_other_type, "must accept the types of the step's arguments"),
+    ],
+)
+@in_virtual_time
+async def test_misfit_is_refused_before_the_step_begins(body, cure):
+    assert cure in await undo_with(function("steps-refund")(body))
+    assert EVENTS == []
+
+
+# --- retry and fork
+
+
+@in_virtual_time
+async def test_retry_continues_once_the_compensation_is_deployed():
+    async with await open_node() as node:
+        handle = await node.submit(order_with(lambda ctx, saga: saga.call(book, "car", undo="steps-later")))
+        with pytest.raises(WorkflowFailed, match="steps-later"):
+            await handle.result()
+        function("steps-later")(lambda part: None)
+        await handle.retry()
+        await handle.result()
+    assert EVENTS == ["car at 0"]
+
+
+@in_virtual_time
+async def test_replay_repeats_a_refusal_that_the_code_has_caught():
+    async def block(ctx, saga):
+        with suppress(WorkflowError, LookupError):
+            await saga.call(book, "car", undo="steps-later")
+        await ctx.call(book, "letter")
+
+    async with await open_node() as node:
+        handle = await node.submit(order_with(block))
+        await handle.result()
+        function("steps-later")(lambda part: None)
+        await (await handle.fork(1)).result(60)
+    assert EVENTS == ["letter at 0", "letter at 0"]
+
+
+@in_virtual_time
+async def test_fork_undoes_inherited_steps_and_a_retry_forgets_no_compensation():
+    async def block(ctx, saga):
+        await saga.call(book, "a", undo=release)
+        await saga.call(book, "b", fails=True, undo=release)
+
+    async with await open_node() as node:
+        handle = await node.submit(order_with(block))
+        await asyncio.sleep(1)
+        with pytest.raises(WorkflowError, match="Retry it from the start"):
+            await handle.retry()
+        await handle.fork(1)
+        await asyncio.sleep(1)
+    assert EVENTS[4:] == ["b at 1", "release b None at 1", "release a A at 1"]
