@@ -82,3 +82,8 @@ async def pay(traveller: str) -> None:
     if traveller == "Finn":
         raise PermissionError("the bank declines the card")
     booked.add("payment")
+
+
+@durable.function
+async def repay(traveller: str) -> None:
+    booked.discard("payment")

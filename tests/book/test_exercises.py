@@ -246,6 +246,12 @@ RIGHT["trip"] = [
         await asyncio.gather(ctx.call(cancel_flight, traveller), ctx.call(cancel_hotel, traveller))
 """,
 ]
+RIGHT["trip"].append(f"""{TRIP}
+    async with ctx.saga() as saga:
+        for book, cancel in (book_flight, cancel_flight), (book_hotel, cancel_hotel):
+            saga.on_rollback(cancel, traveller)
+            await ctx.call(book, traveller)
+""")
 WRONG["trip"] = {
     "Cleo: the hotel books a room, and its answer is lost. In the end there is a hotel alone": f"""{TRIP}
     async with ctx.saga() as saga:
@@ -595,6 +601,17 @@ async def book_trip(ctx: Context, traveller: str) -> None:
 """,
 ]
 WRONG["third_booking"] = {
+    "declare `result=None`": f"""{TRIP_WITH_CAR}
+        await saga.call(book_car, traveller, undo=cancel_car)
+""",
+    "Does it cope when there is nothing to undo?": f"""{TRIP_WITH_CAR}
+        await saga.call(book_car, traveller, undo=give_back)
+        await ctx.call(pay, traveller)
+
+@durable.function
+async def give_back(result=None):
+    await cancel_car(result)
+""",
     "`cancel_car` is called, but not with the number of a booking": f"""{TRIP_WITH_CAR}
         saga.on_rollback(cancel_car, traveller)
         await ctx.call(book_car, traveller)

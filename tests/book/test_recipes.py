@@ -128,8 +128,7 @@ async def test_warehouse_refuses_a_reservation_that_its_release_has_overtaken(ow
     @durable.workflow("recipes-buy")
     async def buy(ctx: durable.Context, order: str) -> None:
         async with ctx.saga() as saga:
-            saga.on_rollback(release, order)
-            await ctx.call(reserve, order)
+            await saga.call(reserve, order, undo=release)
 
     async with await open_node() as node:
         with pytest.raises(durable.WorkflowFailed):

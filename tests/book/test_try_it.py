@@ -26,7 +26,7 @@ EXERCISES = {
         {"@durable.function": "@durable.function(once=True)"},
         "Killed before `add_one(2)`. Ran twice: nothing. Failed with `OutcomeUnknown",
     ),
-    "5 a second cancellation fails": (
+    "5 nothing to cancel": (
         {"missing_ok=True": ""},
         "Killed inside `cancel hotel`. Ran twice: `cancel hotel`. Failed with `SagaRollbackFailed",
     ),

@@ -11,6 +11,7 @@ import uuid
 from collections import Counter
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 
 import pytest
 from support.deployments import KINDS, deployed, until
@@ -385,3 +386,26 @@ def test_cancelled_saga_gets_the_result_of_a_thread_on_another_worker(tmp_path):
     with deployed("folder", tmp_path) as store:
         *_, last_entry = store.run(cancel_during_the_charge)
     assert (last_entry.name, last_entry.input_json) == ("routed-refund", '["payment"]')
+
+
+@durable.workflow("routed-paired")
+async def gives_up(ctx: Context) -> None:
+    async with ctx.saga() as saga:
+        await saga.call(draw, "plain", undo=partial(refund, "payment"))
+
+
+@pytest.mark.slow
+def test_step_that_waits_for_a_worker_does_not_begin_after_its_saga_is_cancelled(tmp_path):
+    async def serve_after_the_cancel(client):
+        handle = await client.submit(gives_up)
+        while not await handle.journal():
+            await asyncio.sleep(0.01)
+        await handle.cancel()
+        server = CallServer(client._desk, GPU, SystemEntropy())
+        with pytest.raises(durable.WorkflowCancelled):
+            await handle
+        await server.close()
+        return BEGUN[handle.workflow_id]
+
+    with deployed("folder", tmp_path) as store:
+        assert store.run(serve_after_the_cancel) == 0

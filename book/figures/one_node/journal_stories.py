@@ -213,16 +213,16 @@ def coin() -> Figure:
 
 
 class SagaStory(Story):
-    """Below the code stands the saga's list, newest first. Its compensations make the last two operations."""
+    """Below the code stands the saga's list, newest first. Its compensations make the last three operations."""
 
-    UNDOS = {"refund(payment)": 5, "release(shelf)": 3}
+    UNDOS = {"recall()": 4, "refund()": 3, "release()": 2}
     """The line that puts each on the list."""
 
     def lines(self, at: int | None = None, action: Action = "") -> list[Line]:
-        made = lines([*self.code, "", "await", "await"], self.parties, self.now, at, action)
-        made[-3] = Line("# the saga's list, newest first", is_short=True)
-        for index, (call, line) in enumerate(self.UNDOS.items(), -2):
-            made[index] = replace(made[index], code=f"    {call}" if self.now.line > line else "")
+        made = lines([*self.code, "", "await", "await", "await"], self.parties, self.now, at, action)
+        made[-4] = Line("# the saga's list, newest first", is_short=True)
+        for index, (call, line) in enumerate(self.UNDOS.items(), -3):
+            made[index] = replace(made[index], code=f"    {call}" if self.now.line >= line else "")
             if self.now.error and (answer := made[index].answer) and answer.look == "real":
                 is_replayed = len(self.parties) + index in self.now.replayable
                 value = answer._replace(look="replayed") if is_replayed else answer
@@ -231,22 +231,21 @@ class SagaStory(Story):
 
 
 def saga_frames() -> Frames:
-    story = SagaStory(shop.careful_order, ["warehouse", "bank", "lorry", "same bank", "same warehouse"])
-    story.until("durable completion reserve")
-    yield story.show(2, "answers"), "A shelf is reserved, and the next line puts `release` on the saga's list."
-    yield story.until("durable completion charge").show(4, "answers"), "The customer pays, and `refund` goes on top of the list."
-    yield story.until("durable completion ship").show(6, "answers"), "The lorry is full. That failure is recorded like any answer."
-    story.until("durable command refund")
-    yield story.show(9, "asks"), "The exception leaves the block, so the saga works through its list, newest first."
-    yield story.until("durable completion refund").show(9, "answers"), "The customer has her money back."
-    yield story.until("durable command release").show(10, "records"), "Next on the list is `release`, and its command is recorded."
+    story = SagaStory(shop.careful_order, ["warehouse", "bank", "lorry", "same lorry", "same bank", "same warehouse"])
+    yield story.until("asked reserve").show(2, "asks"), "The warehouse is asked for a shelf. `release` is on the list already."
+    yield story.until("asked charge").show(3, "asks"), "The bank is asked for the money, and `refund` goes on top of the list."
+    yield story.until("durable completion ship").show(4, "answers"), "The lorry is full. That failure is recorded like any answer."
+    story.until("durable completion recall")
+    yield story.show(6, "answers"), "The saga works through its list, newest first. `recall` finds no parcel, and does no harm."
+    yield story.until("durable completion refund").show(7, "answers"), "The customer has her money back."
+    yield story.until("durable command release").show(8, "records"), "Next on the list is `release`, and its command is recorded."
     yield story.kill(), "The process is killed before the shelf is released. The list was only in its memory."
-    story.restart().until("line 6")
-    yield story.show(4, "replays"), "A new process replays the first two steps, and so builds the same list again."
-    yield story.until("raised").show(9, "replays"), "It meets the recorded failure, and the recorded refund: nobody is paid twice."
+    story.restart().until("line 4")
+    yield story.show(3, "replays"), "A new process replays the steps, and so builds the same list again."
+    yield story.until("raised").show(7, "replays"), "It meets the recorded failure, recall and refund: nobody is paid twice."
     story.until("durable completion release")
-    yield story.show(10, "answers"), "Only `release` was left to do. Everything is undone, and the order ends with its error."
-    story.expect("reserve", "charge", "ship", "refund", "release", status="FAILED")
+    yield story.show(8, "answers"), "Only `release` was left to do. Everything is undone, and the order ends with its error."
+    story.expect("reserve", "charge", "ship", "recall", "refund", "release", status="FAILED")
 
 
 def saga() -> Figure:

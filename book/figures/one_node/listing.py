@@ -20,6 +20,7 @@ VERBS = {
     "reserve": "reserved",
     "release": "released",
     "ship": "asked",
+    "recall": "asked",
     "voucher": "sent",
 }
 """What the world does for each function."""

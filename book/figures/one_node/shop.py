@@ -36,7 +36,7 @@ async def pack(order: str) -> str:
 
 
 @durable.function
-async def ship(what: str, street: str = "") -> str:
+async def ship(what: str = "shelf 13", street: str = "") -> str:
     sent = await ask("ship", "on its way")
     if what == "shelf 13":
         raise LorryFull
@@ -49,18 +49,18 @@ async def reserve() -> str:
 
 
 @durable.function
-async def release(shelf: str) -> str:
+async def release() -> str:
     return await ask("release", "shelf free")
 
 
 @durable.function
-async def refund(receipt: str) -> str:
+async def refund() -> str:
     return await ask("refund", "€42 back")
 
 
 @durable.function
-async def recall(parcel: str) -> str:
-    return await ask("recall", "on its way back")
+async def recall() -> str:
+    return await ask("recall", "no parcel")
 
 
 @durable.function
@@ -128,9 +128,6 @@ async def careful(ctx, order):
 @durable.workflow
 async def careful_order(ctx, order):
     async with ctx.saga() as saga:
-        shelf = await ctx.call(reserve)
-        saga.on_rollback(release, shelf)
-        payment = await ctx.call(charge)
-        saga.on_rollback(refund, payment)
-        parcel = await ctx.call(ship, shelf)
-        saga.on_rollback(recall, parcel)
+        await saga.call(reserve, undo=release)
+        await saga.call(charge, undo=refund)
+        await saga.call(ship, undo=recall)

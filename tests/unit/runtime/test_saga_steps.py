@@ -7,8 +7,9 @@ from functools import partial
 import pytest
 from support.memory_nodes import in_virtual_time, open_node
 
-from durable import RetryPolicy, WorkflowError, WorkflowFailed, formatting, function, workflow
+from durable import NotAllowedHere, RetryPolicy, WorkflowError, WorkflowFailed, formatting, function, workflow
 from durable.journal.unawaited_operations import entries_for_display
+from durable.runtime import store_requirements
 from durable.testing import crash_everywhere
 
 pytestmark = pytest.mark.usefixtures("own_registrations")
@@ -264,6 +265,20 @@ def refund_of_other_type(items: int) -> None: ...
 async def test_misfit_is_refused_before_the_step_begins(body, cure):
     assert cure in await undo_with(function("steps-refund")(body))
     assert EVENTS == []
+
+
+@in_virtual_time
+async def test_submit_is_refused_if_the_store_cannot_run_a_compensation(monkeypatch):
+    monkeypatch.setitem(store_requirements.REQUIREMENTS, release, lambda engine: "it has no database")
+
+    @workflow("steps-needs-database")
+    async def order(ctx) -> None:
+        async with ctx.saga() as saga:
+            await saga.call(book, "car", undo=release)
+
+    async with await open_node() as node:
+        with pytest.raises(NotAllowedHere, match="it has no database"):
+            await node.submit(order)
 
 
 # --- retry and fork

@@ -22,6 +22,8 @@ def check(code: ModuleType) -> str:
     for traveller, what in TRAVELLERS.items():
         ending, worlds, problems = everywhere(code.book_trip, traveller, travel.begin)
         crashes += len(worlds) - 1
+        if "SagaRollbackFailed" in ending and "(cancel_car)" not in ending:
+            raise Wrong(f"{traveller}: {what}. Then a compensation fails. Does it cope when there is nothing to undo? {ending}")
         if "(cancel_car)" in ending:
             raise Wrong(f"{traveller}: {what}. Then `cancel_car` is called, but not with the number of a booking.")
         for booked in worlds:

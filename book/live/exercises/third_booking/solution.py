@@ -1,15 +1,18 @@
 import durable
 from durable import Context
-from travel import book_car, book_flight, book_hotel, cancel_car, cancel_flight, cancel_hotel, pay
+from travel import book_car, book_flight, book_hotel, cancel_car, cancel_flight, cancel_hotel, pay, repay
+
+
+@durable.function
+async def give_back_car(result: str | None = None) -> None:
+    if result is not None:
+        await cancel_car(result)
 
 
 @durable.workflow
 async def book_trip(ctx: Context, traveller: str) -> None:
     async with ctx.saga() as saga:
-        saga.on_rollback(cancel_flight, traveller)
-        await ctx.call(book_flight, traveller)
-        saga.on_rollback(cancel_hotel, traveller)
-        await ctx.call(book_hotel, traveller)
-        car = await ctx.call(book_car, traveller)
-        saga.on_rollback(cancel_car, car)
-        await ctx.call(pay, traveller)
+        await saga.call(book_flight, traveller, undo=cancel_flight)
+        await saga.call(book_hotel, traveller, undo=cancel_hotel)
+        await saga.call(book_car, traveller, undo=give_back_car)
+        await saga.call(pay, traveller, undo=repay)

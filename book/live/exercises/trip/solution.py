@@ -6,7 +6,5 @@ from travel import book_flight, book_hotel, cancel_flight, cancel_hotel
 @durable.workflow
 async def book_trip(ctx: Context, traveller: str) -> None:
     async with ctx.saga() as saga:
-        saga.on_rollback(cancel_flight, traveller)
-        await ctx.call(book_flight, traveller)
-        saga.on_rollback(cancel_hotel, traveller)
-        await ctx.call(book_hotel, traveller)
+        await saga.call(book_flight, traveller, undo=cancel_flight)
+        await saga.call(book_hotel, traveller, undo=cancel_hotel)
