@@ -49,7 +49,7 @@ from durable.workflows.machine import Pending, WorkflowMachine, is_attached_chil
 from durable.workflows.operation import CallOperation, CallState, CallWork
 
 if TYPE_CHECKING:
-    from durable.workflows.saga import SagaScope
+    from durable.workflows.saga_scopes import SagaScope
 
 log = logging.getLogger("durable")
 REMINDER_S = 600

@@ -17,9 +17,11 @@ from durable.workflows.operation import CallOperation, Operation
 
 if TYPE_CHECKING:
     from durable.workflows.compensation import Compensation
-    from durable.workflows.saga import SagaScope
+    from durable.workflows.saga_scopes import SagaScope
 
 R = TypeVar("R")
+Failures = list[tuple[str, BaseException]]
+"""The compensations that have failed, each with its name."""
 GRACE_MS = 5000
 """How long a call may go on once the code has given it up. Without this wait, a compensation would overtake a request in flight.
 Without its end, a call that hangs would block the rollback. Journals record the number, so it must never change."""
@@ -36,14 +38,16 @@ class SagaStep(Operation[R]):
         self.payload = operation.payload
         self.sequence_number = operation.sequence_number
         self.compensation = compensation
-        self.ended = asyncio.Event()
-        """Set when the operation has its answer, or is cancelled. Its thread may still work; the runtime waits for that."""
+        self.ended: asyncio.Future[None] = self.machine.loop.create_future()
+        """Done when the operation has its answer, or is cancelled. Its thread may still work; the runtime waits for that."""
+        self.saga = saga
+        self.rollback: asyncio.Future[Failures] | None = None
+        """The end of the one rollback that undoes this step, once that has begun."""
         self._operation = operation
-        self._saga = saga
         operation.add_done_callback(self._on_end)
 
     def _on_end(self, operation: asyncio.Future[R]) -> None:
-        self.ended.set()
+        self.ended.set_result(None)
         if operation.cancelled():
             self.cancel()
         elif (error := operation.exception()) is None:
@@ -90,7 +94,7 @@ class SagaStep(Operation[R]):
         if operation.done() or not machine.can_make_commands:
             return
         machine.sagas.stopping_numbers.add(self.sequence_number)
-        if self._saga.has_ended:
+        if self.saga.has_ended:
             operation.cancel()
         elif isinstance(operation, Child):
             machine.abandoned_operations.append(operation)  # its answer is still wanted, so it stays pending

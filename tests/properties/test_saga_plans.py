@@ -30,7 +30,7 @@ END_S = 300
 class Plan(NamedTuple):
     shape: str
     kind: str
-    """Of the steps x and y. The steps a, b and c are of ``other_kind``."""
+    """Of the steps x, y and z. The steps a and b are of ``other_kind``."""
     other_kind: str
     trouble: str
     trouble_s: float
@@ -156,7 +156,7 @@ OUTAGES = ["", "", "pause resume", "close", "crash", "pause close resume", "paus
 
 async def take_steps(plan, saga, parts):
     for part in parts:
-        step = STEPS[plan.kind if part in "xy" else plan.other_kind]
+        step = STEPS[plan.kind if part in "xyz" else plan.other_kind]
         if step is child:
             await saga.start(child, part, workflow_id=part, undo=release)
         else:
@@ -172,11 +172,11 @@ async def run_block(ctx, plan, saga):
             group.create_task(take("ax"))
             group.create_task(take("y"))
     elif plan.shape == "nested":
-        await take("x")
+        await take("a")
         async with ctx.saga() as inner_saga:
-            await take_steps(plan, inner_saga, "bc")
-        ctx.checkpoint("bc")
-        await take("ay")
+            await asyncio.gather(take_steps(plan, inner_saga, "bz"), take("x"))
+        ctx.checkpoint("bz")
+        await take("y")
     elif plan.shape == "beside on_rollback":
         saga.on_rollback(idle, 0.1)
         saga.on_rollback(release, "a")
@@ -274,7 +274,7 @@ def ledger():
 @pytest.fixture
 def few_partitions(monkeypatch):
     """Opening all 256 would take three quarters of the time."""
-    partitions = {keys.partition_of(workflow_id) for workflow_id in ("order", *"abcxy")}
+    partitions = {keys.partition_of(workflow_id) for workflow_id in ("order", *"abxyz")}
     adopt = Engine.adopt
 
     def adopt_if_used(engine, partition, *args, **kwargs):

@@ -169,6 +169,71 @@ def test_rollback_survives_a_crash_at_every_write():
     crash_everywhere(order_with(block)).check()
 
 
+# --- nested sagas
+
+
+@function("steps-release-slowly")
+async def release_slowly(part: str) -> None:
+    await asyncio.sleep(1)
+    note(f"release {part}")
+
+
+@pytest.mark.parametrize("failure_s", [1, 20])  # before the cancel, or too late
+@pytest.mark.parametrize("sleep_s", [2, 30])
+@in_virtual_time
+async def test_open_inner_saga_of_a_branch_is_undone_before_older_steps(failure_s, sleep_s):
+    async def branch(ctx):
+        async with ctx.saga() as inner:
+            await inner.call(book, "b", undo=release_slowly)
+            await inner.call(book, "c", undo=release_slowly)
+            await ctx.sleep(failure_s + sleep_s)
+        await ctx.call(book, "confirmation")
+
+    async def block(ctx, _):
+        with suppress(LookupError):
+            async with ctx.saga() as outer:
+                await outer.call(book, "a", undo=release_slowly)
+                await asyncio.gather(branch(ctx), ctx.call(book, "card", failure_s, fails=True))
+        await ctx.sleep(4)
+
+    await run(block)
+    assert [event.partition(" at")[0] for event in EVENTS[3:] if "card" not in event] == ["release c", "release b", "release a"]
+
+
+@in_virtual_time
+async def test_inner_failure_leaves_a_step_of_the_outer_saga_alone():
+    async def block(ctx, outer):
+        with suppress(LookupError):
+            async with ctx.saga() as inner:
+                step = outer.call(book, "a", 8, undo=release)
+                await inner.call(book, "b", fails=True, undo=release)
+        await step
+
+    await run(block)
+    assert EVENTS == ["b at 0", "release b None at 0", "a at 8"]
+
+
+@in_virtual_time
+async def test_branch_of_a_failed_saga_begins_another_saga_only_to_clean_up():
+    async def branch(ctx):
+        await ctx.sleep(3)
+        try:
+            async with ctx.saga() as saga:
+                await saga.call(book, "late", undo=release)
+        finally:
+            async with ctx.saga() as saga:
+                await saga.call(book, "clean-up", undo=release)
+
+    async def block(ctx, _):
+        with suppress(LookupError):
+            async with ctx.saga():
+                await asyncio.gather(branch(ctx), ctx.call(book, "card", fails=True))
+        await ctx.sleep(5)
+
+    await run(block)
+    assert EVENTS == ["card at 0", "clean-up at 3"]
+
+
 # --- children
 
 
