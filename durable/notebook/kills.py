@@ -11,25 +11,30 @@ import itertools
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from durable.errors import DurableError
-from durable.formatting import label, shorten, wakes_at
+from durable.formatting import attempt, failure, label, shorten, wakes_at
 from durable.journal.entries import INSTANT, EntryType, JournalEntry, Status
 from durable.journal.journal import Journal
+from durable.journal.unawaited_operations import entries_for_display
 from durable.notebook.playground.breakpoints import Snapshot
 from durable.notebook.playground.temp_folders import read_journal, remove_folder, temporary_folder
 from durable.notebook.playground.worker import Worker, start_worker
 from durable.notebook.progress import ProgressBar
 from durable.workflows.workflow_definition import Workflow
 
+if TYPE_CHECKING:
+    from durable.testing import Send
+
 CALLS_MAX = 15
-"""Each call costs two kills, and so four processes."""
+"""Each attempt at a call costs two kills, and so four processes."""
 SLEEP_S_MAX = 3
-"""The most that a workflow may sleep in all. Every run takes that long."""
+"""The most that a workflow may sleep in all, with the waits between attempts. Every run takes that long."""
 CALLS = (EntryType.CALL, EntryType.SIDE_EFFECT)
+OTHER_WAYS = "Simulate every crash with durable.testing.crash_everywhere, or place a kill yourself with start_worker."
 
 _run_numbers = itertools.count(1)
 
@@ -43,7 +48,7 @@ class KilledRun:
     is_inside: bool
     """Whether that call's body had run. Either way, the journal had the call and no answer."""
     ran_before: list[int]
-    """The sequence numbers of the bodies that ran before the kill."""
+    """The sequence numbers of the bodies that ran before the kill, once for each attempt."""
     ran_after: list[int]
     """The sequence numbers of the bodies that ran after it."""
     journal_at_kill: Journal
@@ -59,11 +64,16 @@ class KilledRun:
 
     @property
     def ran_twice(self) -> list[int]:
-        """The sequence numbers of the bodies that ran in both processes."""
-        return [step for step in self.ran_before if step in self.ran_after]
+        """The sequence numbers of the bodies that the kill made run again. A retry after a failure does not count."""
+        return [self.step] if self.is_inside and self.step in self.ran_after else []
 
 
-async def kill_everywhere(workflow: Workflow[Any, Any], *input: Any, look: Callable[[str], Any] | None = None) -> list[KilledRun]:
+async def kill_everywhere(
+    workflow: Workflow[Any, Any],
+    *input: Any,
+    look: Callable[[str], Any] | None = None,
+    sends: Sequence[Send | tuple[str, Any]] = (),
+) -> list[KilledRun]:
     """Run a workflow again and again, kill its process with SIGKILL at another call each time, and let a new process finish it.
 
     Each call gets two kills. One comes *before* its body. The other comes *inside* the call: the body has run, and its answer is
@@ -85,9 +95,9 @@ async def kill_everywhere(workflow: Workflow[Any, Any], *input: Any, look: Calla
         print([run.result for run in runs])
         kill_steps(runs)
 
-    The workflow may make 1 to 15 calls or side effects, one after another, which is 30 kills at most. It may keep state, and sleep
-    for 3 seconds in all. Anything else raises `ValueError` as soon as it happens: a retry, a call that times out, calls side by
-    side, a message, a child, or ``continue_as_new``. A step that takes more than 50 seconds raises `TimeoutError`. In a browser,
+    The workflow may make 1 to 15 calls or side effects, one after another, and each retry counts as a call. It may keep state,
+    receive messages, and wait for 3 seconds in all. Anything else raises `ValueError` as soon as it happens: a call that times out,
+    calls side by side, a child, or ``continue_as_new``. A step that takes more than 50 seconds raises `TimeoutError`. In a browser,
     which has no processes, the kills are simulated.
 
     Args:
@@ -95,20 +105,24 @@ async def kill_everywhere(workflow: Workflow[Any, Any], *input: Any, look: Calla
         *input: its input, if it takes one.
         look: takes a workflow id, and returns what the outside world holds for it. It is called after each kill, and at each end.
             It may be async.
+        sends: messages from outside, as ``(channel, value)``. They are all in the mailbox when the workflow begins.
     """
     if not isinstance(workflow, Workflow):
         raise TypeError(f"kill_everywhere takes a function that is decorated with @durable.workflow, not {workflow!r}")
+    if len(input) > 1:
+        raise TypeError(f"a workflow takes at most one input, and {len(input)} were given")
+    scenario = _Scenario(workflow, input, [_message(send) for send in sends])
     bar = ProgressBar(1, "runs without a kill")
     bar.draw()
     try:
-        call_count = await _count_calls(workflow, input)
-        bar.total = 2 * call_count
+        attempts = await _find_attempts(scenario)
+        bar.total = 2 * len(attempts)
         bar.label = "kills"
         runs = []
         # "After a call" is not a third moment: its answer and the next call reach the disk in one write.
-        for call_index, is_inside in itertools.product(range(call_count), (False, True)):
+        for (call_index, attempt_number), is_inside in itertools.product(attempts, (False, True)):
             bar.draw()
-            runs.append(await _killed_run(workflow, input, call_index, is_inside, look))
+            runs.append(await _killed_run(scenario, call_index, attempt_number, is_inside, look))
             bar.count["done"] += 1
         bar.draw()
         return runs
@@ -116,38 +130,56 @@ async def kill_everywhere(workflow: Workflow[Any, Any], *input: Any, look: Calla
         bar.close()
 
 
-async def _count_calls(workflow: Workflow[Any, Any], input: Sequence[Any]) -> int:
-    async with _new_run() as run, run.process(workflow) as worker:
-        await worker.submit(workflow, *input, workflow_id=run.workflow_id)
-        snapshot = await run.advance(worker, until=_has_ended)
-        if not _calls(snapshot):
+def _message(send: Send | tuple[str, Any]) -> tuple[str, Any]:
+    from durable.testing import Send
+
+    match send:
+        case (str(channel), value) | Send(channel=channel, value=value, after=0, workflow_id=None):
+            return channel, value
+        case Send():
+            raise _refusal(f"the message on {send.channel!r} has a delay or another receiver")
+    raise TypeError(f"sends takes a list of pairs, as in sends=[('approval', True)], and {send!r:.80} is not such a pair")
+
+
+async def _find_attempts(scenario: _Scenario) -> list[tuple[int, int]]:
+    """Run without a kill. Return each attempt as the index of its call, and its number from 1."""
+    async with _new_run() as run, run.process(scenario.workflow) as worker:
+        await run.submit(worker, scenario)
+        calls = _calls(await run.advance(worker, until=_has_ended))
+        if not calls:
             await worker.result(run.workflow_id)  # a failure says more than the refusal
             raise _refusal("it makes no call")
-    return len(_calls(snapshot))
+    return [(index, number) for index, call in enumerate(calls) for number in range(1, attempt(call) + 1)]
 
 
 async def _killed_run(
-    workflow: Workflow[Any, Any], input: Sequence[Any], call_index: int, is_inside: bool, look: Callable[[str], Any] | None
+    scenario: _Scenario, call_index: int, attempt_number: int, is_inside: bool, look: Callable[[str], Any] | None
 ) -> KilledRun:
     def is_the_moment(snapshot: Snapshot) -> bool:
         calls = _calls(snapshot)
-        if len(calls) != call_index + 1 or calls[-1].completed:
+        if len(calls) != call_index + 1 or calls[-1].completed or attempt(calls[-1]) != attempt_number:
             return False
         step = calls[-1].sequence_number
-        return step in snapshot.ended_steps if is_inside else step not in snapshot.begun_steps
+        if is_inside:
+            return snapshot.ended_steps.count(step) == attempt_number
+        return snapshot.begun_steps.count(step) < attempt_number
 
     async with _new_run() as run:
-        async with run.process(workflow) as first:
-            await first.submit(workflow, *input, workflow_id=run.workflow_id)
+        async with run.process(scenario.workflow) as first:
+            await run.submit(first, scenario)
             at_kill = await run.advance(first, until=is_the_moment)
             if not is_the_moment(at_kill):
                 ending = shorten(repr(await run.result(first)), 200)
-                advice = "All runs must make the same calls, so keep what they change apart by ctx.workflow_id"
-                raise _refusal(f"a later run has ended before call {call_index + 1}, with {ending}. {advice}")
+                retry = f"attempt {attempt_number} of " if attempt_number > 1 else ""
+                raise _refusal(
+                    f"a later run has ended before {retry}call {call_index + 1}, with {ending}",
+                    "All runs must make the same calls: keep what they change apart by ctx.workflow_id, and let "
+                    "current_call().attempt decide which attempts fail. Or give durable.testing.crash_everywhere a `reset`.",
+                )
         journal_at_kill = read_journal(run.folder, run.workflow_id)
         world_at_kill = await run.world(look)
 
-        async with run.process(workflow) as second:
+        async with run.process(scenario.workflow) as second:
             at_end = await run.advance(second, until=_has_ended)
             result = await run.result(second)
         return KilledRun(
@@ -167,6 +199,13 @@ async def _killed_run(
 
 
 @dataclass(frozen=True)
+class _Scenario:
+    workflow: Workflow[Any, Any]
+    input: tuple[Any, ...]
+    mail: list[tuple[str, Any]]
+
+
+@dataclass(frozen=True)
 class _Run:
     folder: str
     workflow_id: str
@@ -180,11 +219,16 @@ class _Run:
         finally:
             await worker.kill()
 
+    async def submit(self, worker: Worker, scenario: _Scenario) -> None:
+        workflow = scenario.workflow
+        await worker._request("submit_with_mail", workflow.name, workflow.version, scenario.input, self.workflow_id, scenario.mail)
+
     async def advance(self, worker: Worker, until: Callable[[Snapshot], bool]) -> Snapshot:
         """Let the worker run until a condition holds, or the execution has ended."""
         while True:
             reply = await worker._request("advance", self.workflow_id, awaited="finish a step")
             snapshot = msgspec.convert(reply, Snapshot)
+            _check_mail(snapshot)
             if obstacle := _obstacle(snapshot):
                 raise _refusal(obstacle)
             if until(snapshot) or _has_ended(snapshot):
@@ -221,17 +265,33 @@ def _calls(snapshot: Snapshot) -> list[JournalEntry]:
 # --- what has no place for a kill
 
 
+def _check_mail(snapshot: Snapshot) -> None:
+    """Refuse a wait for a message, unless a timer ends it soon. A message of ``sends`` would have been received at once."""
+    open_entries = [entry for entry in entries_for_display(snapshot.journal) if entry.completed_at is None]
+    waits = [entry for entry in open_entries if entry.entry_type is not EntryType.SLEEP]
+    if _has_ended(snapshot) or {wait.entry_type for wait in waits} != {EntryType.RECEIVE}:
+        return
+    has_timer = len(waits) < len(open_entries)
+    if has_timer and _slept_ms(snapshot.journal, is_asleep=True) <= SLEEP_S_MAX * 1000:
+        return
+    receive = waits[-1]
+    advice = f"Give it one for each wait, with sends=[({receive.name!r}, value)]."
+    if receive.attempts:
+        advice = f"The message of `sends` was set aside: {failure(receive.attempts[-1].error)}"
+    elif has_timer:
+        advice += " To let the time run out, use durable.testing.crash_everywhere, whose clock is simulated."
+    raise _refusal(f"it waits for a message on {receive.name!r}", advice)
+
+
 def _obstacle(snapshot: Snapshot) -> str:
     """Return why the kills of this execution could not be labelled, or would take too long. Empty if nothing is in the way."""
     if snapshot.run > 0:
         return "it continues as new"
     for entry in snapshot.journal:
-        if entry.entry_type is EntryType.RECEIVE:
-            return f"it waits for a message on {entry.name!r}, and nobody would send one"
-        if entry.entry_type not in (*CALLS, EntryType.SLEEP, *INSTANT):
+        if entry.entry_type not in (*CALLS, EntryType.SLEEP, EntryType.RECEIVE, *INSTANT):
             return f"it involves another execution, in {_named(entry)}"
-        if any(attempt.has_begun for attempt in entry.attempts):  # a wait for a limit is not a failure
-            return f"{_named(entry)} has to be tried again"
+        if any(tried.asked_again for tried in entry.attempts):  # the journal does not count those runs
+            return f"{_named(entry)} raises TryAgain"
         if entry.sequence_number in snapshot.abandoned_steps:
             return f"it stops waiting for {_named(entry)}"
     calls = _calls(snapshot)
@@ -240,10 +300,14 @@ def _obstacle(snapshot: Snapshot) -> str:
         return f"{_named(open_calls[0])} and {_named(open_calls[1])} run side by side"
     if open_calls and snapshot.status.finished:
         return f"it ends without waiting for {_named(open_calls[0])}, which may lack its `await`"
-    if len(calls) > CALLS_MAX:
-        return f"it makes more than {CALLS_MAX} calls"
-    if _slept_ms(snapshot.journal, is_asleep=not open_calls and not _has_ended(snapshot)) > SLEEP_S_MAX * 1000:
+    if sum(map(attempt, calls)) > CALLS_MAX:
+        return f"it makes more than {CALLS_MAX} calls, counting retries"
+    slept_ms = _slept_ms(snapshot.journal, is_asleep=not open_calls and not _has_ended(snapshot))
+    if slept_ms > SLEEP_S_MAX * 1000:
         return f"it sleeps for more than {SLEEP_S_MAX} seconds"
+    failures = [tried for call in calls for tried in call.attempts if tried.has_begun]
+    if slept_ms + sum(tried.next_at_ms - tried.failed_at_ms for tried in failures) > SLEEP_S_MAX * 1000:
+        return f"it waits for more than {SLEEP_S_MAX} seconds in all, with the retry after {failure(failures[-1].error)}"
     return ""
 
 
@@ -261,8 +325,5 @@ def _named(entry: JournalEntry) -> str:
     return shorten(label(entry), 60)
 
 
-def _refusal(reason: str) -> ValueError:
-    return ValueError(
-        f"kill_everywhere cannot place kills in this workflow, because {reason}. Place a kill yourself with start_worker, or "
-        "simulate every crash with durable.testing.crash_everywhere."
-    )
+def _refusal(reason: str, advice: str = OTHER_WAYS) -> ValueError:
+    return ValueError(f"kill_everywhere cannot place kills in this workflow, because {reason}. {advice}")

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec.structs import replace
 
 from durable import formatting
 from durable.journal.entries import JournalEntry
@@ -25,6 +27,12 @@ ANSWER_WIDTH = 96
 ANSWER_X = WIDTH - 1 - ANSWER_WIDTH / 2
 ROWS_TOP = 22
 ROW_PITCH = 30
+
+
+class CallAttempt(NamedTuple):
+    step: int
+    number: int
+    """Counts from 1."""
 
 
 def kill_steps(runs: Sequence[KilledRun | Figure], title: str = "Move the kill", opens_at: int | None = None) -> Figure:
@@ -52,7 +60,9 @@ def check_runs(runs: object) -> None:
 
 def caption(run: KilledRun, name_of: Callable[[JournalEntry], str] = formatting.label) -> str:
     """Say where the kill came, what ran twice, and how the execution ended."""
-    moment = f"{'inside' if run.is_inside else 'before'} {quoted(name_of(run.journal[run.step]))}"
+    is_retried = formatting.attempt(run.journal[run.step]) > 1
+    attempt = f"attempt {_killed_attempt(run).number} of " if is_retried else ""
+    moment = f"{'inside' if run.is_inside else 'before'} {attempt}{quoted(name_of(run.journal[run.step]))}"
     twice = ", ".join(quoted(name_of(run.journal[step])) for step in run.ran_twice) or "nothing"
     if isinstance(run.result, Exception):
         error = run.result.__cause__ or run.result
@@ -62,38 +72,54 @@ def caption(run: KilledRun, name_of: Callable[[JournalEntry], str] = formatting.
     return f"Killed {moment}. Ran twice: {twice}. {ending}."
 
 
+def _killed_attempt(run: KilledRun) -> CallAttempt:
+    return CallAttempt(run.step, formatting.attempt(run.journal_at_kill[run.step]))
+
+
+def _attempts(ran: Sequence[int], ran_earlier: Sequence[int] = ()) -> list[CallAttempt]:
+    """Number the runs of each step's body."""
+    return [CallAttempt(step, ran_earlier.count(step) + ran[: index + 1].count(step)) for index, step in enumerate(ran)]
+
+
 def _ran_and_recorded(run: KilledRun) -> Figure:
     names = {entry.name for entry in run.journal}
-    parts = [heading(BODY_X, 12, "What ran"), heading(ANSWER_X, 12, "What is on disk")]
-    # The call at the kill has a row on each side of it, even where its body did not run: its entry was on the disk.
-    steps_before = sorted({*run.ran_before, run.step})
-    steps_after = sorted({*run.ran_after, run.step})
-    band_top = ROWS_TOP + ROW_PITCH * len(steps_before) - 3
-    for row, step in enumerate(steps_before):
-        paint = _paint(run, step, run.ran_before)
-        words = "not begun" if paint == "open" else formatting.short_label(run.journal[step], LABEL_CHARACTERS, names)
-        parts.append(_row(ROWS_TOP + ROW_PITCH * row, words, paint, run.journal_at_kill[step]))
-    parts.append(shapes.band(band_top, left=BODY_LEFT))
+    killed = _killed_attempt(run)
+
+    def rows(top: float, ran: Sequence[CallAttempt], journal: Sequence[JournalEntry], not_run: str) -> list[str]:
+        drawn = []
+        # The call at the kill has a row on each side of it, even where its body did not run: its entry was on the disk.
+        for row, attempt in enumerate(sorted({*ran, killed})):
+            paint: Paint = "open" if attempt not in ran else "twice" if attempt == killed and run.ran_twice else "once"
+            entry = journal[attempt.step]
+            retry = f" #{attempt.number}" if attempt.number > 1 else ""
+            words = not_run if paint == "open" else formatting.short_label(entry, LABEL_CHARACTERS - len(retry), names) + retry
+            drawn.append(_row(top + ROW_PITCH * row, words, paint, _as_of_attempt(entry, attempt.number)))
+        return drawn
+
+    rows_before = rows(ROWS_TOP, _attempts(run.ran_before), run.journal_at_kill, "not begun")
+    band_top = ROWS_TOP + ROW_PITCH * len(rows_before) - 3
     top_after = band_top + BAND_HEIGHT + 3
-    for row, step in enumerate(steps_after):
-        paint = _paint(run, step, run.ran_after)
-        not_run = "not run again" if step in run.ran_before else "never run"
-        words = not_run if paint == "open" else formatting.short_label(run.journal[step], LABEL_CHARACTERS, names)
-        parts.append(_row(top_after + ROW_PITCH * row, words, paint, run.journal[step]))
+    recorded_runs = run.ran_before[:-1] if run.is_inside else run.ran_before
+    not_run = "not run again" if run.is_inside else "never run"
+    rows_after = rows(top_after, _attempts(run.ran_after, recorded_runs), run.journal, not_run)
+    parts = [heading(BODY_X, 12, "What ran"), heading(ANSWER_X, 12, "What is on disk")]
+    parts += [*rows_before, shapes.band(band_top, left=BODY_LEFT), *rows_after]
     if run.ran_twice:
         parts.append(_twice_bracket(band_top + BAND_HEIGHT / 2))
 
-    bottom = top_after + ROW_PITCH * len(steps_after)
-    answer_count = sum(run.journal[step].completed for step in {*steps_before, *steps_after})
+    bottom = top_after + ROW_PITCH * len(rows_after)
+    answer_count = sum(run.journal[step].completed for step in {*run.ran_before, run.step, *run.ran_after})
     parts.append(heading(BODY_X, bottom + 12, f"runs: {len(run.ran_before) + len(run.ran_after)}"))
     parts.append(heading(ANSWER_X, bottom + 12, f"answers: {answer_count}"))
     return shapes.scene(parts, bottom + TOTALS_HEIGHT - 6, caption(run))
 
 
-def _paint(run: KilledRun, step: int, ran: Sequence[int]) -> Paint:
-    if step in run.ran_twice:
-        return "twice"
-    return "once" if step in ran else "open"
+def _as_of_attempt(entry: JournalEntry, number: int) -> JournalEntry:
+    """Return the entry with the outcome of one attempt, in place of the call's outcome."""
+    for failed in entry.attempts:
+        if failed.attempt == number:
+            return replace(entry, completed=True, error=failed.error)
+    return entry
 
 
 def _row(top: float, words: str, paint: Paint, entry: JournalEntry) -> str:

@@ -2,9 +2,10 @@
 
 import asyncio
 import os
+import re
 import sys
 import threading
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import cloudpickle
@@ -17,6 +18,7 @@ from durable import Context, RetryPolicy, current_call, notebook
 from durable.notebook import kills
 from durable.notebook.playground import child_process, temp_folders
 from durable.notebook.playground import worker as worker_module
+from durable.testing import Send
 
 pytestmark = pytest.mark.slow
 
@@ -52,12 +54,12 @@ def write_once(folder: str, word: str) -> str:
     return append(folder, current_call().workflow_id, word)
 
 
-def killed_everywhere(workflow, folder):
+def killed_everywhere(workflow, folder, **options):
     async def ledger(workflow_id):
         path = folder / workflow_id
         return path.read_text() if path.exists() else ""
 
-    return asyncio.run(notebook.kill_everywhere(workflow, str(folder), look=ledger))
+    return asyncio.run(notebook.kill_everywhere(workflow, str(folder), look=ledger, **options))
 
 
 @durable.workflow("kills-mixed")
@@ -73,10 +75,14 @@ async def mixed(ctx: Context, folder: str) -> str:
     return first + second + third
 
 
-@pytest.mark.parametrize("in_browser", [False, True], ids=["processes", "simulated"])
-def test_only_a_kill_inside_a_call_repeats_it(tmp_path, monkeypatch, in_browser):
-    monkeypatch.setattr(worker_module, "IN_BROWSER", in_browser)
-    monkeypatch.setattr(temp_folders, "IN_BROWSER", in_browser)
+@pytest.fixture(params=[False, True], ids=["processes", "simulated"])
+def both_kinds_of_kill(request, monkeypatch):
+    monkeypatch.setattr(worker_module, "IN_BROWSER", request.param)
+    monkeypatch.setattr(temp_folders, "IN_BROWSER", request.param)
+
+
+@pytest.mark.usefixtures("both_kinds_of_kill")
+def test_only_a_kill_inside_a_call_repeats_it(tmp_path):
     runs = killed_everywhere(mixed, tmp_path)
     assert [run.is_inside for run in runs] == [False, True] * 3
     assert [run.world_at_kill for run in runs] == ["", "a", "a", "ab", "ab", "abc"]
@@ -85,6 +91,59 @@ def test_only_a_kill_inside_a_call_repeats_it(tmp_path, monkeypatch, in_browser)
     assert not any(run.journal_at_kill[run.step].completed for run in runs)
     assert {run.result for run in runs} == {"abc"}
     assert not child_process._running
+
+
+@durable.workflow("kills-messages")
+async def with_messages(ctx: Context, folder: str) -> None:
+    await ctx.call(write_in_a_thread, folder, await ctx.receive("address", str))
+    with suppress(TimeoutError):
+        await ctx.receive("objection", timeout=0.01)
+    await ctx.call(write, folder, await ctx.receive("approval", str, timeout=86_400))
+
+
+@pytest.mark.usefixtures("both_kinds_of_kill")
+def test_each_message_is_received_once_on_either_side_of_the_kill(tmp_path):
+    runs = killed_everywhere(with_messages, tmp_path, sends=[Send("approval", "b"), ("address", "a"), ("unread", None)])
+    assert [run.world_at_kill for run in runs] == ["", "a", "a", "ab"]
+    assert [run.world for run in runs] == ["ab", "aab", "ab", "abb"]
+
+
+@pytest.mark.parametrize(
+    ("sends", "reason"),
+    [
+        ([("address", 12)], "was set aside: .*str"),
+        ([Send("address", "a", after=60)], "has a delay.*crash_everywhere"),
+        (("ab", "cd"), "list of pairs"),
+    ],
+)
+def test_a_message_that_cannot_be_delivered_is_explained(tmp_path, sends, reason):
+    with pytest.raises((TypeError, ValueError), match=reason):
+        killed_everywhere(with_messages, tmp_path, sends=sends)
+
+
+@durable.function(retry=RetryPolicy(initial_delay=0.001))
+def flaky(folder: str) -> None:
+    call = current_call()
+    if append(folder, call.workflow_id, str(call.attempt)) == "1":
+        raise ConnectionError
+
+
+@durable.workflow("kills-retried")
+async def retried(ctx: Context, folder: str) -> None:
+    await ctx.call(flaky, folder)
+
+
+@pytest.mark.usefixtures("both_kinds_of_kill")
+def test_each_attempt_gets_its_kills_and_a_retry_is_not_called_a_repeat(tmp_path):
+    runs = killed_everywhere(retried, tmp_path)
+    assert [run.world_at_kill for run in runs] == ["", "1", "1", "12"]
+    assert [run.world for run in runs] == ["12", "112", "12", "122"]
+    assert [run.ran_twice for run in runs] == [[], [0], [], [0]]
+    moments = re.findall("Killed (.*?) of", str(notebook.kill_steps(runs)))
+    assert moments == ["before attempt 1", "inside attempt 1", "before attempt 2", "inside attempt 2"]
+    pictures = [notebook.kill_steps([run]).html for run in runs]
+    assert [picture.count(" #2</text>") for picture in pictures] == [1, 1, 1, 2]
+    assert [picture.count("<title>✗ ConnectionError") for picture in pictures] == [1, 1, 1, 1]
 
 
 @durable.workflow("kills-once")
@@ -135,6 +194,11 @@ async def hang() -> None:
     await asyncio.Event().wait()
 
 
+@durable.function
+def poll() -> None:
+    raise durable.TryAgain(0.01)
+
+
 @durable.workflow("kills-awkward")
 async def awkward(ctx: Context, how: tuple[str, str]) -> None:
     kind, folder = how
@@ -146,6 +210,10 @@ async def awkward(ctx: Context, how: tuple[str, str]) -> None:
             await asyncio.gather(ctx.call(write, folder, "b"), ctx.call(hang))
         case "message":
             await ctx.receive("approval")
+        case "message or a day":
+            await ctx.receive("approval", timeout=86_400)
+        case "polling":
+            await ctx.call(poll)
         case "child":
             await ctx.start(only_once, folder)
         case "again":
@@ -171,9 +239,11 @@ async def awkward(ctx: Context, how: tuple[str, str]) -> None:
 @pytest.mark.parametrize(
     ("kind", "reason"),
     [
-        ("retry", r"stumble\(\) has to be tried again"),
+        ("retry", "more than 3 seconds in all, with the retry after ConnectionError.*crash_everywhere"),
         ("parallel", r"write\(.* and hang\(\) run side by side"),
-        ("message", "it waits for a message on 'approval'"),
+        ("message", r"it waits for a message on 'approval'.* sends=\[\('approval', value\)\]\.$"),
+        ("message or a day", "it waits for a message on 'approval'.*sends=.*crash_everywhere"),
+        ("polling", r"poll\(\) raises TryAgain"),
         ("child", "it involves another execution, in kills-once"),
         ("again", "it continues as new"),
         ("given up", r"it stops waiting for hang\(\)"),

@@ -31,7 +31,9 @@ def entry(kind, name, given=None, output=None, *, step=0, is_open=False, error=N
 def boxes(figure):
     """Return each box that has words, as its paint and those words."""
     groups = ElementTree.fromstring(figure.html).iter("g")
-    found = [(group.get("class").removeprefix("scene-"), " ".join(text.text for text in group.iter("text"))) for group in groups]
+    found = [
+        (group.get("class", "").removeprefix("scene-"), " ".join(text.text for text in group.iter("text"))) for group in groups
+    ]
     return [(paint, words) for paint, words in found if words]
 
 
@@ -156,6 +158,27 @@ def test_timers_with_long_names_can_be_told_apart():
 def test_timer_that_has_not_rung_is_refused():
     with pytest.raises(ValueError, match="'soon' has no sleep that has ended"):
         notebook.timer_axis({"soon": [entry("SLEEP", "delay_ms", 400, is_open=True)]})
+
+
+def test_work_strip_of_many_pieces_names_its_event_and_each_range():
+    figure = notebook.work_strip(range(1, 24), [*range(1, 22), 23], event="Again")
+    assert str(figure) == "Again. Done twice: 1 to 21, 23."
+    assert ("kill", "Again") in boxes(figure)
+
+
+@pytest.mark.parametrize(
+    ("move", "caption", "red_boxes"),
+    [
+        (("new", "pay", "paid"), "`pay` leads from `new` to `paid`.", []),
+        (("new", "<b>", None), "stays `new`. The table has no row for `new` and `<b>`.", ["<b>", "new", "<b>", "✗ refused"]),
+        (("new", "pay", None), "`pay` is refused, and the state stays `new`.", ["pay", "new", "pay", "✗ refused"]),
+        (("new", "ship", "gone"), "to `gone`. The table has no row for `new` and `ship`.", ["new", "ship", "gone"]),
+    ],
+)
+def test_event_steps_shows_what_happened_even_if_the_table_disagrees(move, caption, red_boxes):
+    figure = notebook.event_steps({("new", "pay"): "paid"}, [move])
+    assert str(figure).endswith(caption)
+    assert [words for paint, words in boxes(frame(figure)) if paint == "twice"] == red_boxes
 
 
 def test_work_strip_gives_each_piece_its_fate():

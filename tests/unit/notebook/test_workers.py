@@ -16,7 +16,7 @@ from support import skip_marks
 import durable
 from durable import Context, RetryPolicy, current_call, notebook
 from durable.cluster.admin import NodeView
-from durable.notebook.playground import cluster_gates
+from durable.notebook.playground import breakpoints, cluster_gates
 from durable.notebook.playground import worker as worker_module
 from durable.notebook.playground.breakpoints import Breakpoint, SteppedNode
 from durable.storage.memory import InMemoryStore
@@ -440,6 +440,82 @@ def test_mistakes_in_the_use_of_a_worker_are_named(store):
             await worker.submit(nap, workflow_id="n")
 
     run(main())
+
+
+@durable.function(retry=RetryPolicy(initial_delay=0.1))
+async def dawdle() -> None:
+    await asyncio.sleep(0.1)
+    if current_call().attempt == 1:
+        raise RuntimeError("not yet")
+
+
+@durable.workflow("worker-waiting")
+async def waiting(ctx: Context, kind: str) -> None:
+    match kind:
+        case "count":
+            await ctx.call(add_one, 0)
+        case "failure":
+            raise Refused("no")
+        case "message":
+            await asyncio.wait_for(ctx.sleep(0.001), 86_400)
+            await ctx.receive("word")
+        case "child":
+            await ctx.start(waiting, "message")
+        case "slow sender":
+            with contextlib.suppress(TimeoutError):
+                await ctx.receive("nothing", timeout=0.1)
+            await ctx.call(dawdle)
+            await ctx.send("w", "word", None)
+
+
+@pytest.mark.parametrize(
+    ("kind", "event", "reason"),
+    [
+        ("count", {"said": "adding two"}, "'w' is COMPLETED.*'adding one to 0'"),
+        ("count", {"finished": "add_one", "times": 3}, "only 1 of 3 times"),
+        ("failure", {"started": "add_one"}, r"'w' is FAILED \(Refused: no\)"),
+        ("child", {"finished": "word"}, "'w' waits for another execution; .* waits for a message on 'word'"),
+        ("message", None, "can never finish 'w'.*'w' waits for a message on 'word'"),
+    ],
+)
+def test_a_step_that_cannot_come_is_reported_with_its_reason(store, kind, event, reason):
+    async def main():
+        worker = await notebook.start_worker(store, waiting)
+        await worker.submit(waiting, kind, workflow_id="w")
+        with pytest.raises(TimeoutError, match=reason):
+            await (worker.run_until(**event) if event else worker.result("w"))
+        assert not worker.alive
+
+    run(main())
+
+
+def test_a_message_that_can_still_come_is_awaited_through_a_timeout_a_slow_body_and_a_retry(monkeypatch):
+    monkeypatch.setattr(breakpoints, "QUIET_S", 0.005)
+
+    async def main():
+        node = SteppedNode(InMemoryStore)
+        await node.submit(waiting.name, 1, ("message",), "w")
+        await node.submit(waiting.name, 1, ("slow sender",), "sender")
+        await node.run_until(Breakpoint("finished", "word", 1))
+        assert await node.result("w") == "null"
+        await node.stop()
+
+    run(main())
+
+
+def test_downtime_ends_when_an_attempt_begins_in_the_notebook(store):
+    async def main():
+        worker = await notebook.start_worker(store, stumbling)
+        await worker.submit(stumbling, workflow_id="s")
+        await worker.run_until(started="stumble")
+        await worker.kill()
+        async with durable.open(store) as runtime:
+            await runtime.handle("s").result()
+
+    run(main())
+    [call] = notebook.read_journal(store, "s")
+    [(_, back_ms)] = notebook.downtime(store, [call])
+    assert back_ms == call.attempts[0].started_at_ms
 
 
 def test_in_a_browser_the_kill_is_simulated_and_the_folder_is_in_memory(monkeypatch, capsys):
