@@ -88,8 +88,7 @@ def test_notebook_keeps_its_promises_with_a_minute_between_cells(path: Path, out
     outcome = outcomes[path]
     if isinstance(outcome, BaseException):
         raise outcome
-    if keeps := PROMISES.get(path.stem):
-        keeps(blocks(outcome.cells))
+    PROMISES[path.stem](blocks(outcome.cells))
 
 
 def test_reader_pauses_only_after_cells_that_leave_something_running(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

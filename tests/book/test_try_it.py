@@ -8,7 +8,7 @@ pytestmark = pytest.mark.slow
 
 EXERCISES = {
     "1 kill at an arrival": (
-        {'started="send", times=kill_at_ball': 'finished="receive", times=kill_at_ball'},
+        {'started="send", times=ball': 'finished="receive", times=ball'},
         "1. Killed with `pong 1` in the air. Of 7 balls, 0 were lost",
     ),
     "1 no Bob": ({'    bob = await quiet.submit(pong, workflow_id="bob")\n': ""}, "MailRefused"),
@@ -21,7 +21,7 @@ EXERCISES = {
         {"key = current_call().idempotency_key": "key = str(current_call().attempt)"},
         "This bank checks the keys. Requests: 2. Charges: 2.",
     ),
-    "3 busy for longer": ({"busy = [503, 503]": "busy = [503] * 50"}, "HTTP Error 503"),
+    "3 busy for longer": ({"busy_answers = 2": "busy_answers = 50"}, "HTTP Error 503"),
     "4 once": (
         {"@durable.function": "@durable.function(once=True)"},
         "Killed before `add_one(2)`. Ran twice: nothing. Failed with `OutcomeUnknown",
@@ -37,12 +37,19 @@ EXERCISES = {
     "5 a forgetful hotel": ({"cancellations.add(guest)": ""}, "rooms booked: 1"),
     "6 the sleep of asyncio": ({"ctx.sleep(": "asyncio.sleep("}, "late. `later` rang"),
     "6 two sleeps": (
-        {"await ctx.sleep(delay_s)": "await ctx.sleep(delay_s / 2); " * 2, "lunch_break(1,": "lunch_break(2,"},
+        {"await ctx.sleep(delay_s)": "await ctx.sleep(delay_s / 2); " * 2, "break_s = 1.0": "break_s = 2"},
         "later: asked for 3 s, late",
     ),
+    "7 unpaid orders ship": (
+        {"TABLE = {": 'TABLE = {("placed", "ship"): "shipped",'},
+        "`pay` is refused, and the state stays `shipped`",
+    ),
+    "8 always hangs": ({" and current_call().attempt == 1": ""}, "FunctionTimeout"),
+    "9 more attempts": ({"max_attempts=6": "max_attempts=12"}, "`jitter=0`, 60 of 60"),
+    "9 without Matplotlib": ({'find_spec("matplotlib")': "None"}, "0.2 s ✓✓✓✓✓✓✗"),
     "10 no heartbeats": ({"saved = call.last_heartbeat or 0": "saved = 0"}, "Done twice: 1 to 8."),
-    "10 a heartbeat for each picture": ({"if picture % 3 == 0:": "if True:"}, "Done twice: 5"),
-    "10 never continues as new": ({"min(3,": "min(8,"}, "answered from the journal: 1 to 7"),
+    "10 a heartbeat for each picture": ({"per_heartbeat = 3": "per_heartbeat = 1"}, "Done twice: 5"),
+    "10 never continues as new": ({"per_run = 3": "per_run = 8"}, "answered from the journal: 1 to 7"),
     "11 kill the seed": ({"kill(victim)": "kill(seed)"}, "in vain for node-1"),
     "11 freeze": ({"cluster.kill": "cluster.pause"}, "in vain for node-2"),
     "12 ask the owner": ({'"order-3"': '"order-1"'}, "node-1 owns order-1"),
@@ -54,18 +61,13 @@ EXERCISES = {
         },
         "only `pack` of parcel-5 ran",
     ),
-    "13 three nodes": ({"node_count = 5": "node_count = 3"}, "parcel-1, parcel-4, parcel-5, parcel-7 and parcel-9 must wait"),
     "14 a key for each request": (
         {"key = current_call().idempotency_key": "import time; key = str(time.time())"},
-        "requests to pay: 2\npayments: 2",
+        "Requests to pay: 2. Payments: 2.",
     ),
     "14 killed in the look-up": (
-        {'said="bank to agent: 12 euros taken"': 'said="agent: looks up invoice 7"'},
-        "looks up invoice 7\n-- SIGKILL, before the agent records that\nlooks up invoice 7",
-    ),
-    "14 killed in a decision": (
-        {'said="bank to agent: 12 euros taken"': 'said="model to agent: pay it"'},
-        "requests to pay: 1\npayments: 1",
+        {"bank to agent: money taken": "agent: looks up invoice 7"},
+        "repeats `agent: looks up invoice 7`.",
     ),
 }
 """By the demo's number and a name: each text that is replaced, and what the notebook must then show."""

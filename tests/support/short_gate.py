@@ -47,7 +47,7 @@ SINGLE_TESTS = {
     # `nox -s site` runs these on the built book.
     "book/test_browser.py::test_every_page_loads_cleanly_has_enough_contrast_and_fits_a_phone[batch0-real]",
     "book/test_browser.py::test_every_published_url_still_leads_to_its_page_and_section[real]",
-    "book/test_browser.py::test_the_slider_of_a_demo_works_without_a_kernel[real]",
+    "book/test_browser.py::test_every_demo_has_a_working_control_on_its_first_screen[real]",
     "book/test_browser.py::test_every_figure_draws_in_the_browser_what_the_build_drew[book/chapters/02-changing-code.html-real]",
 }
 """Ids as pytest prints them, without the leading ``tests/``."""
