@@ -12,6 +12,7 @@ from os.path import commonprefix
 from typing import Any
 
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, QueueWait
+from durable.journal.failures import members
 from durable.journal.unawaited_operations import TIMEOUT, is_saga_timer
 from durable.journal.values.summaries import summarized
 from durable.os_compat import utc_datetime
@@ -174,9 +175,10 @@ def short_name(name: str, characters: int, names: Collection[str]) -> str:
 
 
 def failure(error: Failure) -> str:
-    """``PaymentDeclined: card is empty``, without the module, which in a notebook is only noise."""
+    """``PaymentDeclined: card is empty``, without the module, which in a notebook is only noise. A group lists its members."""
     kind = error.qualname.rpartition(".")[2]
-    return f"{kind}: {error.message}" if error.message else kind
+    message = "; ".join(dict.fromkeys(map(failure, members(error)))) or error.message
+    return f"{kind}: {message}" if message else kind
 
 
 def outcome(entry: JournalEntry) -> tuple[str, str]:

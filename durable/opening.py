@@ -15,12 +15,14 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import logging
 import os
 import re
 import sys
 import threading
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
@@ -33,7 +35,7 @@ from durable.client.listing import Executions
 from durable.errors import DurableError, NotAllowedHere, StoreClosed, StoreError, StoreLocked
 from durable.journal.entries import WorkflowMetadata
 from durable.notebook_hooks import Displayed
-from durable.runtime.background_thread import RuntimeThread, check_may_block, under_lock
+from durable.runtime.background_thread import Portal, RuntimeThread, check_may_block, under_lock
 from durable.runtime.config import NodeConfig
 from durable.runtime.runtime import NodeRuntime
 from durable.runtime.sharing.host_choice import HostCard
@@ -57,13 +59,17 @@ _Start: TypeAlias = Callable[[NodeConfig], Coroutine[Any, Any, NodeRuntime]]
 """Makes a runtime with the given settings."""
 PATIENCE_S = 30.0
 """How long a request waits for a process that runs the workflows."""
+REFUSAL_TO_OPEN = ContextVar("durable_refusal_to_open", default="")
+"""Why no workflow may be run now. ``durable replay`` sets it while it imports code that is not deployed yet."""
+log = logging.getLogger("durable")
 
 
 class Opening(Displayed, BlockingClient):
     """The result of `open`. The store is not opened until it is used.
 
     Await it, or enter it with ``async with``, and it gives a `NodeRuntime`. Code that is not async enters it with ``with``, calls
-    `start`, or simply calls its methods, the first of which opens the store. Any number of threads may do so.
+    `start`, or simply calls its methods, the first of which opens the store. Any number of threads may do so. While an
+    ``async with`` block is open, their calls go to that block's runtime.
     """
 
     def __init__(
@@ -84,19 +90,38 @@ class Opening(Displayed, BlockingClient):
         self._loop: asyncio.AbstractEventLoop | None = None
         """The event loop of ``_runtime``, which ``async with`` has opened."""
         self._thread: RuntimeThread | None = None
+        self._portal: Portal | None = None
+        """The way to ``_runtime`` for other threads, until the ``async with`` ends. None if ``_thread`` was there first."""
         self._closed = False
 
     def __await__(self) -> Generator[Any, Any, NodeRuntime]:
+        self._check_may_open()
         return self._make().__await__()
 
     async def __aenter__(self) -> NodeRuntime:
         self._runtime = await self
         self._loop = asyncio.get_running_loop()
+        if self._thread is None:
+            self._portal = Portal(self._loop)
+            self._portal.runtime = self._runtime
+            _entered_openings.add(self)
         return self._runtime
 
     async def __aexit__(self, *_: object) -> None:
-        if self._runtime is not None:
-            await self._runtime.close()
+        try:
+            if self._runtime is not None:
+                await self._runtime.close()
+        finally:
+            portal, self._portal = self._portal, None
+            if portal is not None:
+                portal.refuse_calls()
+                if self._thread is not None:  # a blocking call on the event loop has started it
+                    await asyncio.to_thread(under_lock, _turn(), self._release_thread)
+
+    def _check_may_open(self) -> None:
+        is_client = self._config is None or self._role is False
+        if REFUSAL_TO_OPEN.get() and not is_client:
+            raise NotAllowedHere(REFUSAL_TO_OPEN.get())
 
     # --- without async code
 
@@ -106,7 +131,8 @@ class Opening(Displayed, BlockingClient):
         Functions may run before this returns, so call it when everything that they use is there. If they use the runtime itself,
         write ``runtime = durable.open(...)`` first, and ``runtime.start()`` in another line. Starting twice is fine.
         """
-        self._begin()
+        if self._portal is None:
+            self._begin()
         return self
 
     def close(self) -> None:
@@ -116,6 +142,9 @@ class Opening(Displayed, BlockingClient):
 
     def _close_in_turn(self) -> None:
         self._closed = True
+        self._release_thread()
+
+    def _release_thread(self) -> None:
         if self._thread is not None:
             if not any(user is not self and user._thread is self._thread for user in _users[self._thread]):
                 self._thread.end()
@@ -124,11 +153,11 @@ class Opening(Displayed, BlockingClient):
     @property
     def host(self) -> HostCard | None:
         """As `NodeRuntime.host`; None until the store is opened."""
-        return thread.runtime.host if (thread := self._thread) is not None else None
+        return portal.runtime.host if (portal := self._portal or self._thread) is not None else None
 
     def guests(self) -> Sequence[HostCard]:
         """As `NodeRuntime.guests`."""
-        return thread.runtime.guests() if (thread := self._thread) is not None else []
+        return portal.runtime.guests() if (portal := self._portal or self._thread) is not None else []
 
     def __enter__(self) -> Opening:
         return self.start()
@@ -138,10 +167,17 @@ class Opening(Displayed, BlockingClient):
 
     def _wait(self, ask: Callable[[Client], Coroutine[Any, Any, T]], timeout_s: float | None = None) -> T:
         self._check_host_can_answer()
+        portal = self._portal
+        if portal is not None and portal.can_answer:
+            return portal.wait(ask, timeout_s)
         thread = self._thread
         if thread is None:
             if self._closed:
                 raise StoreClosed(f"{self._name} was closed; what was accepted continues when it is started again")
+            if portal is not None:
+                log.warning(
+                    "a blocking call opens %s a second time. In async code, await the runtime from `async with`.", self._name
+                )
             thread = self._begin()
         return thread.wait(ask, timeout_s)
 
@@ -157,6 +193,7 @@ class Opening(Displayed, BlockingClient):
                     )
 
     def _begin(self) -> RuntimeThread:
+        self._check_may_open()
         check_may_block()
         self._check_host_can_answer()
         return under_lock(_turn(), self._begin_in_turn)
@@ -191,8 +228,8 @@ class Opening(Displayed, BlockingClient):
 
     @property
     def _standing(self) -> str:
-        thread = self._thread
-        return thread.runtime._standing if thread is not None else "closed" if self._closed else "not opened yet"
+        portal = self._portal or self._thread
+        return portal.runtime._standing if portal is not None else "closed" if self._closed else "not opened yet"
 
     def _peek(self, ask: Callable[[Client], Coroutine[Any, Any, T]]) -> T | str:
         """Return the answer, or the reason why there is none. A repr must not open the store, raise, or wait for long."""
@@ -346,6 +383,8 @@ def _seeds_in(where: object) -> list[str]:
 
 _roles: WeakKeyDictionary[FolderRole, Path] = WeakKeyDictionary()
 """The roles that this process has taken, with their folders."""
+_entered_openings: WeakSet[Opening] = WeakSet()
+"""The openings that may have a portal."""
 _turns: dict[object, threading.RLock] = {}
 """The lock of `_turn`, by the kind of lock in use. gevent may bring its own after this import, and its greenlets need that one."""
 _users: dict[RuntimeThread, WeakSet[Opening]] = {}
@@ -380,6 +419,8 @@ def _after_fork() -> None:
         keep_for_ever(thread)
         for opening in users:
             opening._thread = None
+    for opening in _entered_openings:
+        opening._portal = None
     _users.clear()
     _roles.clear()
 

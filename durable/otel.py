@@ -22,6 +22,7 @@ from __future__ import annotations
 from asyncio import CancelledError
 
 from durable.journal.entries import Status
+from durable.journal.failures import full_message
 from durable.workflows.machine import INITIAL_CONTEXT_VARIABLES, running_machine
 from durable.workflows.observer import ObservedCall, ObservedEnd, Observer
 
@@ -98,7 +99,7 @@ class Tracing(Observer):
         about = _about(execution.workflow, execution.workflow_id) | {"durable.status": execution.status.value}
         with self._tracer.start_span(f"finish {execution.workflow}", _context_of(execution.trace), attributes=about) as span:
             if execution.status is Status.FAILED and execution.error is not None:
-                _mark_failed(span, execution.error.qualname, execution.error.message)
+                _mark_failed(span, execution.error.qualname, full_message(execution.error))
 
 
 class _SpanOfExecution(NonRecordingSpan):

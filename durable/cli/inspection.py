@@ -32,6 +32,7 @@ from durable.client.requests import Listing
 from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal import keys
 from durable.journal.entries import Status, StatusRow, WorkflowMetadata
+from durable.journal.failures import full_message, raised_at
 from durable.journal.journal import Journal, entries
 from durable.journal.values.summaries import summarized
 from durable.runtime.inspection import candidates, export
@@ -108,8 +109,9 @@ def _show(options: argparse.Namespace) -> int:
     if options.json:
         put_json(one)
         return OK
-    error = f"{one.error.error_type}: {one.error.message}" if one.error else "-"
+    error = f"{one.error.error_type}: {full_message(one.error)}" if one.error else "-"
     error, *further = error.split("\n") if one.status is Status.DIVERGED else [error]  # those line breaks are the library's own
+    source_line = raised_at(one.error) if one.error and one.status is Status.FAILED else ""
     rows: list[tuple[str, str | Status]] = [
         ("workflow", f"{one.workflow} (version {one.version})"),
         ("status", one.status),
@@ -119,6 +121,7 @@ def _show(options: argparse.Namespace) -> int:
         ("result", summarized(one.output_json or "-")),
         ("error", error),
         *(("", line) for line in further),
+        *([("raised at", source_line)] if source_line else []),
         ("created", when(one.created_at)),
         *([("begins", when(one.begins_at))] if one.begins_at else []),
         *(

@@ -1,4 +1,4 @@
-"""``durable replay``: check that code still does what its exported journals recorded."""
+"""``durable replay``: check that code still does what its journals recorded. `deploy_check` does that for a whole store."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import argparse
 import importlib
 import json
 import sys
+from contextlib import redirect_stdout
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from durable.cli.inspection import (
     exported,
@@ -24,27 +25,29 @@ from durable.cli.store_access import (
     is_remote,
 )
 from durable.errors import DurableError, ReplayError, WorkflowError
+from durable.opening import REFUSAL_TO_OPEN
 from durable.workflows.workflow_definition import Workflow
 
-if TYPE_CHECKING:
-    pass
 
-
-def add_commands(commands: Any, seeds: argparse.ArgumentParser, as_json: argparse.ArgumentParser) -> None:
-    replaying = commands.add_parser("replay", parents=[seeds, as_json], help="replay exported journals against this code")
+def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argparse.ArgumentParser) -> None:
+    replaying = commands.add_parser("replay", parents=[store, as_json], help="check which executions this code would stop")
     replaying.add_argument("target", metavar="MODULE[:WORKFLOW]", help="where the code is, e.g. app:process_order")
-    replaying.add_argument("journals", metavar="FILE", nargs="+", help="files written by `durable export`, or ids in a cluster")
+    what = "files written by `durable export`, or ids in a store or cluster (default: every unfinished execution)"
+    # With nargs="*", argparse would refuse files that follow an option.
+    replaying.add_argument("journals", metavar="FILE", nargs="+", help=what).required = False
     replaying.set_defaults(command=_replay)
 
 
 def _replay(options: argparse.Namespace) -> int:
     from durable.testing.replays import check_replay
 
+    if not options.journals:
+        return _replay_store(options)
     workflow = import_target(options.target)
     results: list[tuple[str, str, str]] = []
     for name in options.journals:
         try:
-            is_id = options.seeds or (is_remote(options) and not Path(name).exists())
+            is_id = options.seeds or ((options.store or is_remote(options)) and not Path(name).exists())
             text = exported(options, name) if is_id else _text_of(Path(name).read_bytes())
             checked = check_replay(workflow, text)
         except (DurableError, OSError) as error:
@@ -60,6 +63,21 @@ def _replay(options: argparse.Namespace) -> int:
         for name, _, message in failed:
             complain(f"{name}: {message}", lines=True)
     return NOT_OK if failed else OK
+
+
+def _replay_store(options: argparse.Namespace) -> int:
+    from durable.cli.deploy_check import check_store
+
+    token = REFUSAL_TO_OPEN.set(
+        f"importing {options.target!r} opens a store, which would deploy the code that is to be checked. Nothing was opened. "
+        "Name a module that only defines the workflows, or open the store under `if __name__ == '__main__':`."
+    )
+    try:
+        with redirect_stdout(sys.stderr):
+            workflow = import_target(options.target)
+    finally:
+        REFUSAL_TO_OPEN.reset(token)
+    return check_store(options, None if workflow is None else workflow.name)
 
 
 def _text_of(data: bytes) -> str:

@@ -361,4 +361,4 @@ def result_of(workflow_id: str, row: StatusRow, result_type: ValueType[Any]) -> 
     cause = failures.rebuild_for_display(row.error)
     if row.status is Status.DIVERGED:
         raise cause
-    raise WorkflowFailed(f"{workflow_id!r} failed: {row.error.error_type}: {row.error.message}") from cause
+    raise WorkflowFailed(f"{workflow_id!r} failed: {row.error.error_type}: {failures.full_message(row.error)}") from cause

@@ -29,6 +29,7 @@ from durable.client.versions import VersionInUse, Versions, summed
 from durable.client.workers import WorkerReport, combined
 from durable.errors import ClusterError, DurableError
 from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
+from durable.journal.failures import full_message
 from durable.journal.keys import PARTITIONS
 from durable.journal.values.summaries import searchable
 from durable.workflows.call_messages import CallOrder, CallReply, Progress, WaitingCall
@@ -408,7 +409,7 @@ class Search(OfMany[Found], frozen=True, tag="search"):
             return False
         if not self.text:
             return True
-        error = "" if one.error is None else f"{one.error.error_type}: {one.error.message}"
+        error = "" if one.error is None else f"{one.error.error_type}: {full_message(one.error)}"
         text = self.text.casefold()
         given = searchable(one.input_json).casefold()
         as_in_json = text.replace("\\", "\\\\").replace('"', '\\"')

@@ -95,6 +95,15 @@ def to_json(value: Any, depth: int = 0) -> bytes:
     return msgspec.json.encode(_to_json_form(value, depth))
 
 
+def exceptions_in(args_json: bytes) -> list[Failure]:
+    """Return the records of a group's exceptions, from its recorded arguments. Other arguments give none."""
+    try:
+        _, forms = msgspec.json.decode(args_json, type=tuple[str, list[dict[str, Any]]])
+        return [msgspec.convert(form[_VALUE], Failure) for form in forms if form.get(_TYPE) == _EXCEPTION]
+    except msgspec.MsgspecError:
+        return []
+
+
 def from_json(data: bytes) -> Any:
     return _from_json_form(msgspec.json.decode(data))
 

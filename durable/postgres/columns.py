@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from durable.journal import keys
 from durable.journal.codec import CorruptRow, pack, unpack_row
 from durable.journal.entries import Command, Completion, EntryType, Failure, Row, Start, Status, StatusRow
+from durable.journal.failures import full_message
 from durable.journal.values.bounds import is_deeper
 from durable.postgres.encryption import PLAIN, Cipher
 from durable.storage.queries import STATUS_ROW
@@ -132,7 +133,7 @@ def _bigint(number: int) -> int:
 
 
 def _headline(error: Failure | None) -> str | None:
-    return None if error is None else text(f"{error.error_type}: {error.message}")
+    return None if error is None else text(f"{error.error_type}: {full_message(error)}")
 
 
 class _Execution(msgspec.Struct, gc=False):

@@ -161,10 +161,68 @@ def _raise(error: BaseException) -> NoReturn:
         del error  # its traceback holds this frame
 
 
-class RuntimeThread:
-    """Opens a runtime with ``open_runtime`` when it is started, and keeps it running until `end`."""
+class Portal:
+    """Lets other threads call a runtime on its event loop, and wait for the answers."""
 
     runtime: NodeRuntime
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._handover_lock = threading.RLock()
+        """Held by whoever hands a coroutine to the loop, so that the loop does not end with one that has not begun."""
+        self._is_loop_ending = False
+
+    @property
+    def can_answer(self) -> bool:
+        """Whether the loop goes on turning while the current thread waits."""
+        return self._loop.is_running() and asyncio._get_running_loop() is not self._loop
+
+    def wait(self, ask: Callable[[NodeRuntime], Coroutine[Any, Any, T]], timeout_s: float | None = None) -> T:
+        """Run ``ask(runtime)`` on the event loop, and return its result or raise its exception.
+
+        Raises `StoreClosed` if the runtime ends first, and `TimeoutError` if the loop has not answered soon after ``timeout_s``.
+        """
+        check_may_block()
+        answer = ThreadResult[T]()
+        under_lock(self._handover_lock, partial(self._hand_over, ask, answer))
+        try:
+            return answer.wait(None if timeout_s is None else max(timeout_s, 0.0) + GRACE_S)
+        except asyncio.CancelledError:
+            raise _closed_error() from None
+        except TimeoutError:
+            if answer.has_outcome:
+                raise
+            raise TimeoutError(
+                f"no answer within {timeout_s:g} s. The event loop is late, or the process that runs the workflows is stopped. "
+                "Probably an async function computes or blocks: make that a plain `def` function, which runs in a thread. The "
+                "execution goes on."
+            ) from None
+        finally:
+            if not answer.has_outcome:  # after Ctrl-C, nobody waits for it any more
+                self._call_on_loop(answer.cancel)
+            del answer  # it holds the exception, whose traceback holds this frame
+
+    def _hand_over(self, ask: Callable[[NodeRuntime], Coroutine[Any, Any, T]], answer: ThreadResult[T]) -> None:
+        if self._is_loop_ending:
+            raise _closed_error()
+        self._loop.call_soon_threadsafe(self._start_request, ask, answer)
+
+    def _start_request(self, ask: Callable[[NodeRuntime], Coroutine[Any, Any, T]], answer: ThreadResult[T]) -> None:
+        answer.task = self._loop.create_task(ask(self.runtime))
+        answer.task.add_done_callback(answer.give_result)
+
+    def refuse_calls(self) -> None:
+        """Make later calls raise `StoreClosed`. The loop must turn once more, for those that were handed over."""
+        with self._handover_lock:
+            self._is_loop_ending = True
+
+    def _call_on_loop(self, callback: Callable[[], object]) -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(callback)
+
+
+class RuntimeThread(Portal):
+    """Opens a runtime with ``open_runtime`` when it is started, and keeps it running until `end`."""
 
     def __init__(
         self,
@@ -179,13 +237,10 @@ class RuntimeThread:
         self.settings = config, role
         """An opening must match these to share this runtime."""
         self._open_runtime = open_runtime
-        self._loop = new_event_loop(for_database=for_database)
+        super().__init__(new_event_loop(for_database=for_database))
         self._end_requested = asyncio.Event()
         self._open_result = ThreadResult[NodeRuntime]()
         self._close_result = ThreadResult[None]()
-        self._handover_lock = threading.RLock()
-        """Held by whoever hands a coroutine to the loop, so that the loop does not end with one that has not begun."""
-        self._is_loop_ending = False
 
     def start(self) -> None:
         """Return when the runtime is open. Raises what ``open_runtime`` raises."""
@@ -225,8 +280,7 @@ class RuntimeThread:
             except BaseException as error:
                 if not self._end_requested.is_set():  # a function has raised KeyboardInterrupt, which ends any event loop
                     log.critical("the runtime stops: %r", error)
-            with self._handover_lock:
-                self._is_loop_ending = True
+            self.refuse_calls()
             self._loop.run_until_complete(asyncio.sleep(0))  # whatever was handed over begins, and the runner cancels it
 
     async def _keep_runtime_open(self) -> None:
@@ -244,40 +298,6 @@ class RuntimeThread:
                 self._close_result.give(partial(_raise, error))
                 return
         self._close_result.give(lambda: None)
-
-    def wait(self, ask: Callable[[NodeRuntime], Coroutine[Any, Any, T]], timeout_s: float | None = None) -> T:
-        """Run ``ask(runtime)`` on the event loop, and return its result or raise its exception.
-
-        Raises `StoreClosed` if the runtime ends first, and `TimeoutError` if the loop has not answered soon after ``timeout_s``.
-        """
-        check_may_block()
-        answer = ThreadResult[T]()
-        under_lock(self._handover_lock, partial(self._hand_over, ask, answer))
-        try:
-            return answer.wait(None if timeout_s is None else max(timeout_s, 0.0) + GRACE_S)
-        except asyncio.CancelledError:
-            raise _closed_error() from None
-        except TimeoutError:
-            if answer.has_outcome:
-                raise
-            raise TimeoutError(
-                f"no answer within {timeout_s:g} s. The event loop is late, or the process that runs the workflows is stopped. "
-                "Probably an async function computes or blocks: make that a plain `def` function, which runs in a thread. The "
-                "execution goes on."
-            ) from None
-        finally:
-            if not answer.has_outcome:  # after Ctrl-C, nobody waits for it any more
-                self._call_on_loop(answer.cancel)
-            del answer  # it holds the exception, whose traceback holds this frame
-
-    def _hand_over(self, ask: Callable[[NodeRuntime], Coroutine[Any, Any, T]], answer: ThreadResult[T]) -> None:
-        if self._is_loop_ending:
-            raise _closed_error()
-        self._loop.call_soon_threadsafe(self._start_request, ask, answer)
-
-    def _start_request(self, ask: Callable[[NodeRuntime], Coroutine[Any, Any, T]], answer: ThreadResult[T]) -> None:
-        answer.task = self._loop.create_task(ask(self.runtime))
-        answer.task.add_done_callback(answer.give_result)
 
     def end(self, within_s: float | None = None) -> None:
         """Close the runtime, as `NodeRuntime.close` does. Raises `TimeoutError` if that takes longer than ``within_s``.
@@ -306,10 +326,6 @@ class RuntimeThread:
             pass
         except Exception:
             log.exception("the store could not be closed")
-
-    def _call_on_loop(self, callback: Callable[[], object]) -> None:
-        with suppress(RuntimeError):  # the loop is closed
-            self._loop.call_soon_threadsafe(callback)
 
 
 def _closed_error() -> StoreClosed:

@@ -11,6 +11,7 @@ from markupsafe import Markup
 
 from durable.formatting import queue, shorten, wakes_at
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, Status, WorkflowMetadata
+from durable.journal.failures import full_message
 from durable.journal.unawaited_operations import is_saga_timer
 from durable.journal.values.summaries import summarized
 from durable.os_compat import utc_datetime
@@ -85,7 +86,9 @@ def failure(error: Failure, *remarks: str | None, opened: bool = False) -> Marku
     """Show an error, and its traceback without the frames of this library and of asyncio."""
     lines = _OUR_FRAME.sub("", error.traceback).strip()
     traceback = el("details.trace", el("summary", "Traceback"), el("pre", lines, tabindex=0), open=opened)
-    return join(el("p.message", el("b", kind_of(error)), " ", error.message), *remarks, traceback if 'File "' in lines else None)
+    return join(
+        el("p.message", el("b", kind_of(error)), " ", full_message(error)), *remarks, traceback if 'File "' in lines else None
+    )
 
 
 def doing(step: Command | JournalEntry, now_ms: int) -> Markup:

@@ -54,7 +54,7 @@ ENTERED_SAGAS: ContextVar[tuple[SagaScope, ...]] = ContextVar("durable_sagas", d
 """The sagas that the current task has entered or inherited, outermost first. Some may have ended."""
 
 
-def _open_sagas() -> tuple[SagaScope, ...]:
+def open_sagas() -> tuple[SagaScope, ...]:
     return tuple(saga for saga in ENTERED_SAGAS.get() if not saga.has_ended)
 
 
@@ -90,7 +90,7 @@ class Sagas:
             self.late_tasks.remove(asyncio.current_task())
             if sys.exception() is None:  # a clean-up still runs
                 self.late_numbers.add(sequence_number)
-        sagas = _open_sagas()
+        sagas = open_sagas()
         if sagas:
             self.by_step[sequence_number] = sagas
         for saga in sagas:

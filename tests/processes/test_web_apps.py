@@ -21,6 +21,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
+from support import postgres_servers
 from support.ports import free_port
 
 import durable
@@ -278,6 +279,10 @@ def test_a_django_project_takes_orders_and_its_other_commands_leave_the_folder_a
 
 # --- new code, and other kinds of servers
 
+THREAD_COUNT = """
+import threading
+app.post("/runtime-threads")(lambda: sum(thread.name == "durable" for thread in threading.enumerate()))
+"""
 PAYING = """
 import time
 import durable
@@ -296,6 +301,22 @@ async def process_order(ctx: durable.Context, order: str) -> str:
 def edit(shop: Path) -> None:
     (shop / "orders.new").write_text(PAYING.replace("old code", "newer code"), "utf8")
     (shop / "orders.new").replace(shop / "orders.py")
+
+
+@pytest.mark.parametrize("store", ["folder", "postgres"])
+def test_a_stop_interrupts_no_payment_that_a_plain_route_has_submitted(shop: Path, store: str) -> None:
+    pytest.importorskip("fastapi")
+    where = str(shop / "orders.db") if store == "folder" else postgres_servers.Schema().url
+    (shop / "app.py").write_text(FASTAPI_APP.replace('"orders.db"', repr(where)) + THREAD_COUNT, "utf8")
+    (shop / "orders.py").write_text(
+        PAYING.replace("time.sleep(0.05)", "open(order + '.begun', 'w').close(); time.sleep(1)"), "utf8"
+    )
+    with serving(shop, "-m", "uvicorn", "app:app", "--port", str(free_port())) as address:
+        post_all([f"{address}/phone-orders/{number}" for number in range(10)])
+        until(lambda: len(list(shop.glob("*.begun"))) == 10, lambda: list(shop.iterdir()))
+        assert post(f"{address}/runtime-threads") == "0"
+    with durable.open(where) as orders:
+        assert [orders.handle(str(number)).journal()[0].output for number in range(10)] == ["old code"] * 10
 
 
 def test_a_rolling_deploy_answers_every_request_and_interrupts_no_payment(shop: Path) -> None:

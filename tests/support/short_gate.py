@@ -22,7 +22,7 @@ FILE_NAMES_BY_FOLDER = {
         backups callers django encryption fence finished_work limits mishaps move open_transactions outage refusals requests rows
         sagas schema sqlalchemy submits transactions upgrade
     """,
-    "processes": "child_programs filming kill pools program_ends sharing",
+    "processes": "changed_values child_programs filming kill pools program_ends sharing",
     "released": "released",
     "semantics": "*",
     "type_checking": "*",

@@ -28,6 +28,12 @@ async def create(order: str) -> str:
     return "accepted"
 
 
+@app.post("/phone-orders/{order}")
+def create_in_a_thread(order: str) -> str:
+    handle = opening.submit(process_order, order, workflow_id=order)
+    return handle.workflow_id
+
+
 @app.post("/orders/{order}/approval")
 async def approve(order: str) -> str:
     await app.state.runtime.handle(order).send("approval", True, key="clerk")

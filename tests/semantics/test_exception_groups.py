@@ -1,0 +1,58 @@
+"""A person sees and finds the errors inside an exception group, while its recorded message stays as it is."""
+
+import asyncio
+
+import pytest
+from support.deployments import running
+
+import durable
+from durable.cli import main
+from durable.journal import failures
+
+
+@durable.function("group-ship")
+async def ship() -> None:
+    raise ConnectionError("the courier is down")
+
+
+@durable.workflow("group-order")
+async def order(ctx):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(ctx.call(ship))
+
+
+@durable.workflow("group-parent")
+async def parent(ctx):
+    await ctx.start(order, workflow_id="child")
+
+
+@pytest.mark.parametrize("store", ["folder", *(pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "cluster"))])
+def test_the_member_is_shown_and_found_for_a_child_and_its_parent(store, tmp_path, capsys, caplog):
+    with running(store, tmp_path) as address, durable.connect(address) as client:
+        with pytest.raises(durable.WorkflowFailed, match="ConnectionError: the courier is down"):
+            client.submit(parent, workflow_id="parent").result()
+        found = client.latest(text="courier")
+        assert {each.workflow_id for each in found} == {"parent", "child"}
+        assert all(each.error.message.endswith("(1 sub-exception)") for each in found)
+        main(["show", "parent", "--seeds" if store == "cluster" else "--store", address])
+    shown = capsys.readouterr().out
+    assert "the courier is down" in shown
+    assert f"test_exception_groups.py:{ship.__wrapped__.__code__.co_firstlineno + 2}" in shown
+    assert sum("the courier is down" in line for line in caplog.messages if "of workflow" in line) == 2
+
+
+class Problems(ExceptionGroup):
+    pass
+
+
+def nested(depth):
+    return ExceptionGroup("several", [nested(depth - 1)]) if depth else KeyError("sku")
+
+
+@pytest.mark.parametrize(
+    "group",
+    [nested(2), nested(7), Problems("own class", [KeyError("sku")]), ExceptionGroup("large", [KeyError("sku")] * 5_000)],
+    ids=["nested", "too deep to record", "subclass", "too large to record"],
+)
+def test_each_different_member_is_named_once(group):
+    assert failures.full_message(failures.record(group)) == f"{group}: KeyError: 'sku'"
