@@ -299,7 +299,7 @@ def _obstacle(snapshot: Snapshot) -> str:
     if len(open_calls) > 1:
         return f"{_named(open_calls[0])} and {_named(open_calls[1])} run side by side"
     if open_calls and snapshot.status.finished:
-        return f"it ends without waiting for {_named(open_calls[0])}, which may lack its `await`"
+        return f"it ends without waiting for {_named(open_calls[0])}, which may have lost a race, or lack its `await`"
     if sum(map(attempt, calls)) > CALLS_MAX:
         return f"it makes more than {CALLS_MAX} calls, counting retries"
     slept_ms = _slept_ms(snapshot.journal, is_asleep=not open_calls and not _has_ended(snapshot))

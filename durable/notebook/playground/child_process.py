@@ -63,7 +63,9 @@ class ChildProcess:
     async def _start(self, module: str, *arguments: Any) -> Any:
         """Run the ``main`` of a module, and send it its first request."""
         first = pickled(*arguments)
-        begin = f"import sys; sys.path[:] = {sys.path!r}; from {module} import main; main()"
+        # A demo starts dozens of processes, and their imports leave hardly any garbage to collect.
+        imports = f"gc.disable(); from {module} import main; gc.freeze(); gc.enable()"
+        begin = f"import gc, sys; sys.path[:] = {sys.path!r}; {imports}; main()"
         pipe = asyncio.subprocess.PIPE
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115  (`_end` closes it; a pipe that nobody reads would fill up)
         self._process = await start_python(  # in its own session, where the notebook's Ctrl-C does not reach

@@ -56,8 +56,9 @@ def _picture(transitions: Transitions, history: Sequence[Move], now: int) -> Fig
         drawn.append(_rule(rule, top, paint))
         top += RULE_PITCH
     if move not in rules:
-        drawn += [shapes.line((0, top + 1), (WIDTH, top + 1)), _rule(move, top + 6, "twice")]
-    return shapes.scene(drawn, top + 6 + STATE_HEIGHT, _caption(move, transitions))
+        words = "Against the table" if (move.state, move.event) in transitions else "Not in the table"
+        drawn += [label(0, top + 14, words, "durable-strong", anchor="start"), _rule(move, top + HEADING_HEIGHT, "twice")]
+    return shapes.scene(drawn, top + HEADING_HEIGHT + STATE_HEIGHT, _caption(move, transitions))
 
 
 def _caption(move: Move, transitions: Transitions) -> str:

@@ -503,6 +503,19 @@ def test_a_message_that_can_still_come_is_awaited_through_a_timeout_a_slow_body_
     run(main())
 
 
+def test_later_submits_do_not_carry_an_execution_past_its_breakpoint(store):
+    async def main():
+        worker = await notebook.start_worker(store, count, waiting)
+        await worker.submit(count, 50, workflow_id="counter")
+        for number in range(20):
+            await worker.submit(waiting, "nothing", workflow_id=f"w{number}")
+        await worker.run_until(finished="add_one", times=2)
+        await worker.kill()
+        assert worker.printed == ["adding one to 0", "adding one to 1"]
+
+    run(main())
+
+
 def test_downtime_ends_when_an_attempt_begins_in_the_notebook(store):
     async def main():
         worker = await notebook.start_worker(store, stumbling)
