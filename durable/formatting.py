@@ -7,12 +7,13 @@ run is worth a line, and two runs should read alike.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from os.path import commonprefix
 from typing import Any
 
 from durable.journal.entries import Command, EntryType, Failure, JournalEntry, QueueWait
-from durable.journal.failures import members
+from durable.journal.failures import full_message
 from durable.journal.unawaited_operations import TIMEOUT, is_saga_timer
 from durable.journal.values.summaries import summarized
 from durable.os_compat import utc_datetime
@@ -177,7 +178,7 @@ def short_name(name: str, characters: int, names: Collection[str]) -> str:
 def failure(error: Failure) -> str:
     """``PaymentDeclined: card is empty``, without the module, which in a notebook is only noise. A group lists its members."""
     kind = error.qualname.rpartition(".")[2]
-    message = "; ".join(dict.fromkeys(map(failure, members(error)))) or error.message
+    message = re.sub(r"unhandled errors in a TaskGroup \(\d+ sub-exceptions?\): ", "", full_message(error))  # room is short
     return f"{kind}: {message}" if message else kind
 
 

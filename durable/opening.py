@@ -69,7 +69,8 @@ class Opening(Displayed, BlockingClient):
 
     Await it, or enter it with ``async with``, and it gives a `NodeRuntime`. Code that is not async enters it with ``with``, calls
     `start`, or simply calls its methods, the first of which opens the store. Any number of threads may do so. While an
-    ``async with`` block is open, their calls go to that block's runtime.
+    ``async with`` block is open, their calls go to that block's runtime, and a call that still waits at its end raises
+    `StoreClosed`.
     """
 
     def __init__(
@@ -115,7 +116,7 @@ class Opening(Displayed, BlockingClient):
             portal, self._portal = self._portal, None
             if portal is not None:
                 portal.refuse_calls()
-                if self._thread is not None:  # a blocking call on the event loop has started it
+                if self._thread is not None:  # `_wait` has started it
                     await asyncio.to_thread(under_lock, _turn(), self._release_thread)
 
     def _check_may_open(self) -> None:
@@ -133,6 +134,7 @@ class Opening(Displayed, BlockingClient):
         """
         if self._portal is None:
             self._begin()
+        self._closed = False
         return self
 
     def close(self) -> None:
@@ -168,7 +170,7 @@ class Opening(Displayed, BlockingClient):
     def _wait(self, ask: Callable[[Client], Coroutine[Any, Any, T]], timeout_s: float | None = None) -> T:
         self._check_host_can_answer()
         portal = self._portal
-        if portal is not None and portal.can_answer:
+        if portal is not None and self._thread is None and portal.is_responsive():
             return portal.wait(ask, timeout_s)
         thread = self._thread
         if thread is None:
@@ -176,7 +178,7 @@ class Opening(Displayed, BlockingClient):
                 raise StoreClosed(f"{self._name} was closed; what was accepted continues when it is started again")
             if portal is not None:
                 log.warning(
-                    "a blocking call opens %s a second time. In async code, await the runtime from `async with`.", self._name
+                    "%s is opened a second time, for a blocking call: the event loop of its `async with` is blocked", self._name
                 )
             thread = self._begin()
         return thread.wait(ask, timeout_s)

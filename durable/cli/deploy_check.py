@@ -11,7 +11,7 @@ import logging
 import re
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, redirect_stdout
+from contextlib import closing, contextmanager, redirect_stdout
 from dataclasses import dataclass, field
 
 from durable.cli.operating import exit_code
@@ -20,12 +20,12 @@ from durable.cli.store_access import ask_remote, is_remote, read_folder
 from durable.client.base import Client
 from durable.client.requests import Listing
 from durable.errors import DurableError, JournalCorrupted, NotRegistered, ReplayError, WorkflowNotFound
-from durable.journal import keys
-from durable.journal.entries import FINISHED, Status
+from durable.journal import failures, keys
+from durable.journal.entries import FINISHED, INSTANT, Command, Status
 from durable.runtime.inspection import candidates, export
 from durable.storage.queries import NodeStorage
 from durable.storage.search_rows import SearchRows
-from durable.testing.replays import read_export
+from durable.testing.replays import ParsedExport, read_export
 from durable.workflows.registry import SCHEDULE_WORKFLOW
 from durable.workflows.replayer import replay_registered
 
@@ -124,7 +124,7 @@ class DeployCheck:
             return
         try:
             with redirect_stdout(io.StringIO()):  # a workflow may print
-                replay_registered(run.start, run.rows, run.workflow_id, 0, run.value_bytes_max).close()
+                _check_goes_on(run)
         except (ReplayError, NotRegistered) as error:
             self._add_stopped(run.workflow_id, run.workflow, str(error))
         self._replayed_count += 1
@@ -154,6 +154,16 @@ class DeployCheck:
             put_lines(f"  | {line}" for line in cause.example.split("\n"))
         if unnamed_count := self.stopped_count - sum(len(cause.first_ids) for cause in self._causes.values()):
             put_lines(["", f"Not named here: {unnamed_count}. With --json, each is listed with its error."])
+
+
+def _check_goes_on(run: ParsedExport) -> None:
+    """Replay as a worker would. Raises `ReplayError` also if the code ends where the old code had just begun to wait."""
+    with closing(replay_registered(run.start, run.rows, run.workflow_id, 0, run.value_bytes_max)) as machine:
+        outcome = machine.outcome
+    last_row = run.rows[-1]
+    if outcome is not None and type(last_row) is Command and last_row.entry_type not in INSTANT:
+        ending = "returned" if outcome.error is None else f"raised {failures.headline(outcome.error)}"
+        raise ReplayError(f"workflow {run.workflow_id!r} would end at once: where the old code waits, the new code has {ending}")
 
 
 def _unfinished_ids(storage: NodeStorage, partition: int, workflow: str | None) -> Iterator[str]:

@@ -41,6 +41,8 @@ GRACE_S = 1.0
 """How much later than its timeout an answer may come before the caller stops waiting for the event loop."""
 WAKE_INTERVAL_S = 0.25
 """How often a waiting caller wakes up. A signal that arrives just before the wait, or in another thread, does not wake it."""
+ECHO_S = 3.0
+"""An event loop that has not turned for this long counts as blocked."""
 EXIT_GRACE_S = 5.0
 """How long the end of the process waits for a runtime beyond its `NodeConfig.drain`."""
 
@@ -172,10 +174,16 @@ class Portal:
         """Held by whoever hands a coroutine to the loop, so that the loop does not end with one that has not begun."""
         self._is_loop_ending = False
 
-    @property
-    def can_answer(self) -> bool:
-        """Whether the loop goes on turning while the current thread waits."""
-        return self._loop.is_running() and asyncio._get_running_loop() is not self._loop
+    def is_responsive(self) -> bool:
+        """Whether the loop turns while the current thread waits. It may itself be blocked, waiting for this very thread."""
+        if not self._loop.is_running() or asyncio._get_running_loop() is self._loop:
+            return False
+        echo = ThreadResult[bool]()
+        self._call_on_loop(partial(echo.give, lambda: True))
+        try:
+            return echo.wait(ECHO_S)
+        except TimeoutError:
+            return False
 
     def wait(self, ask: Callable[[NodeRuntime], Coroutine[Any, Any, T]], timeout_s: float | None = None) -> T:
         """Run ``ask(runtime)`` on the event loop, and return its result or raise its exception.

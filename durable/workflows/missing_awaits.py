@@ -11,18 +11,9 @@ from collections.abc import Iterator
 
 from durable.workflows.child import Child
 
-AWAITED_METHODS = {
-    "call",
-    "side_effect",
-    "sleep",
-    "sleep_until",
-    "send",
-    "receive",
-    "receive_question",
-    "start",
-    "result_of",
-    "first",
-}
+WAITS = {"receive", "receive_question", "result_of", "first"}
+"""The methods that are called only for their result."""
+AWAITED_METHODS = WAITS | {"call", "side_effect", "sleep", "sleep_until", "send", "start"}
 CONVERSIONS = {"bool", "int", "float", "len", "list", "dict", "set", "tuple", "sorted", "sum", "any", "all", "enumerate", "range"}
 
 
@@ -53,21 +44,23 @@ class MissingAwaits:
     def _lacks_await(self, operation: ast.Call) -> bool:
         match self._parents[operation]:
             case ast.Expr():
-                return self._method(operation) in ("receive", "result_of")  # the others have an effect even so
+                return self._method(operation) in WAITS
             case ast.Assign(targets=[ast.Name(name)]) | ast.AnnAssign(target=ast.Name(name)):
-                return self._is_variable_misused(name)
+                return self._is_variable_misused(name, must_be_read=self._method(operation) in WAITS)
         return self._needs_result(operation) or self._is_only_looked_at(operation)
 
-    def _is_variable_misused(self, name: str) -> bool:
+    def _is_variable_misused(self, name: str, must_be_read: bool) -> bool:
         mentions = [node for node in self._parents if isinstance(node, ast.Name) and node.id == name]
         reads = [node for node in mentions if isinstance(node.ctx, ast.Load)]
+        if not reads:
+            return must_be_read
         bindings = [self._parents[node] for node in mentions if node not in reads]
         bindings += [node for node in self._parents if name in (getattr(node, "arg", None), getattr(node, "name", None))]
         is_always_an_operation = all(self._method(getattr(binding, "value", None)) for binding in bindings)
         if is_always_an_operation and any(map(self._needs_result, reads)):
             return True
         # Otherwise `if timer:` may only ask whether there is a timer to await.
-        return bool(reads) and all(self._needs_result(read) or self._is_only_looked_at(read) for read in reads)
+        return all(self._needs_result(read) or self._is_only_looked_at(read) for read in reads)
 
     def _needs_result(self, use: ast.AST) -> bool:
         """Whether an operation makes no sense in this place."""
@@ -110,6 +103,6 @@ class MissingAwaits:
         match self._parents[use]:
             case ast.Compare() | ast.FormattedValue() | ast.Call(ast.Name("print" | "str")):
                 return True
-            case ast.Call(ast.Attribute(ast.Attribute(attr="logger"))):
+            case ast.Call(ast.Attribute(ast.Attribute(attr="logger"))) | ast.Attribute(attr="name" | "payload"):
                 return True
         return False

@@ -33,8 +33,12 @@ async def chat(ctx):
 
 
 async def timers_of(deployment):
+    """Return the ids of the executions that have a timer."""
+    if deployment.schema:
+        return {row[0] for row in deployment.schema.sql("select workflow_id from durable.rows where substr(key, 3, 1) = 't'")}
     engines = [worker._host.engine if deployment.kind == "cluster" else worker._engine for worker in deployment.workers]
-    return {timer for engine in engines for partition in engine.ownerships for timer in engine.storage.timers(partition, 0, 2**64)}
+    rows = [timer for engine in engines for partition in engine.ownerships for timer in engine.storage.timers(partition, 0, 2**64)]
+    return {workflow_id for _, workflow_id, *_ in rows}
 
 
 @pytest.mark.parametrize("store", KINDS)
@@ -82,7 +86,7 @@ def test_the_block_frees_the_executions_from_before_and_after_a_bad_deploy(store
         until(lambda: deployment.client.handle("woken").status() is Status.DIVERGED)
         begin_waiting("new")
         assert would_stop() == ["asleep", "slow", "woken"]
-        assert {"asleep", "new"} <= {workflow_id for _, workflow_id, *_ in timers()}
+        assert {"asleep", "new"} <= timers()
 
         edit("Hello", 3_600, "ctx.values_may_change()")
         assert would_stop() == []

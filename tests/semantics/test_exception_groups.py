@@ -6,6 +6,7 @@ import pytest
 from support.deployments import running
 
 import durable
+from durable import formatting
 from durable.cli import main
 from durable.journal import failures
 
@@ -56,3 +57,11 @@ def nested(depth):
 )
 def test_each_different_member_is_named_once(group):
     assert failures.full_message(failures.record(group)) == f"{group}: KeyError: 'sku'"
+
+
+@pytest.mark.parametrize(
+    ("message", "shown"), [("unhandled errors in a TaskGroup", ""), ("invoice 7", "invoice 7 (1 sub-exception): ")]
+)
+def test_a_table_drops_only_the_stock_phrase_of_a_task_group(message, shown):
+    group = failures.record(ExceptionGroup(message, [KeyError("sku")]))
+    assert formatting.failure(group) == f"ExceptionGroup: {shown}KeyError: 'sku'"

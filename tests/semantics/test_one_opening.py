@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -39,12 +40,17 @@ def test_a_thread_shares_the_runtime_and_its_wait_ends_with_the_block():
     asyncio.run(main())
 
 
-def test_a_blocking_call_on_the_event_loop_still_works_with_a_warning_and_its_runtime_ends_too(caplog):
+@pytest.mark.parametrize("caller", ["the loop", "a thread that the loop waits for"])
+def test_a_call_that_blocks_the_event_loop_works_with_a_warning_and_its_runtime_ends_too(caller, caplog, monkeypatch):
+    monkeypatch.setattr("durable.runtime.background_thread.ECHO_S", 0.01)
     opening = durable.open("memory:")
 
     async def main():
         async with opening:
-            opening.submit(waits)
+            if caller == "the loop":
+                opening.submit(waits)
+            else:
+                ThreadPoolExecutor().submit(opening.submit, waits).result(60)
             return opening._thread
 
     assert not asyncio.run(main()).is_open

@@ -17,12 +17,14 @@ async def greet(words: str) -> None:
     pass
 
 
-def define(greeting="Hi", timeout=600):
+def define(greeting="Hi", timeout=600, meanwhile=str):
     @durable.workflow("checked-order")
     async def order(ctx, number: int):
         if number % 2:
             await ctx.call(greet, f"{greeting} {number}")
-        await ctx.receive("reply", timeout=timeout + number)
+        reply = ctx.receive("reply", timeout=timeout + number)
+        meanwhile(number)
+        await reply
 
     return order
 
@@ -59,6 +61,12 @@ def test_executions_are_grouped_by_cause_and_the_folder_is_untouched(folder, cap
 
 def test_a_workflow_that_the_new_code_lacks_would_stop(folder, capsys, monkeypatch):
     monkeypatch.delitem(REGISTRY.workflows, "checked-order")
+    assert check(folder) == 1
+    assert "5 executions of checked-order" in capsys.readouterr().out
+
+
+def test_code_that_raises_after_the_last_recorded_step_would_stop(folder, capsys):
+    define(meanwhile={}.pop)
     assert check(folder) == 1
     assert "5 executions of checked-order" in capsys.readouterr().out
 

@@ -78,6 +78,8 @@ def warnings_about(body: str, folder: Path) -> list[str]:
         "await c.call(g, price=c.call(f))",
         "await c.call(f)['price']",
         "x = c.call(f).price",
+        "winner = c.first(a=c.sleep(1)); x = winner.name",
+        "ok = c.receive('approval')",
         "total += c.call(f)",
         "a, b = c.call(f)",
         "for x in c.call(f): pass",
