@@ -235,7 +235,8 @@ class Opening(Displayed, BlockingClient):
 
     def _peek(self, ask: Callable[[Client], Coroutine[Any, Any, T]]) -> T | str:
         """Return the answer, or the reason why there is none. A repr must not open the store, raise, or wait for long."""
-        if self._thread is None:
+        portal = self._portal
+        if self._thread is None and not (portal is not None and portal.is_responsive()):
             return self._standing
         try:
             return self._wait(ask, 0.0)

@@ -11,7 +11,7 @@ import itertools
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -25,9 +25,6 @@ from durable.notebook.playground.temp_folders import read_journal, remove_folder
 from durable.notebook.playground.worker import Worker, start_worker
 from durable.notebook.progress import ProgressBar
 from durable.workflows.workflow_definition import Workflow
-
-if TYPE_CHECKING:
-    from durable.testing import Send
 
 CALLS_MAX = 15
 """Each attempt at a call costs two kills, and so four processes."""
@@ -72,7 +69,7 @@ async def kill_everywhere(
     workflow: Workflow[Any, Any],
     *input: Any,
     look: Callable[[str], Any] | None = None,
-    sends: Sequence[Send | tuple[str, Any]] = (),
+    sends: Sequence[object] = (),
 ) -> list[KilledRun]:
     """Run a workflow again and again, kill its process with SIGKILL at another call each time, and let a new process finish it.
 
@@ -105,7 +102,8 @@ async def kill_everywhere(
         *input: its input, if it takes one.
         look: takes a workflow id, and returns what the outside world holds for it. It is called after each kill, and at each end.
             It may be async.
-        sends: messages from outside, as ``(channel, value)``. They are all in the mailbox when the workflow begins.
+        sends: messages from outside, as ``(channel, value)`` or as a `durable.testing.Send` without a delay. They are all in the
+            mailbox when the workflow begins.
     """
     if not isinstance(workflow, Workflow):
         raise TypeError(f"kill_everywhere takes a function that is decorated with @durable.workflow, not {workflow!r}")
@@ -130,14 +128,12 @@ async def kill_everywhere(
         bar.close()
 
 
-def _message(send: Send | tuple[str, Any]) -> tuple[str, Any]:
-    from durable.testing import Send
-
-    match send:
-        case (str(channel), value) | Send(channel=channel, value=value, after=0, workflow_id=None):
+def _message(send: object) -> tuple[str, Any]:
+    match send:  # a `Send` is known by its fields, because `durable.testing` builds on this package
+        case (str(channel), value) | object(channel=channel, value=value, after=0, workflow_id=None):
             return channel, value
-        case Send():
-            raise _refusal(f"the message on {send.channel!r} has a delay or another receiver")
+        case object(channel=channel):
+            raise _refusal(f"the message on {channel!r} has a delay or another receiver")
     raise TypeError(f"sends takes a list of pairs, as in sends=[('approval', True)], and {send!r:.80} is not such a pair")
 
 

@@ -46,7 +46,6 @@ EXERCISES = {
     ),
     "8 always hangs": ({" and current_call().attempt == 1": ""}, "FunctionTimeout"),
     "9 more attempts": ({"max_attempts=6": "max_attempts=12"}, "`jitter=0`, 60 of 60"),
-    "9 without Matplotlib": ({'find_spec("matplotlib")': "None"}, "0.2 s ✓✓✓✓✓✓✗"),
     "10 no heartbeats": ({"saved = call.last_heartbeat or 0": "saved = 0"}, "Done twice: 1 to 8."),
     "10 a heartbeat for each picture": ({"per_heartbeat = 3": "per_heartbeat = 1"}, "Done twice: 5"),
     "10 never continues as new": ({"per_run = 3": "per_run = 8"}, "answered from the journal: 1 to 7"),

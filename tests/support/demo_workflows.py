@@ -210,6 +210,7 @@ def open_gate(demo: ModuleType) -> None:
 WORLDS = {
     "03-remote-commands": World(uses=("store_room", "bank"), outlives=("busy", "ledger"), prepare=shop),
     "05-saga": World(outlives=("rooms", "cancellations"), prepare=companies),
+    "09-automatic-retry": World(outlives=("requests",)),
     "13-node-failure": World(prepare=open_gate),
     "14-agent-killed": World(uses=("bank",), outlives=("keys",), prepare=office, replaces=("address",)),
 }
@@ -292,6 +293,7 @@ SCENES = {
         sends=events("ship", "pay", "pay", "cancel", "pack"),
     ),
     "08 an album": Scene("08-parallel-fan-out", "album", 7, [f"small-{picture}.png" for picture in range(7)]),
+    "09 a client": Scene("09-automatic-retry", "client", 0.5),
     "09 at once": Scene("09-automatic-retry", "pay", {"card": "good"}, "paid at attempt 1"),
     "09 a short outage": Scene("09-automatic-retry", "pay", {"card": "good", "outage": 3}, "paid at attempt 4"),
     "09 a long outage": Scene("09-automatic-retry", "pay", AWAY, status=REFUSED),
