@@ -23,6 +23,7 @@ def faults(html: str) -> Iterator[str]:
     """Yield each way in which a page breaks the rules."""
     page = BeautifulSoup(html[html.index("<article") : html.rindex("</article>")], "html.parser")
     take(page, NOT_READ)
+    take(page, ".book-opening")  # the notebook below has the same figure
     take(page, f"details:has(> summary:-soup-contains('{SCEPTIC}'))")
     for code in page.select("code"):
         if re.fullmatch(r"test_\w+", name := code.get_text()):

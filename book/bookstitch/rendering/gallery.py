@@ -83,7 +83,9 @@ def picture_cell(cells: list[Any]) -> Any:
 
 
 def is_picture(data: dict[str, Any]) -> bool:
-    return any(mime_type.startswith("image/") for mime_type in data) or "<svg" in data.get("text/html", "")
+    html = data.get("text/html", "")
+    is_stepped_plot = "<bookstitch-steps" in html and "<img" in html
+    return any(mime_type.startswith("image/") for mime_type in data) or "<svg" in html or is_stepped_plot
 
 
 def question(opening_box: nodes.Element) -> str:

@@ -21,7 +21,7 @@ def test_a_thread_shares_the_runtime_and_its_wait_ends_with_the_block():
     def route():
         with opening:
             handle = opening.submit(waits, workflow_id="w")
-        assert "opening-waits" in handle._repr_html_()
+        assert "opening-waits" in handle._repr_mimebundle_()["text/html"]
         with pytest.raises(TimeoutError):
             handle.result(0.01)
 
