@@ -157,7 +157,7 @@ class DeployCheck:
 
 
 def _check_goes_on(run: ParsedExport) -> None:
-    """Replay as a worker would. Raises `ReplayError` also if the code ends where the old code had just begun to wait."""
+    """Replay as a worker would. Raises `ReplayError` if the code diverges, or ends where the old code was waiting."""
     with closing(replay_registered(run.start, run.rows, run.workflow_id, 0, run.value_bytes_max)) as machine:
         outcome = machine.outcome
     last_row = run.rows[-1]

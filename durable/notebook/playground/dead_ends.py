@@ -1,7 +1,7 @@
 """Finds out that a worker has nothing left to do, so that no cell waits for a step that cannot come.
 
 A worker carries out one request at a time, and admits no other process to its store. So during a request, a message can only come
-from one of its own executions. In doubt, the wait goes on.
+from one of its own executions. If it is unclear whether a step can come, the worker keeps waiting.
 """
 
 from __future__ import annotations
