@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+import tomllib
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -16,7 +18,7 @@ from bookstitch.publishing.contents import Page
 from bookstitch.sphinx_engine import commands
 from bookstitch.steps import steps
 from bs4 import BeautifulSoup
-from press import STORY_PARTS, text
+from press import STORY_PARTS, search, text
 
 CONFIGURATION = f"""\
 extensions = ["bookstitch", "press"]
@@ -139,3 +141,25 @@ def test_an_article_on_paper_is_unfolded_and_links_within_the_file() -> None:
 def test_story_pdf_names_parts_that_the_book_has() -> None:
     parts = yaml.safe_load((REPOSITORY / "_toc.yml").read_text("utf8"))["parts"]
     assert [part["caption"] for part in parts[:2]] == STORY_PARTS
+
+
+@pytest.mark.parametrize(
+    ("better", "worse"),
+    [
+        ("# Games\ndice dice cards", "# Games\ndice cards cards"),
+        ("# Games\ndice", "# Games\ndice" + " cards" * 20),
+        ("# Games\n## Dice\ncards", "# Games\n## Cards\ndice"),
+        ("# Dice\n## Games", "# Games\n## Dice"),
+        ("# Games\ndice dice", "# Games\n[dice](dice/dice.md#dice) cards"),
+    ],
+    ids=["repeated", "short page", "heading", "title", "not in an address"],
+)
+def test_the_search_weighs_a_word_by_how_much_the_page_is_about_it(better: str, worse: str) -> None:
+    script = search.index({"better": better, "worse": worse})
+    weights = json.loads(script.partition(" = ")[2].removesuffix(";\n"))["weights"]["dice"]
+    assert weights["0"] > weights["1"]
+
+
+def test_the_readers_words_belong_to_pages_that_exist() -> None:
+    names = tomllib.loads(search.READERS_WORDS.read_text("utf8"))
+    assert [name for name in names if not (REPOSITORY / f"book/chapters/{name}.md").exists()] == []
