@@ -35,13 +35,12 @@ def test_the_first_page_leads_to_every_page_in_order() -> None:
     assert listed == [short(name) for name in TASKS]
 
 
-@pytest.mark.parametrize("name", TASKS, ids=short)
-def test_a_program_is_linked_for_readers_on_a_forge(name: str) -> None:
-    """A forge runs no directive, and shows an empty box in its place."""
-    if "{code-cell}" in PAGES[name]:  # a notebook holds its programs itself
-        return
-    for line_above, path in re.findall(r"^(.*)\n```\{(?:whole|literalinclude)\} (.*)", PAGES[name], re.MULTILINE):
-        assert line_above == f"Source: [{Path(path).name}]({path})"
+def test_every_listing_of_the_book_links_to_its_file() -> None:
+    """An excerpt doesn't run by itself, and a forge shows an empty box in place of any listing."""
+    listing = re.compile(r"^(.*)\n```\{(?:whole|literalinclude)\} (.*)", re.MULTILINE)
+    for page in (REPOSITORY / "book/chapters").rglob("*.md"):
+        for line_above, path in listing.findall(page.read_text("utf8")):
+            assert line_above == f"Source: [{Path(path).name}]({path})", page
 
 
 def test_a_runtime_is_called_runtime() -> None:

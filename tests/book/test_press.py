@@ -30,7 +30,7 @@ html_theme, html_theme_options = "sphinx_book_theme", {{"article_footer_items": 
 
 @pytest.fixture
 def dice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Book:
-    for name in ("BOOK_URL", "BOOK_EXTRAS"):
+    for name in ("BOOK_URL", "BOOK_REPOSITORY", "BOOK_EXTRAS"):
         monkeypatch.delenv(name, raising=False)
     book = Book(tmp_path)
     (tmp_path / "conf.py").write_text(CONFIGURATION, "utf8")
@@ -54,6 +54,28 @@ def test_a_plain_build_has_markdown_and_links_to_nothing_that_it_did_not_make(di
     assert '<a href="roll.md">' in dice.html("text/roll")
     assert not re.findall(r"\.pdf|lite/|og:image|og:url", dice.html("text/roll"))
     assert not (site / "sitemap.xml").exists()
+
+
+def test_an_excerpt_offers_its_whole_file(dice: Book) -> None:
+    program = "sides = 6\nprint(sides)\n"
+    (dice.root / "text/dice.py").write_text(program, "utf8")
+    excerpt = "Source: [dice.py](dice.py)\n```{literalinclude} dice.py\n:lines: 2\n```\n"
+    dice.page("text/roll", f'# Roll\n\n<!-- @demo:num="1" -->\n\n{excerpt}')
+    site = built(dice)
+    [link] = BeautifulSoup(dice.html("text/roll"), "html.parser").select(".listing-source a")
+    assert (site / "text" / link["href"]).read_text("utf8") == program
+
+
+def test_pages_link_to_the_repository_once_its_address_is_known(dice: Book, monkeypatch: pytest.MonkeyPatch) -> None:
+    dice.page("text/roll", '# Roll\n\nClone [the code](../../README.md).\n\n<!-- @demo:num="1" -->')
+    built(dice)
+    assert "<p>Clone the code.</p>" in dice.html("text/roll")
+    assert "The source code" not in dice.html("text/roll")
+
+    monkeypatch.setenv("BOOK_REPOSITORY", "https://example.org/ada/dice")
+    built(dice)
+    links = BeautifulSoup(dice.html("text/roll"), "html.parser").find_all(href="https://example.org/ada/dice")
+    assert [link.get_text() for link in links] == ["the code", "The source code"]
 
 
 def test_a_program_is_highlighted_by_its_text_and_replaces_its_link(dice: Book, capsys: pytest.CaptureFixture[str]) -> None:
