@@ -35,7 +35,9 @@
   const asked = words(new URLSearchParams(location.search).get("q") ?? "");
   Scorer.score = ([, title, anchor, , score]) => {
     const isNamed = !anchor && asked.every(word => words(title).some(each => each.startsWith(word)));
+    const isFullName = title.toLowerCase() === asked.join(" ") && title.includes(".");   // as in "durable.open"
     const isOtherTerm = anchor.startsWith("#term-") && score < 100;   // a longer term that contains the query
-    return isNamed ? score + 100 : isOtherTerm ? score / 10 : score;
+    if (isNamed || isFullName) return score + 100;
+    return isOtherTerm ? score / 10 : score;
   };
 }

@@ -76,9 +76,11 @@ def count_mentions(markdown_by_page: dict[str, str]) -> dict[str, dict[int, floa
 
 def index(markdown_by_page: dict[str, str]) -> str:
     """Return the script that lists the pages, and each term's weight in them. Weights are whole numbers, to keep it small."""
+    mentions = count_mentions(markdown_by_page)
     weights = {}
-    for term, counts in sorted(count_mentions(markdown_by_page).items()):
-        rarity = math.log(1 + len(markdown_by_page) / len(counts))
+    for term, counts in sorted(mentions.items()):
+        # Few headings have the pair "running workflow", yet it says as little as its words do.
+        rarity = mean(math.log(1 + len(markdown_by_page) / len(mentions[word])) for word in term.split())
         weights[term] = {position: math.ceil(20 * rarity * count / (count + SATURATION)) for position, count in counts.items()}
     data = json.dumps({"pages": list(markdown_by_page), "weights": weights}, separators=(",", ":"))
     return f"const SEARCH_WEIGHTS = {data};\n"

@@ -122,7 +122,8 @@ def test_terminal_sessions_run_only_python_and_durable(chapter: Path) -> None:
 
 def printed_programs(page: Path) -> dict[str, str]:
     """The programs that a page holds in its own text, by the file name that introduces each."""
-    return dict(re.findall(r"`(\w+\.py)`:\n\n```python\n(.*?)^```", page.read_text("utf8"), re.MULTILINE | re.DOTALL))
+    name_or_link = r"`(\w+\.py)`(?:\]\(\S+\))?"
+    return dict(re.findall(rf"{name_or_link}:\n\n```python\n(.*?)^```", page.read_text("utf8"), re.MULTILINE | re.DOTALL))
 
 
 def save_programs(page: Path, folder: Path) -> None:

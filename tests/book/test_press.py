@@ -63,6 +63,7 @@ def test_an_excerpt_offers_its_whole_file(dice: Book) -> None:
     dice.page("text/roll", f'# Roll\n\n<!-- @demo:num="1" -->\n\n{excerpt}')
     site = built(dice)
     [link] = BeautifulSoup(dice.html("text/roll"), "html.parser").select(".listing-source a")
+    assert link.get_text() == "text/dice.py"
     assert (site / "text" / link["href"]).read_text("utf8") == program
 
 
