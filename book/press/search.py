@@ -32,11 +32,13 @@ class EnglishQuestions(SearchEnglish):
     """English, without the words that turn a subject into a question. Sphinx drops them from the query too."""
 
     lang = "en-questions"
+    # Sphinx 9's own list has words that matter here, such as "once" and "down".
     stopwords = {
-        *SearchEnglish.stopwords,
         *("how", "what", "when", "where", "which", "who", "why"),
-        *("am", "can", "could", "did", "do", "does", "has", "have", "must", "should", "would"),
-        *("an", "from", "i", "me", "my", "our", "s", "so", "t", "we", "you", "your"),
+        *("am", "are", "be", "can", "could", "did", "do", "does", "has", "have", "is", "must", "should", "was", "will", "would"),
+        *("a", "an", "i", "it", "me", "my", "our", "such", "that", "the", "their", "these", "they", "this", "we", "you", "your"),
+        *("and", "as", "at", "but", "by", "for", "from", "if", "in", "into", "no", "not", "of", "on", "or", "so", "to", "with"),
+        *("then", "there", "s", "t"),  # the last two are the ends of "what's" and "can't"
     }
 
 
