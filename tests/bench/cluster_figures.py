@@ -170,7 +170,7 @@ def _processes(both: Any, values: Mapping[str, Any]) -> None:
             axes.plot(ordered, shares, label=label, **style)
         axes.set_xlim(left=0)
         axes.set_ylim(0, 1.05)
-        axes.legend(frameon=False, labelcolor="linecolor", loc="lower right")
+        axes.legend(frameon=False, labelcolor="linecolor", loc="upper left", bbox_to_anchor=(0.15, 1))
         axes.set_xlabel("seconds")
         axes.set_ylabel("share of the rounds")
         axes.set_title(f"Five processes, {'the defaults' if preset == 'default' else 'the LAN preset'}", loc="left", fontsize=11)
