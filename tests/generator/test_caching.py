@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import re
 import shutil
 import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from bookstitch.caching.traces import read_log
 
 pytest.importorskip("myst_nb", reason="the extra `book` is not installed")
 
@@ -284,3 +288,22 @@ def test_a_committed_result_needs_no_kernel(shop: Shop, tmp_path: Path, monkeypa
 def test_results_folder_is_refused_if_it_holds_other_files(shop: Shop, folder: str) -> None:
     with pytest.raises(BookError, match="holds other files; name a new folder"):
         shop.executed(results=folder)
+
+
+def test_parallel_runs_read_their_logs_while_the_collector_switches_threads(tmp_path):
+    entries = [("read", number, [[]] * 400) for number in range(30)]  # long enough for a collection inside each parse
+    log = tmp_path / "log"
+    log.write_text("".join(f"{entry}\n" for entry in entries), "ascii")
+
+    def read_at_depth(depth):
+        return read_at_depth(depth - 1) if depth else read_log(log)[0]
+
+    def switch_threads(_phase, _info):
+        time.sleep(0.001)
+
+    gc.callbacks.append(switch_threads)
+    try:
+        with ThreadPoolExecutor(2) as pool:
+            assert list(pool.map(read_at_depth, [0, 5])) == [entries, entries]
+    finally:
+        gc.callbacks.remove(switch_threads)
