@@ -291,7 +291,7 @@ def test_results_folder_is_refused_if_it_holds_other_files(shop: Shop, folder: s
 
 
 def test_parallel_runs_read_their_logs_while_the_collector_switches_threads(tmp_path):
-    entries = [("read", number, [[]] * 400) for number in range(30)]  # long enough for a collection inside each parse
+    entries = [("read", number, [[]] * 100) for number in range(30)]  # long enough for a collection inside each parse
     log = tmp_path / "log"
     log.write_text("".join(f"{entry}\n" for entry in entries), "ascii")
 
@@ -301,9 +301,12 @@ def test_parallel_runs_read_their_logs_while_the_collector_switches_threads(tmp_
     def switch_threads(_phase, _info):
         time.sleep(0.001)
 
+    thresholds = gc.get_threshold()
+    gc.set_threshold(100, 1000, 1000)
     gc.callbacks.append(switch_threads)
     try:
         with ThreadPoolExecutor(2) as pool:
             assert list(pool.map(read_at_depth, [0, 5])) == [entries, entries]
     finally:
         gc.callbacks.remove(switch_threads)
+        gc.set_threshold(*thresholds)
