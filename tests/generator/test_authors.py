@@ -492,7 +492,8 @@ def test_the_manual_s_first_book_works_as_written(tmp_path: Path) -> None:
     install = example("your-own-book", "-m venv")
     start = example("demos", "bookstitch new")
     (tmp_path / "checkout").mkdir()
-    (tmp_path / "checkout" / "book").symlink_to(REPOSITORY / "book")
+    for name in ("book", ".ci"):
+        (tmp_path / "checkout" / name).symlink_to(REPOSITORY / name)
     script = install + start if os.environ.get("BOOKSTITCH_INSTALL") else start
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     subprocess.run(["bash", "-ec", script], cwd=tmp_path / "checkout", env={**os.environ, "PATH": path}, check=True, timeout=900)

@@ -40,6 +40,12 @@ def test_the_main_lock_satisfies_every_requirement_of_the_project():
             assert versions[name] in requirement.specifier, "run `nox -s lock -- --no-upgrade`"
 
 
+def test_the_lock_in_the_readme_satisfies_every_requirement_of_the_generator():
+    versions = dict(pin.split()[0].split("==") for pin in pins_in(LOCKS / "sphinx.txt"))
+    for requirement in map(Requirement, tomllib.loads((ROOT / "book/pyproject.toml").read_text())["project"]["dependencies"]):
+        assert versions[canonicalize_name(requirement.name)] in requirement.specifier, "run `nox -s lock -- --no-upgrade`"
+
+
 def files_in_shares(part):
     shares = map(scheduling.parse_share, re.findall(rf"(?m)^{part} .*--share (\S+)", GATE))
     return sorted(file for share in shares for file in scheduling.files_of_share(ROOT, share, part))
