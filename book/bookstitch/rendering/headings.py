@@ -10,25 +10,36 @@ from typing import Any
 
 from docutils import nodes
 
-from bookstitch.rendering.links import ancestors
-
 BOX = "bookstitch_box"  # on a section: the id of the box that it belongs in
 LEVEL_MAX = 6
 
 
+def is_titled_section(node: nodes.Node | None) -> bool:
+    """Whether a node is the section of a heading. Extensions also use sections as plain wrappers, which may be empty."""
+    return isinstance(node, nodes.section) and len(node) > 0 and isinstance(node[0], nodes.title)
+
+
+def section_depth(node: nodes.Element) -> int:
+    """Return how many titled sections enclose a node."""
+    depth = 0
+    while node.parent is not None:
+        node = node.parent
+        depth += is_titled_section(node)
+    return depth
+
+
 def rank_below_enclosing_section(box: nodes.Element, page_node: nodes.Element) -> None:
     """Rank a demo's headings below the section that holds ``page_node``."""
-    section_depth = sum(isinstance(ancestor, nodes.section) for ancestor in ancestors(page_node))
     headings = [rubric for rubric in box.findall(nodes.rubric) if "level" in rubric]
     old_top_level = min((heading["level"] for heading in headings), default=0)
-    new_top_level = max(section_depth, 1) + 1
+    new_top_level = max(section_depth(page_node), 1) + 1
     for heading in headings:
         heading["level"] = heading["heading-level"] = min(heading["level"] - old_top_level + new_top_level, LEVEL_MAX)
 
 
 def make_sections(document: nodes.document, box: nodes.Element) -> None:
     """Turn the headings of a box into sections that follow it. A box in an admonition, a list or the like stays as it is."""
-    if not isinstance(box.parent, nodes.section):
+    if not is_titled_section(box.parent):
         return
     holder = nodes.Element()
     open_sections: list[tuple[int, nodes.Element]] = [(0, holder)]  # each with the level of its heading

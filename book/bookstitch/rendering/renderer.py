@@ -28,8 +28,8 @@ from bookstitch.notebooks.cell_options import OPTIONS
 from bookstitch.prose import divs, jupyter_markdown, outline
 from bookstitch.prose.formulas_first import FormulasFirst
 from bookstitch.prose.jupyter_cells import FORM_TEXT
-from bookstitch.rendering import anchors, blocks, slides
-from bookstitch.rendering.links import MISSING_FILE, Links, ancestors
+from bookstitch.rendering import anchors, blocks, headings, slides
+from bookstitch.rendering.links import MISSING_FILE, Links
 from bookstitch.stitching.build_state import source_location
 
 ALERT = re.compile(r"\[!(NOTE|TIP|IMPORTANT|WARNING|CAUTION)\]")
@@ -60,7 +60,7 @@ class Renderer(SphinxNbRenderer):  # type: ignore[misc]
         self.id_prefix = ""
         if page_node is not None:
             self.id_prefix = f"notebook-{links.env.new_serialno('bookstitch')}-"  # every notebook may have a `[^1]`
-            section_depth = sum(isinstance(ancestor, nodes.section) for ancestor in ancestors(page_node))
+            section_depth = headings.section_depth(page_node)
             self._heading_offset = max(1, min(section_depth, 4)) - 1  # the notebook's `##` is one level below the enclosing section
 
     def finish(self, root: nodes.Element, title: nodes.Element | None = None) -> dict[str, str]:

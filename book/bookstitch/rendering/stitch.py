@@ -22,7 +22,7 @@ from bookstitch.problems import BookError
 from bookstitch.rendering import editable_cells
 from bookstitch.rendering.boxes import render_cell, render_notebook
 from bookstitch.rendering.gallery import own_pages, render_card
-from bookstitch.rendering.headings import make_sections
+from bookstitch.rendering.headings import is_titled_section, make_sections
 from bookstitch.rendering.links import ancestors, is_output
 from bookstitch.stitching.build_state import build_of, page_of, source_location
 from bookstitch.stitching.cell_selection import NESTED_DEMO, BadRequest, keep_one_cell, look_up_result, misplaced_marker_error
@@ -40,7 +40,7 @@ class Request(nodes.General, nodes.Element):
 class StitchDemos(SphinxTransform):
     """Replace every marker of a page, and note every fault."""
 
-    default_priority = 90  # before the transforms that resolve references and collect images: they see the demos too
+    default_priority = 0  # before the transforms of Sphinx and of the author's extensions, so that they see the demos too
 
     def apply(self, **_: Any) -> None:
         self.page = page_of(self.env)
@@ -103,6 +103,7 @@ class StitchDemos(SphinxTransform):
             self.page.markers.append((result.demo.number, self.location_of(node)))
             rendered_node = render_notebook(self.document, node, result.demo, notebook)
             self.number_by_box[rendered_node] = result.demo.number
+        keep_untranslated(rendered_node)
         editable_cells.mark(self.env, rendered_node, result, notebook, all_cells)
         for descendant in rendered_node.findall(nodes.Element):
             with self.noting_faults(descendant):
@@ -115,7 +116,7 @@ class StitchDemos(SphinxTransform):
 
     def is_own_page(self, box: nodes.Element) -> bool:
         """Whether the gallery gives this page to a demo, or the page has one demo and no heading but its title."""
-        sections = list(self.document.findall(nodes.section))
+        sections = list(self.document.findall(is_titled_section))
         is_alone = len(self.number_by_box) == 1 and len(sections) == 1
         return box.parent is not None and (is_alone or self.page.own_pages[self.number_by_box[box]] == self.env.docname)
 
@@ -145,6 +146,13 @@ class StitchDemos(SphinxTransform):
         self.document["nb_renderer"].render_nb_finalise({"widgets": {WIDGET_STATE: state}})
         for key, (uri, options) in self.document.attributes.pop("nb_js_files", {}).items():
             NbMetadataCollector.add_js_file(self.env, self.env.docname, key, uri, options)
+
+
+def keep_untranslated(demo_node: nodes.Element) -> None:
+    """Keep a demo out of its page's gettext catalogue. Sphinx would read a translation's links and footnotes as the page's."""
+    for node in demo_node.findall(nodes.TextElement):
+        if not isinstance(node, nodes.Inline):  # Sphinx unwraps an inline node that has this attribute
+            node["translatable"] = False
 
 
 def is_marker(node: nodes.Element) -> bool:

@@ -27,7 +27,7 @@ from bookstitch.stitching.translated_outputs import ELEMENT, translated_html
 class AdaptOutputs(SphinxTransform):
     """Give the book's words to the quizzes and stepped figures of a page that MyST-NB reads, and MathJax to their formulas."""
 
-    default_priority = 85  # before `StitchDemos`, whose outputs have both already
+    default_priority = -1  # before `StitchDemos`, whose outputs have both already
 
     def apply(self, **_: Any) -> None:
         for raw_node in list(self.document.findall(nodes.raw)):
