@@ -306,7 +306,10 @@ def test_warnings_about_markdown_name_the_notebook_and_the_cell(mine: Project, c
 
 @pytest.mark.browser
 @pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium on this machine")
-def test_scripts_and_plotly_figures_draw_in_a_browser(mine: Project) -> None:
+@pytest.mark.parametrize("theme", ["alabaster", "furo"])  # Furo loads its scripts last
+def test_scripts_and_plotly_figures_draw_in_a_browser(mine: Project, theme: str) -> None:
+    pytest.importorskip(theme, reason=f"the package {theme} is not installed")
+    mine.append("conf.py", f"html_theme = {theme!r}")
     pytest.importorskip("plotly", reason="the package plotly is not installed")
     sync_api = pytest.importorskip("playwright.sync_api", reason="the package playwright is not installed")
     script = "const word = '%s </script><!--'; element.append(word) // each has a scope of its own"
