@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from bookmaker import markdown, marker, ran
+from bookmaker import code, markdown, marker, ran
 from bookstitch.browser import bundle, cell_runner, editable, ipywidgets_stand_in, trial
 from bookstitch.config.settings import Settings
 from bookstitch.sphinx_engine import commands
@@ -56,6 +56,16 @@ def test_the_option_takes_the_cells_that_a_reader_sees_and_can_run(tmp_path: Pat
     book.page("index", f"# Page\n\n{marker(1, 2, 3, 4, 5)}")
     assert editable_names(book.built()) == ["1-cell-2", "1-cell-9", "5-cell-1"]
     assert tried_cells == [[2, 3, 4, 5, 6, 9], [1]]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("tag", ["remove-cell", "remove-output"])
+def test_editable_cells_get_the_parameters_whether_hidden_or_not(tmp_path: Path, tried_cells: list[list[int]], tag: str) -> None:
+    book = new_project(tmp_path)
+    book.configure(editable=[1], parameters={"size": 5})
+    book.notebook("01-a", code("size = 1", "parameters", tag), code("assert size == 5"))
+    assert editable_names(book.built())[-1] == "1-cell-2"
+    assert tried_cells == [[1, 0, 2]]
 
 
 def test_an_entry_that_names_no_notebook_is_refused(tmp_path: Path) -> None:

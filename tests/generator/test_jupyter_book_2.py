@@ -371,3 +371,12 @@ def test_solutions_are_announced_and_stop_only_a_book_that_asks(mine: MystBook) 
     output = mine.built().text
     assert "publishes its solutions" not in output
     assert sorted(re.findall(r"(\S+): the solutions are published", output)) == names
+
+
+def test_parameters_are_hidden_as_the_cell_that_they_override_is(mine: MystBook) -> None:
+    for number, tag in enumerate(("remove-input", "hide-input", "hide-cell"), 1):
+        mine.notebook(f"0{number}-a", markdown("# A"), code("account = ''", "parameters", tag), code("print(len(account))"))
+    mine.configure(parameters={"account": "zebra"})
+    mine.page("index", f"# Page\n\n{marker(1, 2, 3)}")
+    mine.built()
+    assert [node.get("visibility") for node in walk(mine.tree()) if "zebra" in node.get("value", "")] == ["hide", "hide"]

@@ -14,8 +14,8 @@ FILE_NAMES_BY_FOLDER = {
     "build_your_own": "checker",
     "contract": "*",
     "generator": """
-        adoption archive build caching chapter_runs command_line generator_manual handouts mathjax native_readers preview
-        publishing quiz running saved_work written_files
+        adoption archive build caching chapter_runs command_line generator_manual handouts mathjax native_readers parameters
+        preview publishing quiz running saved_work written_files
     """,
     "peers": "*",
     "postgres": """
@@ -42,7 +42,7 @@ SINGLE_TESTS = {
     "postgres/test_growth.py::test_busy_partitions_move_between_two_calls",
     "processes/test_saga_ledger.py::test_every_ledger_balances",
     # The newest release's programs open its courses, which are the generator's stores.
-    "released/test_released.py::test_what_a_release_with_postgres_left_behind_keeps_working[v7-check_programs.py]",
+    "released/test_released.py::test_what_a_release_with_postgres_left_behind_keeps_working[v8-check_programs.py]",
     "unit/project/test_gate.py::test_the_short_gate_collects_each_single_test_and_no_permutation",
     # `nox -s site` runs these on the built book.
     "book/test_browser.py::test_every_page_loads_cleanly_has_enough_contrast_and_fits_a_phone[batch0-real]",

@@ -128,7 +128,7 @@ class Settings:
             notebooks=Path(os.path.normpath(root / values["notebooks"])),
             timeout_s=float(values["timeout"]),
             workers=int(values["workers"]) or min(WORKERS_MAX, os.cpu_count() or 1),
-            parameters=dict(values["parameters"]),
+            parameters=as_received(values["parameters"]),
             sources=tuple((root / source).resolve() for source in sources),
             web=(root / values["web"]).resolve() if values["web"] else None,
             live=(root / values["live"]).resolve() if values["live"] else None,
@@ -191,6 +191,15 @@ def option_problems(options: Mapping[str, Any]) -> Iterator[str]:
     for name, rule in rule_by_name.items():
         if name in options and not rule.accepts(options[name]):
             yield f"{name}: {options[name]!r} is not {rule.expectation}"
+
+
+def as_received(parameter: Any) -> Any:
+    """Return a parameter as papermill hands it over, with each tuple as text. In a result's hash, a tuple would equal a list."""
+    if isinstance(parameter, dict):
+        return {key: as_received(value) for key, value in parameter.items()}
+    if isinstance(parameter, list):
+        return [as_received(item) for item in parameter]
+    return str(parameter) if isinstance(parameter, tuple) else parameter
 
 
 def frozen(value: Any) -> Any:

@@ -120,7 +120,10 @@ def pair_cells_with_blocks(settings: Settings, demo: Notebook, notebook: Any, tr
             block_by_cell_number[cell_number] = block
     for cell in notebook.cells:
         if NUMBER not in cell.metadata:  # the book's parameters
-            yield cell, make_node("block", {"type": "code", "lang": notebook.metadata.language_info["name"], "value": cell.source})
+            code_node = {"type": "code", "lang": notebook.metadata.language_info["name"], "value": cell.source}
+            if outputs.has_tag(cell, "hide-cell", "hide-input"):
+                code_node["visibility"] = "hide"
+            yield cell, make_node("block", code_node)
         elif cell.metadata[NUMBER] in block_by_cell_number or cell.cell_type != "code":
             yield cell, block_by_cell_number.get(cell.metadata[NUMBER], make_node("block"))
 

@@ -83,15 +83,21 @@ def convert_raw_cell(cell: Any) -> None:
         cell["cell_type"] = "markdown"
 
 
-def fold_form(cell: Any) -> None:
-    """Fold the code that Colab or JupyterLab hides, under its `@title`."""
-    metadata = cell.setdefault("metadata", {})
+def is_folded(cell: Any) -> bool:
+    """Whether Colab or JupyterLab hides a cell's code."""
+    metadata = cell["metadata"]
     title = FORM_TITLE.search(cell["source"])
     asks_for_form = title and re.search(r"display-mode\W+form", title["options"] or "")
     is_collapsed = isinstance(metadata.get("jupyter"), dict) and metadata["jupyter"].get("source_hidden")
-    is_folded = metadata.get("cellView") == "form" or asks_for_form or is_collapsed
-    if not is_folded or IS_EXCERPT in metadata:
+    return bool(metadata.get("cellView") == "form" or asks_for_form or is_collapsed)
+
+
+def fold_form(cell: Any) -> None:
+    """Fold the code that Colab or JupyterLab hides, under its `@title`."""
+    metadata = cell.setdefault("metadata", {})
+    if not is_folded(cell) or IS_EXCERPT in metadata:
         return
+    title = FORM_TITLE.search(cell["source"])
     metadata["tags"] = list(dict.fromkeys([*metadata.get("tags", []), "hide-input"]))
     metadata[FORM_TEXT] = "\n".join(FORM_LINE.findall(cell["source"]))
     if title and (prompt := re.sub(r"^[#\s]+|\*\*|`", "", title["text"]).strip()):  # the prompt is plain text

@@ -80,9 +80,9 @@ def is_wholly_editable(settings: Settings, result: Result) -> bool:
 
 
 def suits_editing(cell: Any, box: nodes.Element) -> bool:
-    """Whether a cell is meant to be read and run. Folded code, such as that of a quiz, is not."""
+    """Whether a cell is meant to be read and run. Folded code, such as that of a quiz, is not, nor are the book's parameters."""
     is_folded = box.get("hide_mode") in ("input", "input+output", "all")
-    return not is_folded and not has_tag(cell, "skip-execution", "skip-in-browser")
+    return NUMBER in cell.metadata and not is_folded and not has_tag(cell, "skip-execution", "skip-in-browser")
 
 
 def is_task(cell: Any) -> bool:
