@@ -298,3 +298,46 @@ def test_public_file_that_the_zip_lacks_is_named_until_a_lesson_brings_it(course
     course.chapter("wells", markdown("# Wells"), remedy)
     assert "lacks these files" not in course.build("-W").text
     assert "data/wells.csv" in zipped(course)
+
+
+def missing_modules(course):
+    with open_dry(course.root) as app:
+        build = build_of(app.env)
+        return Archive(build.settings, build.results.values()).missing_modules()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("source", "names"),
+    [
+        ("sys.path.append('../lib')", ["lib/robot.py"]),
+        ("sys.path.append(os.path.join('..', 'lib'))", ["lib/robot.py"]),
+        ("folder = '../lib'\nsys.path.append(folder)", ["lib/robot.py"]),
+        ("import paths", ["lib/robot.py"]),
+        ("sys.path.append('..')\nimport kit", ["kit/wheels.py", "maze.py"]),
+        ("sys.path.append('../lib')\nimport robot", []),
+        ("# sys.path.append('../lib')", []),
+        ("### BEGIN HIDDEN TESTS\nsys.path.append('../lib')\n### END HIDDEN TESTS", []),
+    ],
+)
+def test_missing_modules_are_the_public_ones_on_a_students_path(course, source, names):
+    for name in ("lib/robot.py", "lib/answers.py", "maze.py", "kit/__init__.py", "kit/wheels.py"):
+        course.write(name, "STEP = 1")
+    course.write("week 1/paths.py", "sys.path.append('../lib')")
+    course.chapter("week 1/sheet", markdown("# Sheet"), code(source))
+    adopt_with_zip(course)
+    course.append("conf.py", "bookstitch_private = ['lib/answers.py']")
+    assert missing_modules(course) == names
+
+
+@pytest.mark.slow
+def test_module_that_the_zip_lacks_is_named_until_a_lesson_brings_it(course):
+    cells = [markdown("# Sheet\n\nImport the robot."), code("sys.path.append('../lib')")]
+    course.write("lib/robot.py", "STEP = 1")
+    course.chapter("week 1/sheet", *cells)
+    adopt_with_zip(course)
+    assert "lacks these files of sys.path: lib/robot.py; " in course.build("-W").text
+    assert "lib/robot.py" not in zipped(course)
+    course.chapter("week 1/sheet", *cells, code("needed = '../lib/robot.py'"))
+    assert "lacks these files" not in course.build("-W").text
+    assert "lib/robot.py" in zipped(course)

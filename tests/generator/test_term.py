@@ -431,3 +431,57 @@ def test_unreadable_table_of_contents_is_named_with_the_cause_and_left_alone(cou
     assert outcome.status == 1
     assert f"_toc.yml: {cause}" in outcome.text
     assert (course.root / "_toc.yml").read_bytes() == content
+
+
+@pytest.mark.slow
+def test_build_names_a_new_text_that_no_page_shows_and_does_not_publish_it(course):
+    init(course)
+    course.page("masks", "# Masks\n\nzebramask")
+    course.write("waves.rst", "Waves\n=====\n")
+    course.page("CHANGELOG", "# Changes")
+    course.page("later", "---\ndraft: true\n---\n# Later")
+    course.page("contact", "Room 12.")
+    course.append("README.md", "\n\n```{include} contact.md\n```")
+    assert sorted(re.findall(r"(\S+) is not in _toc.yml", course.build("-W").text)) == ["masks.md", "waves.rst"]
+    assert files_with(course.root, "zebramask") == []
+    course.command("add", "masks.md", "waves.rst")
+    assert "is not in _toc.yml" not in course.build("-W").text
+
+
+@pytest.mark.slow
+def test_missing_page_is_reported_once_in_each_build_until_it_is_back(course):
+    page = course.page("masks", "# Masks")
+    init(course)
+    course.build()
+    renamed_page = page.rename(page.with_name("filters.md"))
+    for _ in range(2):
+        [warning] = re.findall(".*WARNING.*", course.build().text)
+        assert warning.startswith("WARNING: _toc.yml: the page masks.md is missing")
+    assert course.command("build", "-W").status == 1
+    renamed_page.rename(page)
+    assert "WARNING" not in course.build().text
+    assert 'href="masks.html"' in course.html("README")
+
+
+@pytest.mark.slow
+def test_warning_of_a_missing_page_can_be_suppressed(course):
+    page = course.page("masks", "# Masks")
+    init(course)
+    page.unlink()
+    course.append("conf.py", "suppress_warnings += ['etoc.ref']")
+    assert "WARNING" not in course.build("-W").text
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "cp1252"])
+def test_table_of_contents_in_another_encoding_is_named(course, encoding):
+    init(course)
+    toc_path = course.root / "_toc.yml"
+    toc_path.write_text(toc_path.read_text("utf8") + "# Año\n", encoding)
+    assert "_toc.yml: is not UTF-8" in course.command("build").text
+
+
+def test_version_0_9_is_older_although_it_sorts_later_as_text(course):
+    init(course)
+    pretend_vendored_version(course, "0.9.0")
+    [note] = github_pages.version_notes(course.root)
+    assert "The older one may publish" in note

@@ -101,6 +101,11 @@ def joined_names(code: str) -> set[str]:
     return {"../" + "/".join(step for _, step in named_files.STRING.findall(steps)) for steps in STEPS_FROM_PARENT.findall(code)}
 
 
+def with_joined_names(code: str) -> str:
+    """Return the code with each of its `joined_names` as one string."""
+    return STEPS_FROM_PARENT.sub(lambda match: repr(*joined_names(match[0])), code)
+
+
 def imports_in(code: str) -> str:
     """Return every import of some code as a plain statement on a line of its own. The code may have magics, or gaps to fill in."""
     code = re.sub(r"\\\r?\n|\t", " ", code)

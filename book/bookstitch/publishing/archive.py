@@ -22,7 +22,7 @@ from bookstitch.notebooks.results import Result
 from bookstitch.privacy import data_files
 from bookstitch.privacy.public import public_file
 from bookstitch.publishing.github_pages import read_exactly
-from bookstitch.publishing.notebook_files import by_relative_path, files_beside_demos, files_of, files_used_by
+from bookstitch.publishing.notebook_files import by_relative_path, files_beside_demos, files_of, files_used_by, modules_on_path
 from bookstitch.publishing.notebook_links import ARCHIVE, downloads
 from bookstitch.writes import record
 
@@ -39,6 +39,7 @@ class Archive:
         self.results = {result.demo.path: result for result in results if not result.demo.read_error}
         self.source_by_name: dict[Path, Path] = {}  # the author's file for each name in the zip
         self.notebook_by_file: dict[Path, Path] = {}  # a notebook that asks for the file, if any does
+        self.importable_modules: set[Path] = set()  # those in the folders that notebooks put on `sys.path`, zipped or not
         self.warnings: list[str] = []  # one for each notebook that needs a private file
         self.add_library()
         self.add_files(files_beside_demos(settings))
@@ -62,6 +63,7 @@ class Archive:
         public_paths, withheld_files = files_of(self.settings, result)
         self.add_files(public_paths)
         self.notebook_by_file |= dict.fromkeys(public_paths, result.demo.path)
+        self.importable_modules |= modules_on_path(self.settings, result, public_paths)
         written_paths = record.files_written(self.settings, result)
         missing_files = {path: reason for path, reason in withheld_files.items() if path not in written_paths}
         if problems := data_files.describe_withheld(self.settings, missing_files):
@@ -106,6 +108,11 @@ class Archive:
         other_paths = (path for path in named_files.data_files(self.settings.root) if path not in known_paths)
         public_paths = (path for path in other_paths if privacy.is_public_by_choice(self.settings, path))
         return list(map(self.settings.name, islice(public_paths, ITEMS_LISTED + 1)))
+
+    def missing_modules(self) -> list[str]:
+        """Return the public modules on a notebook's `sys.path` that no code imports. Perhaps the student is asked to."""
+        paths = self.importable_modules.difference(self.source_by_name.values())
+        return sorted(map(self.settings.name, paths - data_files.withheld_files(self.settings, paths).keys()))
 
     def public_version(self, name: Path) -> Path:
         source = self.source_by_name[name]

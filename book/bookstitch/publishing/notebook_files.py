@@ -14,7 +14,7 @@ from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import is_numbered_notebook
 from bookstitch.notebooks.results import Result
-from bookstitch.privacy import data_files
+from bookstitch.privacy import data_files, import_path
 from bookstitch.privacy.public import for_download, for_readers
 from bookstitch.privacy.solution_files import data_files_for_students
 
@@ -63,6 +63,25 @@ def files_used_by(settings: Settings, result: Result) -> UsedFiles:
     if demo.saved:
         needed_paths |= named_paths
     return UsedFiles(paths, named_paths, needed_paths & paths)
+
+
+def modules_on_path(settings: Settings, result: Result, brought_paths: set[Path]) -> set[Path]:
+    """Return the Python files of the folders that a notebook, or a module among ``brought_paths``, puts on `sys.path`."""
+    demo = result.demo
+    lesson_folder = demo.path.parent
+    sources = [cell["source"] for cell in for_readers(settings, demo, demo.content)["cells"] if cell["cell_type"] == "code"]
+    code = data_files.without_comments("\n".join(sources + data_files.module_sources(brought_paths)))
+    code = data_files.with_joined_names(code)
+    paths: set[Path] = set()
+    for folder in filter(Path.is_dir, import_path.paths_named(lesson_folder, code)):
+        if not import_path.may_be_on_path(lesson_folder, folder, code):
+            continue
+        if lesson_folder.is_relative_to(folder):  # as with `".."`, where a subfolder that is not a package holds other lessons
+            paths.update(folder.glob("*.py"))
+            paths.update(path for init_file in folder.glob("*/__init__.py") for path in files(init_file.parent))
+        else:
+            paths.update(files(folder))
+    return {path for path in paths if path.suffix == ".py" and path != settings.root / "conf.py"}
 
 
 def by_relative_path(paths: Iterable[Path], top_folder: Path) -> dict[Path, Path]:

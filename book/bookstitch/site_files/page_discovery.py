@@ -11,15 +11,17 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from sphinx.util import docname_join
+from sphinx.util import docname_join, logging
 from sphinx.util.matching import patfilter, patmatch
 
+from bookstitch import advice
 from bookstitch.config.settings import Settings
 from bookstitch.files import files
 from bookstitch.notebooks.discovery import is_numbered_notebook, load
 from bookstitch.prose import nbsphinx_cells
 from bookstitch.writes import originals
 
+log = logging.getLogger(__name__)
 TOCTREE = re.compile(r"\{toctree\}.*\n((?:(?! *(?:```|:::)).*\n)*)|\.\. toctree::.*((?:\n(?:[ \t].*)?)*)")
 LEFT_BY_BUILDS = ["_build", "jupyter_execute", "**/jupyter_execute", "**.jupyter_cache", "**.bookstitch", originals.FOLDER]
 LEFT_BY_BUILDS += ["*/**_downloads/" + "[0-9a-f]" * 32, "**/_sources"]
@@ -112,3 +114,17 @@ def exclude_patterns(settings: Settings, output_folder: Path) -> list[str]:
 def exact_pattern(settings: Settings, path: Path) -> str:
     """Return a pattern of Sphinx for one file or folder."""
     return re.sub(r"[*\[]", "?", settings.name(path))
+
+
+def report_missing_pages(app: Any, env: Any, *_: object) -> list[str]:
+    """Warn of each page that `_toc.yml` lists and the book lacks, and drop its entry. Sphinx would blame the page above it."""
+    site_map = getattr(app.config, "external_site_map", None) or {}
+    suffixes = ("", *app.config.source_suffix)
+    for tree in (tree for document in site_map.values() for tree in document.subtrees):
+        for entry in tree.files():
+            if env.found_docs.isdisjoint(entry.removesuffix(suffix) for suffix in suffixes):
+                tree.items.remove(entry)
+                toc_name = Path(app.config.external_toc_path).name
+                message = f"{toc_name}: the page {entry} is missing or excluded; correct its name, or delete its lines"
+                log.warning("%s", advice.printable(message), type="etoc", subtype="ref")  # as `suppress_warnings` knows it
+    return []  # the event asks for outdated pages
