@@ -1,4 +1,4 @@
-"""When one of Sphinx's processes fails, the others end, so that the build cannot hang."""
+"""Sphinx's processes deliver their pages in order, and a failure among them cannot hang the build."""
 
 from __future__ import annotations
 
@@ -26,16 +26,24 @@ def tasks():
             process.kill()
 
 
-def test_a_failed_merge_is_reported_and_ends_the_other_processes(tasks):
+def test_results_are_merged_in_the_order_of_the_pages(tasks):
+    last_has_run = multiprocessing.get_context("fork").Event()
+    merged_pages = []
+    for page, read in [("a", lambda _: last_has_run.wait()), ("b", len), ("c", lambda _: last_has_run.set())]:
+        tasks.add_task(read, page, lambda page, _: merged_pages.append(page))
+    tasks.join()
+    assert merged_pages == ["a", "b", "c"]
+
+
+def test_a_failed_merge_is_reported_and_leaves_no_process(tasks):
     all_added = multiprocessing.get_context("fork").Event()
-    tasks.add_task(all_added.wait, result_func=lambda *_: 1 / 0)
-    tasks.add_task(signal.pause)
-    other_process = tasks._procs[1]
+    for _ in range(2):  # a process with a result that is larger than its pipe lives until that result is read
+        tasks.add_task(lambda: all_added.wait() and bytes(2_000_000), result_func=lambda *_: 1 / 0)
+    processes = list(tasks._procs.values())
     all_added.set()
     with pytest.raises(ZeroDivisionError):
         tasks.join()
-    other_process.join()
-    assert other_process.exitcode == -signal.SIGTERM
+    assert not any(process.is_alive() for process in processes)
 
 
 def test_the_death_of_a_process_that_had_to_wait_for_a_core_is_noticed(tasks):
