@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pickle
+
 import pytest
 from bookmaker import markdown, marker, printed, ran
 from coursemaker import Course, configure_as_init
@@ -14,6 +16,19 @@ extensions += ["sphinx_proof", "sphinx_exercise"]
 html_theme = "furo"
 bookstitch_workers = 2
 bookstitch_saved = ["*.ipynb"]
+"""
+GATHERING_EXTENSION = """
+def setup(app):
+    names = []
+    app.connect("html-page-context", lambda app, name, *_: names.append(name))
+    app.connect("build-finished", lambda *_: print("gathered", sum(name.startswith("page-") for name in names)))
+"""
+REWRITING_EXTENSION = """
+def rewrite(app, name, source):
+    source[0] = {expression}
+
+def setup(app):
+    app.connect("source-read", rewrite)
 """
 
 
@@ -85,3 +100,50 @@ def test_translating_a_page_leaves_the_links_of_its_demo_whole(tmp_path):
     assert "Hallo." in book.texts("index", "p")
     assert book.texts("index", "a[href^=_downloads][href$='rain.csv']") == ["Rain"]
     assert book.texts("index", ".bookstitch-title") == ["A"]
+
+
+def test_an_extension_that_gathers_data_while_pages_are_written_gets_every_page(tmp_path):
+    book = Course(tmp_path)
+    book.configure(GATHERING_EXTENSION)
+    for number in range(8):
+        book.page(f"page-{number}", "# Page")
+    book.toc("page-*")
+    assert "gathered 8" in book.build().text
+
+
+@pytest.mark.parametrize(
+    ("expression", "prose"),
+    [("source[0].replace('TERM', 'spring')", "In spring."), ("source[0] + '\\n\\nA footer for Markdown.'", "In TERM.")],
+)
+def test_an_extension_may_rewrite_a_chapters_prose_but_not_its_code(tmp_path, expression, prose):
+    book = Course(tmp_path)
+    book.configure(REWRITING_EXTENSION.format(expression=expression), run=False)
+    book.chapter("lesson", markdown("# Lesson\n\nIn TERM."), ran("TERM"))
+    book.toc("lesson")
+    book.build("-W")
+    assert prose in book.texts("lesson", "p")
+    assert book.texts("lesson", ".cell_input") == ["TERM"]
+
+
+def test_an_extension_cannot_erase_the_marks_of_a_solution(tmp_path):
+    book = Course(tmp_path)
+    book.configure(REWRITING_EXTENSION.format(expression="source[0].replace('SOLUTION', 'ANSWER')"), run=False)
+    book.chapter("lesson", markdown("# Lesson"), markdown("### BEGIN SOLUTION\nzebra\n### END SOLUTION"))
+    book.toc("lesson")
+    book.build()
+    assert "zebra" not in book.html("lesson")
+
+
+def test_a_demos_directives_keep_their_place_and_find_pages_from_its_folder(tmp_path):
+    book = Course(tmp_path)
+    book.configure()
+    book.saved("01-a", markdown("# A\n\n```{only} html\n## Online\n\nFirst.\n```"), markdown("{any}`Second. <../index>`"))
+    book.page("term/week/page", f"# Page\n\n{marker(1)}")
+    book.toc("term/week/page")
+    book.build("-W")
+    assert book.texts("term/week/page", ".bookstitch p")[-2:] == ["First.", "Second."]
+
+
+def test_extensions_are_told_that_a_page_depends_on_its_demo(course):
+    environment = pickle.loads((course.root / "_build/.doctrees/environment.pickle").read_bytes())
+    assert course.root / "demos/01-a.ipynb" in {course.root / name for name in environment.dependencies["demo"]}

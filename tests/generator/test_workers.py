@@ -1,4 +1,4 @@
-"""Sphinx's processes deliver their pages in order, and a failure among them cannot hang the build."""
+"""Sphinx's processes deliver their results in order, and a failure among them cannot hang the build."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def tasks():
             process.kill()
 
 
-def test_results_are_merged_in_the_order_of_the_pages(tasks):
+def test_results_are_merged_in_the_order_of_their_tasks(tasks):
     last_has_run = multiprocessing.get_context("fork").Event()
     merged_pages = []
     for page, read in [("a", lambda _: last_has_run.wait()), ("b", len), ("c", lambda _: last_has_run.set())]:

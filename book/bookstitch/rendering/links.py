@@ -132,7 +132,7 @@ class Links:
                 node["reftarget"] = self.name_from_root(node["reftarget"])
                 if node.get("reftype") == "myst":  # a plain link, as opposed to the role `download`
                     node["demo"] = self.demo_number_by_path.get(self.locate(node["reftarget"]))
-            elif isinstance(node, addnodes.pending_xref) and node["reftype"] == "doc":
+            elif isinstance(node, addnodes.pending_xref) and may_name_page(node):
                 target = self.name_from_root(node["reftarget"])
                 if target[1:] in self.env.found_docs:  # without its leading slash
                     node["reftarget"] = target
@@ -230,6 +230,11 @@ def quoted_or_not(name: str) -> str:
 def is_independent_of_folder(address: str) -> bool:
     """Whether an address means the same in every folder."""
     return bool(NOT_RELATIVE.match(address)) and not address.startswith("/files/")
+
+
+def may_name_page(link: addnodes.pending_xref) -> bool:
+    """Whether a reference may be a page's path. In a reference to `any`, a name without a slash may be a label instead."""
+    return bool(link["reftype"] == "doc" or (link["reftype"] == "any" and "/" in link["reftarget"]))
 
 
 def ancestors(node: nodes.Element | None) -> Iterator[nodes.Element]:

@@ -6,8 +6,10 @@ and glue remain MyST-NB's business.
 
 from __future__ import annotations
 
+import copy
 import json
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,9 +19,10 @@ from myst_nb.core.read import create_nb_reader
 from myst_nb.sphinx_ import NbMetadataCollector, Parser
 from myst_parser.config.main import TopmatterReadError, read_topmatter
 
+from bookstitch.assignments.public_version import is_assignment
 from bookstitch.messages import translate
 from bookstitch.names import title_from_name
-from bookstitch.notebooks.discovery import Notebook, empty_notebook, is_notebook
+from bookstitch.notebooks.discovery import Notebook, empty_notebook, is_notebook, parse_notebook
 from bookstitch.notebooks.results import Result
 from bookstitch.privacy.public import SIGNS_OF_MARKS, public_notebook
 from bookstitch.problems import BookError
@@ -45,7 +48,7 @@ class PageParser(Parser):  # type: ignore[misc]
         is_whole_page = Path(document["source"]) == path  # and not a translated sentence, or an included file
         try:
             if is_whole_page and page_name in build.results:
-                parse_chapter(document, build.results[page_name])
+                parse_chapter(document, build.results[page_name], inputstring)
             elif is_whole_page and not create_nb_reader(str(path), env.myst_config, env.mystnb_config, inputstring):
                 parse_markdown(document, Notebook(page_name, path, empty_notebook()), inputstring)
             else:
@@ -71,12 +74,12 @@ def parse_markdown(document: nodes.document, page: Notebook, text: str) -> None:
     render_page(parser.renderer, tokens, metadata)
 
 
-def parse_chapter(document: nodes.document, result: Result) -> None:
+def parse_chapter(document: nodes.document, result: Result, text: str) -> None:
     env = document.settings.env
     build = build_of(env)
     demo = result.demo
     page_of(env).stamps[demo.key] = result.stamp
-    notebook = public_notebook(build.settings, result, dry=build.dry)
+    notebook = public_notebook(build.settings, replace(result, demo=with_prose_of(text, demo)), dry=build.dry)
     if not hasattr(env.config, "external_site_map"):  # nbsphinx knows no `_toc.yml`
         for cell in notebook.cells:
             nbsphinx_cells.convert_cell(cell)
@@ -95,6 +98,22 @@ def parse_chapter(document: nodes.document, result: Result) -> None:
     first_section = document.next_node(nodes.section) or document
     first_section[1:1] = header(env, result, notebook)
     editable_cells.mark(env, document, result, notebook, notebook.cells)
+
+
+def with_prose_of(text: str, chapter: Notebook) -> Notebook:
+    """Return a chapter with the prose of ``text``, which extensions may have edited at `source-read`. Its code has run already."""
+    if text == chapter.path.read_text("utf-8-sig", "replace"):
+        return chapter
+    if is_assignment(chapter.content):  # an edit could erase the marks around a solution
+        return chapter
+    content = copy.deepcopy(chapter.content)
+    try:
+        for cell, edited_cell in zip(content["cells"], parse_notebook(text, chapter.path, upgrade=True)["cells"], strict=True):
+            if cell["cell_type"] == edited_cell["cell_type"] == "markdown":
+                cell["source"] = edited_cell["source"]
+    except ValueError:  # the edit was meant for Markdown pages, or it has added or removed cells
+        return chapter
+    return replace(chapter, content=content)
 
 
 def render_page(renderer: Renderer, tokens: list[Token], metadata: dict[str, Any]) -> None:

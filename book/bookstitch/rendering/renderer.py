@@ -259,7 +259,8 @@ class Renderer(SphinxNbRenderer):  # type: ignore[misc]
             link[MISSING_FILE] = str(path)
 
     def render_heading(self, token: SyntaxTreeNode) -> None:
-        if not token.meta.get(outline.IS_ASIDE):
+        is_in_demo = bool(self.id_prefix)  # in a directive such as `only`, MyST would add a section to the page, outside the box
+        if not (is_in_demo or token.meta.get(outline.IS_ASIDE)):
             super().render_heading(token)
             return
         holder = nodes.Element()  # MyST makes a rubric of a heading that is not directly in a section

@@ -90,6 +90,7 @@ class StitchDemos(SphinxTransform):
         page_folder = Path(self.env.doc2path(self.env.docname)).parent
         result = look_up_result(settings, results, number_or_path, options, page_folder)
         self.page.stamps[result.demo.key] = result.stamp
+        self.env.note_dependency(str(result.demo.path))  # for extensions that date a page by its files
         notebook = public_notebook(settings, result, dry=self.build.dry)
         all_cells = list(notebook.cells)
         if "cell" in options:
