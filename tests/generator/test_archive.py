@@ -331,6 +331,15 @@ def test_missing_modules_are_the_public_ones_on_a_students_path(course, source, 
 
 
 @pytest.mark.slow
+def test_a_run_tells_which_computed_folder_has_missing_modules(course):
+    course.write("maze.py", "")
+    course.write("robot.py", "")
+    course.chapter("week 1/lab", code("import os, sys\nsys.path.append(os.path.dirname(os.getcwd()))\nimport maze"))
+    adopt_with_zip(course, run=True)
+    assert "lacks these files of sys.path: robot.py; " in course.build("-W").text
+
+
+@pytest.mark.slow
 def test_module_that_the_zip_lacks_is_named_until_a_lesson_brings_it(course):
     cells = [markdown("# Sheet\n\nImport the robot."), code("sys.path.append('../lib')")]
     course.write("lib/robot.py", "STEP = 1")

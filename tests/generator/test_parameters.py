@@ -30,6 +30,7 @@ REMOVED = {
     "comment": [defaults(comment="#| tags: [remove-input]")],
     "mystnb": [defaults(mystnb={"remove_code_source": True})],
     "nbsphinx": [defaults(nbsphinx="hidden")],
+    "nbgrader": [code("### BEGIN HIDDEN TESTS\naccount = ''\n### END HIDDEN TESTS", "parameters")],
     "earlier-run": [defaults(), code("account = 'old'", "injected-parameters", "remove-cell")],
 }
 FOLDED = {

@@ -440,6 +440,8 @@ def test_build_names_a_new_text_that_no_page_shows_and_does_not_publish_it(cours
     course.write("waves.rst", "Waves\n=====\n")
     course.page("CHANGELOG", "# Changes")
     course.page("later", "---\ndraft: true\n---\n# Later")
+    course.page("notes/ideas", "# Ideas")
+    course.append("conf.py", "exclude_patterns += ['notes']")
     course.page("contact", "Room 12.")
     course.append("README.md", "\n\n```{include} contact.md\n```")
     assert sorted(re.findall(r"(\S+) is not in _toc.yml", course.build("-W").text)) == ["masks.md", "waves.rst"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from bookstitch.assignments.public_version import public_version
 from bookstitch.prose.jupyter_cells import is_folded
 
 INJECTED = "injected-parameters"  # papermill's tag for its cell, which replaces a cell that an earlier run has left
@@ -17,9 +18,15 @@ def with_parameters(notebook: Any, parameters: Mapping[str, Any], kernel_name: s
     from papermill.parameterize import parameterize_notebook
 
     overridden_cells = [cell for cell in notebook.cells if {"parameters", INJECTED}.intersection(cell.metadata.tags)]
+    students_sources = {cell.source for cell in public_version(notebook).cells}
+    is_hidden_by_grader = any(cell.source not in students_sources for cell in overridden_cells)
+    if is_hidden_by_grader or not overridden_cells:
+        tags = {"remove-cell"}
+    else:
+        tags = {tag for cell in overridden_cells for tag in hiding_tags(cell)}
+
     notebook = parameterize_notebook(notebook, dict(parameters), kernel_name=kernel_name, language=language)
     injected_cell = next(cell for cell in notebook.cells if INJECTED in cell.metadata.tags)
-    tags = {tag for cell in overridden_cells for tag in hiding_tags(cell)} if overridden_cells else {"remove-cell"}
     injected_cell.metadata.tags += sorted(tags)
     if any(cell.metadata.get("slideshow") in NOT_ON_SLIDES for cell in overridden_cells):
         injected_cell.metadata.slideshow = {"slide_type": "skip"}

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from bookstitch import privacy
 from bookstitch.assignments.public_version import is_assignment
-from bookstitch.config.settings import Settings
+from bookstitch.config.settings import Settings, importable_from
 from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import is_numbered_notebook
@@ -72,8 +72,10 @@ def modules_on_path(settings: Settings, result: Result, brought_paths: set[Path]
     sources = [cell["source"] for cell in for_readers(settings, demo, demo.content)["cells"] if cell["cell_type"] == "code"]
     code = data_files.without_comments("\n".join(sources + data_files.module_sources(brought_paths)))
     code = data_files.with_joined_names(code)
+    named_folders = set(filter(Path.is_dir, import_path.paths_named(lesson_folder, code)))
+    folders_of_modules = {importable_from(path) for path in brought_paths if path.suffix == ".py"} - {lesson_folder}
     paths: set[Path] = set()
-    for folder in filter(Path.is_dir, import_path.paths_named(lesson_folder, code)):
+    for folder in filter(None, named_folders | folders_of_modules):
         if not import_path.may_be_on_path(lesson_folder, folder, code):
             continue
         if lesson_folder.is_relative_to(folder):  # as with `".."`, where a subfolder that is not a package holds other lessons
