@@ -7,5 +7,5 @@ line that names the cure. A notice never changes what runs, and a cell with noth
 
 Read in this order: `cell` (what is said, and when), `code_digests` and `class_shapes` (what counts as a change of code),
 `code_history` (which code made each result), `recorder` (which writes that down), `watcher` (what one runtime sees),
-`leftover_threads` (functions that outlive their runtime).
+`leftover_threads` (functions that outlive their runtime), `starting` (the way in).
 """

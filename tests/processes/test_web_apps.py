@@ -421,11 +421,11 @@ def test_the_forked_workers_of_celery_share_a_folder(shop: Path) -> None:
 
 QUITS_WHILE_IT_CLOSES = """
     import asyncio, os, signal, sys, threading, durable
-    from durable.opening import _users
+    from durable.runtime.open_runtimes import THREAD_USERS
 
     @durable.function(once=True)
     async def pay() -> None:
-        (thread,) = _users
+        (thread,) = THREAD_USERS
         begun.set()
         await thread._end_requested.wait()
         os.kill(os.getpid(), signal.SIGQUIT)

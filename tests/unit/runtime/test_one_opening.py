@@ -1,4 +1,4 @@
-"""Blocking calls from other threads use the runtime that ``async with`` has opened."""
+"""Blocking calls from other threads inside ``async with``. `postgres/test_stalled_loop.py` has those on a database."""
 
 import asyncio
 import threading
@@ -52,7 +52,7 @@ def test_a_call_that_blocks_the_event_loop_works_with_a_warning_and_its_runtime_
                 opening.submit(waits)
             else:
                 ThreadPoolExecutor().submit(opening.submit, waits).result(60)
-            return opening._thread
+            return opening._block._client
 
     assert not asyncio.run(main()).is_open
     assert "a second time" in caplog.text
@@ -68,3 +68,57 @@ def test_a_blocking_call_after_the_block_opens_the_store_again(tmp_path):
     asyncio.run(main())
     assert len(opening.list()) == 1
     opening.close()
+
+
+CLIENTS = {
+    "connect": durable.connect,
+    "guest": durable.open,
+    "server": lambda folder: durable.open(folder, durable.NodeConfig(serves=["gpu"]), host=False),
+}
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_a_loop_that_runs_no_workflows_can_join_a_waiting_thread(kind, tmp_path):
+    opening = CLIENTS[kind](tmp_path)
+    is_waiting = threading.Event()
+
+    async def wait_for_result(client):
+        is_waiting.set()
+        await client.handle("w").result()
+        return client._config.serves
+
+    async def main():
+        async with opening:
+            waiter = ThreadPoolExecutor().submit(opening._wait, wait_for_result)
+            await asyncio.to_thread(is_waiting.wait)
+            handle.send("never")
+            return waiter.result(60)
+
+    with durable.open(tmp_path) as host:
+        handle = host.submit(waits, workflow_id="w")
+        served_labels = asyncio.run(main())
+    assert not served_labels
+
+
+def test_a_client_that_is_still_opening_ends_with_the_block_even_if_the_executor_is_full(tmp_path, monkeypatch):
+    opening = durable.connect(tmp_path)
+    open_client = opening._open_client_of
+
+    async def open_late(runtime):
+        while not opening._block._has_ended:
+            await asyncio.sleep(0.01)
+        return await open_client(runtime)
+
+    async def main():
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        async with opening:
+            waiter = asyncio.create_task(asyncio.to_thread(opening.handle("w").result))
+            while not opening._block._is_client_wanted:
+                await asyncio.sleep(0.01)
+        with pytest.raises(durable.StoreClosed):
+            await waiter
+
+    monkeypatch.setattr(opening, "_open_client_of", open_late)
+    with durable.open(tmp_path) as host:
+        host.submit(waits, workflow_id="w")
+        asyncio.run(main())
