@@ -1,6 +1,7 @@
 """A film of real processes agrees with their journals and with the cluster's own history."""
 
 import asyncio
+import re
 import sys
 from collections import Counter
 
@@ -145,3 +146,21 @@ def test_nodes_report_events_only_while_somebody_films(monkeypatch):
             assert await events_of("after") == []
 
     asyncio.run(main())
+
+
+def test_a_newcomer_joins_through_its_seed_and_the_film_knows_who_told_whom():
+    async def main():
+        async with LocalCluster(2, seeds=1, **SETTINGS) as cluster:
+            await cluster.wait_converged()
+            with pytest.raises(ValueError, match=r"running nodes \(node-1, node-2\), and is 'node-9'"):
+                await cluster.add(seed="node-9")
+            async with Film(cluster) as film:
+                await cluster.add(seed="node-2")
+                await cluster.wait_converged()
+                await cluster.add()
+        return str(film.gossip())
+
+    story = asyncio.run(main())
+    assert "node-3 has just started, and asks its seed, node-2," in story
+    assert "node-4 has just started, and asks its seed, node-1," in story
+    assert re.search(r"The news of node-3 reaches node-1. It was told by node-[23]", story)

@@ -167,3 +167,19 @@ def test_a_break_for_reading_leaves_room_for_the_suspicion(reading_s):
     assert float(width) > 5
     assert (f"⋯ {reading_s} s ⋯" in figure.html) == (reading_s > 10)
     assert [record["begin_s"] for record in figure.records] == list(times_s.values())
+
+
+def test_a_rumour_gains_an_arrow_with_each_hop_and_the_film_opens_on_its_last():
+    tellers = {"node-3": "node-4", "node-1": "node-3", "node-2": "node-1"}
+    beliefs = [(events.Believed, node, member("node-4"), teller) for node, teller in tellers.items()]
+    figure = film_of((events.Attached, "node-4", (member("node-4"),), {}), *beliefs).gossip()
+    frames = figure.html.split('<div class="steps-frame">')[1:]
+    arrow_counts = [frame.count("ring-walk") / frames[1].count("ring-walk") for frame in frames]
+    assert arrow_counts == [0, 1, 2, 3, 0]
+    assert captions(figure)[3] == "The news of node-4 reaches node-2. It was told by node-1."
+    assert 'data-opens-at="3"' in figure.html
+
+
+def test_the_lane_of_a_failover_marks_the_kill():
+    figure = film_of((events.Began, "node-1", "vase", PACK, 1), (events.ProcessChanged, "node-1", "killed")).failover()
+    assert ">killed</text>" in figure.html
