@@ -132,8 +132,9 @@ def test_rally_counts_balls_that_were_lost_or_doubled():
 
 def test_screens_mark_the_caught_line_and_the_latecomers_history():
     figure = notebook.chat_screens({"ada": ["hi"]}, {"ada": ["hi", "soup"], "cem": ["hi", "soup"]}, caught=["soup"])
-    assert boxes(figure)[1:4] == [("grey", "ada's screen"), ("once", "hi"), ("caught", "soup")]
-    assert boxes(figure)[4:] == [("grey", "cem's screen"), ("open", "not here yet"), ("pale", "hi"), ("caught", "soup")]
+    assert boxes(figure)[1] == ("caught", "saved, not yet shown: “soup”")
+    assert boxes(figure)[2:5] == [("grey", "ada's screen"), ("once", "hi"), ("caught", "soup")]
+    assert boxes(figure)[5:] == [("grey", "cem's screen"), ("open", "not here yet"), ("pale", "hi"), ("caught", "soup")]
 
 
 def test_screens_with_the_same_lines_in_another_order_differ():
