@@ -12,7 +12,7 @@ CARD = "card.png"
 STYLE = """
 .social { display: grid; align-content: space-evenly; width: 1200px; height: 630px; padding: 0 60px; overflow: hidden; }
 .social > header { display: flex; gap: 44px; align-items: center; }
-.social > header b { color: var(--pst-color-primary); font: 700 84px/1 var(--book-sans); letter-spacing: -0.035em; }
+.social > header b { color: var(--pst-color-primary); font: 700 52px/1 var(--book-sans); letter-spacing: -0.035em; }
 .social > header p { margin: 0; font-size: 30px; line-height: 1.25; }
 .social .live { margin: 0; zoom: 1.3; }
 """
