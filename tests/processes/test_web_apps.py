@@ -314,7 +314,9 @@ def test_a_stop_interrupts_no_payment_that_a_plain_route_has_submitted(shop: Pat
     with serving(shop, "-m", "uvicorn", "app:app", "--port", str(free_port())) as address:
         post_all([f"{address}/phone-orders/{number}" for number in range(10)])
         until(lambda: len(list(shop.glob("*.begun"))) == 10, lambda: list(shop.iterdir()))
-        assert post(f"{address}/runtime-threads") == "0"
+        assert post(f"{address}/runtime-threads") == ("0" if store == "folder" else "1")  # the routes' client
+        with durable.connect(where) as client:
+            assert len(client.workers()) == 1
     with durable.open(where) as orders:
         assert [orders.handle(str(number)).journal()[0].output for number in range(10)] == ["old code"] * 10
 
