@@ -49,6 +49,7 @@ class Observer:
     """Override the methods that you need, and pass an instance as `NodeConfig.observer`.
 
     The methods run on the event loop of the workflows, so they must not block. An exception in one is logged, and changes nothing.
+    For a thread's submit inside ``async with``, `submitted` may run on the loop of a client instead, in another thread.
     """
 
     def submitted(self, workflow: str, workflow_id: str, parent_trace: str) -> str | None:
