@@ -122,3 +122,17 @@ def test_a_client_that_is_still_opening_ends_with_the_block_even_if_the_executor
     with durable.open(tmp_path) as host:
         host.submit(waits, workflow_id="w")
         asyncio.run(main())
+
+
+def test_a_host_joins_a_waiting_thread_as_the_manual_advises(tmp_path):
+    opening = durable.open(tmp_path)
+    results = []
+    thread = threading.Thread(target=lambda: results.append(opening.submit(waits, send=("never", None)).result(60)))
+
+    async def main():
+        async with opening:
+            thread.start()
+            await asyncio.to_thread(thread.join)
+
+    asyncio.run(main())
+    assert results == [None]
