@@ -6,7 +6,6 @@ import json
 import random
 import re
 import runpy
-import subprocess
 import sys
 import tomllib
 from pathlib import Path
@@ -21,6 +20,7 @@ from bookstitch.config.config_files import book_folder, configuration_file
 from bookstitch.names import sort_key
 from bookstitch.publishing.github_pages import WORKFLOW
 from sphinx_external_toc.parsing import parse_toc_yaml
+from support.git_command import git
 
 OWN_TOC = "format: jb-book\nroot: intro\n"
 
@@ -172,7 +172,7 @@ def test_author_is_told_of_omissions_and_of_every_page(course: Course, capsys: p
     course.add("Untitled.ipynb", text="")
     course.write("merge.ipynb", "<<<<<<< HEAD")
     course.write(".gitignore", "private*")
-    subprocess.run(["git", "init", "-q"], cwd=course.root, check=True)
+    git(course.root, "init")
     course.adopt()
     assert course.pages() == ["index.md", "a_sol.ipynb", "b Lösung.ipynb"]
     output = capsys.readouterr().out

@@ -7,13 +7,13 @@ import json
 import os
 import re
 import shutil
-import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from bookstitch.caching.traces import read_log
+from support.git_command import git
 
 pytest.importorskip("myst_nb", reason="the extra `book` is not installed")
 
@@ -221,13 +221,6 @@ def test_a_failure_in_one_of_sphinxs_processes_fails_the_build(tmp_path: Path, f
 
     course.configure(FAULTY_EXTENSION.format(failure=failure), workers=1)
     assert re.findall(r"writing output.*(page-\d)", course.command("build", "-v").text)[-1] == "page-2"
-
-
-def git(folder: Path, *arguments: str) -> str:
-    if not shutil.which("git"):
-        pytest.skip("needs git")
-    command = ["git", "-c", "user.name=A", "-c", "user.email=a@example.org", "-c", "commit.gpgsign=false", *arguments]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout
 
 
 def test_committed_results_serve_another_checkout_until_the_code_changes(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import subprocess
 import sys
 import tomllib
 
@@ -15,6 +14,7 @@ from bookstitch.__main__ import main
 from bookstitch.config.config_files import literal_options
 from bookstitch.publishing.github_pages import WORKFLOW
 from coursemaker import Course
+from support.git_command import git
 
 TOUCH = "open('../has-run', 'w').close()\nprint('fresh')"
 
@@ -76,7 +76,7 @@ def test_init_does_not_take_its_own_requirements_for_the_courses(course, init):
 
 
 def test_the_workflow_fetches_all_that_the_repository_declares(course, init, tmp_path):
-    subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
+    git(tmp_path, "init")
     init()
     assert workflow_job(tmp_path)["steps"][0]["with"] == {"lfs": True}
     (tmp_path / ".gitmodules").touch()
@@ -128,12 +128,12 @@ def test_init_names_every_page_and_leaves_out_drafts(course, init):
 
 def test_init_keeps_grades_out_of_git_and_warns_of_solutions(course, init):
     course.chapter("año [1]/source/ps1/sheet", code("### BEGIN SOLUTION\n1\n### END SOLUTION"))
-    subprocess.run(["git", "init", "-q"], cwd=course.root, check=True)
+    git(course.root, "init")
     assert "the repository must be private" in init()
     course.write("año [1]/gradebook.db", "")
     course.write("año [1]/submitted/ada/sheet.txt", "")
-    staged = subprocess.run(["git", "add", "--all", "--dry-run"], cwd=course.root, check=True, capture_output=True).stdout
-    assert re.findall(rb"sheet\.ipynb|gradebook|submitted", staged) == [b"sheet.ipynb"]
+    staged = git(course.root, "add", "--all", "--dry-run")
+    assert re.findall(r"sheet\.ipynb|gradebook|submitted", staged) == ["sheet.ipynb"]
 
 
 @pytest.mark.slow

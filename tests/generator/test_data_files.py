@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import subprocess
 import zipfile
 from dataclasses import replace
 from pathlib import Path
@@ -20,6 +19,7 @@ from bookstitch.notebooks.discovery import read_notebook
 from bookstitch.notebooks.results import Result
 from bookstitch.publishing import jupyterlite
 from bookstitch.publishing.jupyterlite_files import lay_out
+from support.git_command import git
 
 
 @pytest.fixture
@@ -29,7 +29,7 @@ def settings(tmp_path: Path) -> Settings:
         book.write(name, name)
     book.write("demos/roster.csv", "")
     book.write(".gitignore", "grades.csv\nroster.csv\n")
-    subprocess.run(["git", "init", "-q"], cwd=book.root, check=True)
+    git(book.root, "init")
     return Settings.make(book.root, book.root / "_build", {})
 
 
@@ -127,7 +127,7 @@ def test_files_of_solutions_stay_out_of_jupyterlite(settings: Settings) -> None:
 def test_a_checkout_that_ignores_the_whole_book_withholds_nothing(tmp_path: Path) -> None:
     Book(tmp_path).write(".gitignore", "*")
     Book(tmp_path).write("book/demos/a.csv", "")
-    subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
+    git(tmp_path, "init")
     settings = Settings.make(tmp_path / "book", tmp_path / "_build", {})
     assert names(lay_out(settings, []).source_by_lite_path) == {"a.csv"}
 
@@ -141,7 +141,7 @@ def test_the_book_s_gitignore_holds_wherever_the_book_lies(
         shutil.rmtree(settings.root / ".git")
     if is_in_ignored_folder:  # as in a home folder whose settings are kept in git
         Book(settings.root.parent).write(".gitignore", "*")
-        subprocess.run(["git", "init", "-q"], cwd=settings.root.parent, check=True)
+        git(settings.root.parent, "init")
     assert names(lay_out(settings, []).source_by_lite_path) == {"sub/local.txt"}
 
 

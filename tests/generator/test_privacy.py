@@ -21,6 +21,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.site_files import site_record
 from coursemaker import PICTURE, Course
 from sitefiles import files_with, site_files
+from support.git_command import git
 
 SECRET = "topsecret"
 MANUAL_PAGE = (REPOSITORY / "book/chapters/bookstitch/privacy.md").read_text("utf8")
@@ -32,10 +33,6 @@ def course(tmp_path):
     new_course.page("README", "# Rivers\n")
     new_course.chapter("lesson", markdown("# Lesson"))
     return new_course
-
-
-def git(folder, *arguments):
-    return subprocess.run(["git", *arguments], cwd=folder, check=True, capture_output=True, text=True).stdout
 
 
 def append(course, name, line):

@@ -30,6 +30,7 @@ from bookstitch.stitching.outputs import PLOTLY
 from packaging.requirements import Requirement
 from sphinx.cmd.build import build_main
 from sphinxbook import Project, new_project
+from support.git_command import git
 
 GITHUB = "https://github.com/somebody/course"
 
@@ -138,7 +139,7 @@ def test_earlier_workflow_gets_the_constraints_and_keeps_the_authors_edits(mine:
 
 
 def test_book_in_a_subfolder_is_published_from_the_top_of_its_repository(tmp_path: Path) -> None:
-    subprocess.run(["git", "init", "-q", tmp_path], check=True)
+    git(tmp_path, "init")
     book = new_project(tmp_path / "docs")
     folder = book.root.relative_to(tmp_path).as_posix()
     github_pages.set_up(book.root)
