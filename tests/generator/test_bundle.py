@@ -13,8 +13,7 @@ from pathlib import Path
 import pytest
 from bookmaker import REPOSITORY, Book
 from bookstitch.browser import bundle, downloads, runtime
-from bookstitch.browser.bytecode import compile_to_pyc as compiled_module
-from bookstitch.browser.bytecode import reachable_paths
+from bookstitch.browser.bytecode import compile_module, reachable_paths
 from bookstitch.cell import judged
 from bookstitch.config.settings import Settings
 from bookstitch.directives.programs import importing_from
@@ -197,8 +196,9 @@ def test_pyodide_compile_error_is_reported(tmp_path: Path, monkeypatch: pytest.M
 
 def test_the_author_s_code_keeps_its_assertions_and_loses_its_docstrings() -> None:
     source = b'"""A module."""\nfrom __future__ import annotations\nclass Empty:\n """A class."""\nassert Empty.__doc__, "kept"'
+    _imported_names, pyc = compile_module(source, "a.py", is_own_code=True)
     with pytest.raises(AssertionError, match="kept"):
-        exec(marshal.loads(compiled_module(source, "a.py", True)[16:]), {})  # after the header of a .pyc
+        exec(marshal.loads(pyc[16:]), {})  # after the header of a .pyc
 
 
 CHECK = """

@@ -11,6 +11,7 @@ try {
   const packer = await loadPyodide({ indexURL, env: { PYTHONNODEBUGRANGES: "1" } });
   for (const [name, folder] of Object.entries({ pyodide, code, target })) packer.mountNodeFS(`/${name}`, folder);
   packer.runPython(readFileSync(script, "utf8"));
+  packer.runPython("import gc; gc.disable()"); // syntax trees have no cycles
   packer.globals.set("modules", packer.toPy(modules));
   packer.runPython('pack(Path("/pyodide/python_stdlib.zip"), Path("/code"), modules, Path("/target"))');
   process.exit(0);

@@ -26,6 +26,7 @@ T = TypeVar("T")
 CODECS = ("encodings.utf_8", "encodings.ascii", "encodings.latin_1", "encodings.cp437")  # imported by names made at run time
 LEFT_OUT = {"_pyrepl", "doctest", "email", "ftplib", "http", "mimetypes", "multiprocessing", "pdb", "pydoc"}
 LEFT_OUT |= {"socketserver", "tarfile", "unittest", "webbrowser", "wsgiref", "xmlrpc"}
+HAVE_DOCSTRINGS = (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
 MEMO = "bytecode"
 """A file in the target folder, which caches the last run's results for each source file."""
 
@@ -39,8 +40,9 @@ class Memo:
 
     def get(self, function: Callable[..., T], source: bytes, *details: object) -> T:
         key = hashlib.sha256(repr((function.__name__, details)).encode() + source).digest()
-        value: T = self.old_entries[key] if key in self.old_entries else function(source, *details)
-        self.used_entries[key] = value
+        if key not in self.used_entries:
+            self.used_entries[key] = self.old_entries[key] if key in self.old_entries else function(source, *details)
+        value: T = self.used_entries[key]
         return value
 
 
@@ -59,8 +61,8 @@ def pack(stdlib_path: Path, code_folder: Path, root_modules: Iterable[str], targ
     reached_paths = reachable_paths(stdlib_files, own_files, [*root_modules, *CODECS, *sys.modules], memo)
     used_stdlib_files = {path: data for path, data in stdlib_files.items() if path in reached_paths}
     used_own_files = {path: data for path, data in own_files.items() if path in reached_paths or not path.endswith(".py")}
-    write_zip(target / "python_stdlib.zip", used_stdlib_files, memo, keeps_assertions=False)
-    write_zip(target / "code.zip", used_own_files, memo, keeps_assertions=True)
+    write_zip(target / "python_stdlib.zip", used_stdlib_files, memo, is_own_code=False)
+    write_zip(target / "code.zip", used_own_files, memo, is_own_code=True)
     (target / MEMO).write_bytes(marshal.dumps(memo.used_entries))
 
 
@@ -80,29 +82,33 @@ def reachable_paths(
             continue
         reached_paths.add(path)
         parent_package, _, _ = name.rpartition(".")
-        package = name if path.endswith("/__init__.py") else parent_package
-        is_own_code = path in own_files
-        pending_modules += [parent_package, *memo.get(imported_names, source_by_path[path], package, is_own_code)]
+        imported_names, _pyc = memo.get(compile_module, source_by_path[path], path, path in own_files)
+        pending_modules += [parent_package, *imported_names]
     return reached_paths
 
 
-def imported_names(source: bytes, package: str, by_name: bool) -> list[str]:
-    return sorted(set(imports(ast.parse(source), package, by_name=by_name)))
-
-
-def compile_to_pyc(source: bytes, file_name: str, keeps_assertions: bool) -> bytes:
-    tree = ast.parse(source, file_name)
-    if keeps_assertions:  # Python's own option strips both or neither
+def compile_module(source: bytes, path: str, is_own_code: bool) -> tuple[list[str], bytes]:
+    """Return the names that a module may import, and its `.pyc`. One function does both, because parsing is slow."""
+    tree = ast.parse(source, path)
+    folder, _, _ = path.rpartition("/")
+    imported_names = sorted(set(imports(tree, folder.replace("/", "."), by_name=is_own_code)))
+    if is_own_code:  # it keeps its assertions, and Python's own option strips both or neither
         strip_docstrings(tree)
-    code = compile(tree, file_name, "exec", dont_inherit=True, optimize=0 if keeps_assertions else 2)
-    return bytes(_bootstrap_external._code_to_hash_pyc(code, bytes(8), False))  # type: ignore[attr-defined]
+    code = compile(tree, path, "exec", dont_inherit=True, optimize=0 if is_own_code else 2)
+    return imported_names, bytes(_bootstrap_external._code_to_hash_pyc(code, bytes(8), False))  # type: ignore[attr-defined]
 
 
-def strip_docstrings(tree: ast.AST) -> None:
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef) and ast.get_docstring(node):
-            docstring = node.body.pop(0)
-            node.body = node.body or [ast.copy_location(ast.Pass(), docstring)]
+def strip_docstrings(node: ast.AST) -> None:
+    if isinstance(node, HAVE_DOCSTRINGS) and ast.get_docstring(node):
+        docstring = node.body.pop(0)
+        node.body = node.body or [ast.copy_location(ast.Pass(), docstring)]
+    for statement in inner_statements(node):
+        strip_docstrings(statement)
+
+
+def inner_statements(node: ast.AST) -> list[ast.AST]:
+    """Return a node's children without its expressions, which are most of a tree and hold neither imports nor docstrings."""
+    return [inner for block in ("body", "handlers", "orelse", "finalbody", "cases") for inner in getattr(node, block, ())]
 
 
 def module_name(path: str) -> str:
@@ -131,7 +137,7 @@ def imports(tree: ast.AST, package: str, *, by_name: bool, is_main: bool = False
         if isinstance(node, ast.If) and any(getattr(part, "id", "") in guard_names for part in ast.walk(node.test)):
             pending_nodes += node.orelse
             continue
-        pending_nodes += ast.iter_child_nodes(node)
+        pending_nodes += ast.iter_child_nodes(node) if by_name else inner_statements(node)
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -141,7 +147,7 @@ def imports(tree: ast.AST, package: str, *, by_name: bool, is_main: bool = False
             yield node.value if "." in node.value else f"{package}.{node.value}"
 
 
-def write_zip(target: Path, files: dict[str, bytes], memo: Memo, *, keeps_assertions: bool) -> None:
+def write_zip(target: Path, files: dict[str, bytes], memo: Memo, *, is_own_code: bool) -> None:
     """Write a reproducible zip, with bytecode in place of source.
 
     Its files are not compressed, because compressing the whole zip afterwards makes it 9% smaller.
@@ -149,6 +155,6 @@ def write_zip(target: Path, files: dict[str, bytes], memo: Memo, *, keeps_assert
     with zipfile.ZipFile(target, "w") as archive:
         for name, data in sorted(files.items()):
             if name.endswith(".py"):
-                data = memo.get(compile_to_pyc, data, name, keeps_assertions)
+                _imported_names, data = memo.get(compile_module, data, name, is_own_code)
                 name = f"{name}c"
             archive.writestr(zipfile.ZipInfo(name, (1980, 1, 1, 0, 0, 0)), data)

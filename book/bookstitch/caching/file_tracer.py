@@ -29,6 +29,7 @@ BACKUP_VARIABLE = "BOOKSTITCH_BACKUP"
 """The variable that asks for copies. Its lines are their folder, the book's folder, the run's start, and the folders to skip."""
 BACKUP_INDEX = "index"  # in the folder of copies, with a line for each
 BACKUP_BYTES_MAX = 100_000_000
+UNSEARCHED_CODE_MAX = 2000  # a program that calls `eval` in a loop must not fill the memory
 
 # The kinds of lines.
 READ = "read"
@@ -82,6 +83,7 @@ class Tracer:
         self.logged_uses: set[tuple[str, str]] = set()  # each is a kind and a path
         self.busy_threads: set[int] = set()  # the tracer's own use of files raises audit events too
         self.code_names_pyarrow = False
+        self.unsearched_code: list[CodeType] = []  # the search for that name is slow, and matters only once pyarrow is loaded
         self.standard_library = os.path.dirname(os.__file__) + os.sep
 
     def on_event(self, event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> None:
@@ -130,7 +132,10 @@ class Tracer:
             note_packages(self.log_path)
             self.note_fact(KERNEL)
         if not self.code_names_pyarrow and not self.is_installed(code.co_filename):
-            self.code_names_pyarrow = names_pyarrow(code)
+            self.unsearched_code.append(code)
+        while self.unsearched_code and ("pyarrow" in modules or len(self.unsearched_code) > UNSEARCHED_CODE_MAX):
+            if names_pyarrow(self.unsearched_code.pop()):
+                self.code_names_pyarrow = True
         reads_pictures = not modules.isdisjoint(PICTURE_READERS)
         uses_pyarrow = self.code_names_pyarrow and "pyarrow" in modules  # `pyarrow.memory_map` loads none of the `DATA_READERS`
         if reads_pictures:

@@ -28,11 +28,11 @@ def installed_versions(requirements: Iterable[str]) -> dict[str, str]:
     versions: dict[str, str] = {}
     names_to_skip = set(UNPINNED)
     for package in importlib.metadata.distributions():
-        name = canonical_name(package.metadata["Name"] or "")
+        name = canonical_name(metadata_field(package, "Name"))
         direct_url = package.read_text("direct_url.json") or ""
         is_from_index = not direct_url or (package.read_text("INSTALLER") or "").strip() == "conda"  # conda leaves its build's path
         if name and name not in names_to_skip and is_from_index:
-            versions[name] = package.version.partition("+")[0]  # PyPI has no local versions, such as 2.1+cpu
+            versions[name] = metadata_field(package, "Version").partition("+")[0]  # PyPI has no local versions, such as 2.1+cpu
         names_to_skip.add(name)  # the first on the path is the one that is imported
     for line in requirements:
         with suppress(InvalidRequirement):  # a comment, an option or a path
@@ -42,6 +42,12 @@ def installed_versions(requirements: Iterable[str]) -> dict[str, str]:
             if name in versions and (requirement.url or not requirement.specifier.contains(versions[name], prereleases=True)):
                 del versions[name]
     return dict(sorted(versions.items()))
+
+
+def metadata_field(package: importlib.metadata.Distribution, field: str) -> str:
+    """Search for a field, because `package.metadata` parses the package's whole README each time."""
+    match = re.search(rf"(?m)^{field}: *(\S+)", package.read_text("METADATA") or "")
+    return match[1] if match else package.metadata[field] or ""
 
 
 def canonical_name(name: str) -> str:

@@ -16,7 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -27,7 +27,7 @@ from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest, fingerprints
 from bookstitch.caching.traces import Trace
 from bookstitch.config.settings import Settings
-from bookstitch.files import files, modified_ns, paths_to_copy
+from bookstitch.files import file_stamp, files, modified_ns, paths_to_copy
 from bookstitch.stitching.build_state import Build, Page, Watched, Work, build_of, page_of
 
 CHILD = store.GENERATOR / "caching" / "child.py"
@@ -83,7 +83,7 @@ def cached(directive: SphinxDirective, kind: str, inputs: object, run: Callable[
             trace = Trace(settings, trace_log)
             other_inputs = store.without_hashed_inputs(settings, trace.marks(), watched_files)
         # If a file was saved during the run, the value may come from either version of it.
-        if all(fingerprints_at_first_use(build, watched) == fingerprints_now(build, watched) for watched in watched_paths):
+        if all(is_unchanged(build, watched) for watched in watched_paths):
             store.save(settings, result_path, value, other_inputs)
         run_seconds = time.monotonic() - start_time
     page_file, line_number = directive.get_source_info()
@@ -141,11 +141,25 @@ def content_digest(build: Build, watched: Watched) -> str:
 def fingerprints_at_first_use(build: Build, watched: Watched) -> dict[str, str]:
     """Return the fingerprints of the watched files, as they were when this build first asked."""
     if watched not in build.fingerprints_by_watched:
+        build.stamps_by_watched[watched] = stamps_now(watched)  # first, so that a save during the hashing changes a stamp
         build.fingerprints_by_watched[watched] = fingerprints_now(build, watched)
     return build.fingerprints_by_watched[watched]
 
 
+def is_unchanged(build: Build, watched: Watched) -> bool:
+    """Whether the watched files are as at their first use. Every directive asks, so they are read again only after a write."""
+    is_untouched = build.stamps_by_watched[watched] == stamps_now(watched)
+    return is_untouched or fingerprints_at_first_use(build, watched) == fingerprints_now(build, watched)
+
+
+def paths_of(watched: Watched) -> Iterator[Path]:
+    return paths_to_copy(watched.path) if watched.is_copied else files(watched.path)
+
+
+def stamps_now(watched: Watched) -> dict[str, str]:
+    return {str(path): file_stamp(path) for path in paths_of(watched)}
+
+
 def fingerprints_now(build: Build, watched: Watched) -> dict[str, str]:
-    paths = paths_to_copy(watched.path) if watched.is_copied else files(watched.path)
-    fingerprint_by_name = fingerprints(build.settings, paths)
+    fingerprint_by_name = fingerprints(build.settings, paths_of(watched))
     return fingerprint_by_name if watched.path.exists() else {build.settings.name(watched.path): ""}
