@@ -83,8 +83,7 @@ class Running(FromCode):
     def describe_download_size(self) -> str:
         """Say how much the first press of a button loads."""
         bundle_folder = build_of(self.env).bundle_folder
-        assert bundle_folder is not None
-        return bundle.describe_download_size(bundle_folder)
+        return bundle.describe_download_size(bundle_folder) if bundle_folder else ""
 
     def content_node(self) -> nodes.Node:
         """Return the directive's content, parsed."""
