@@ -132,3 +132,10 @@ def test_the_preview_takes_the_first_free_one_of_its_usual_ports(course, monkeyp
         monkeypatch.setattr(preview, "USUAL_PORTS", usual_ports)
         with preview.listen(book_preview, None) as server:
             assert server.server_port == usual_ports[1]
+
+
+@pytest.mark.quick
+def test_the_preview_does_not_wait_for_the_name_of_the_machine(course, monkeypatch):
+    monkeypatch.setattr(socket, "getfqdn", pytest.fail)
+    with preview.listen(preview.Preview(course.root, verbose=False), 0) as server:
+        assert server.server_port == server.socket.getsockname()[1]

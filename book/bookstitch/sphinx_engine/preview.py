@@ -11,6 +11,7 @@ import functools
 import json
 import math
 import signal
+import socketserver
 import sys
 import threading
 import time
@@ -39,6 +40,11 @@ DRAFT_DELAY_S = 2.0  # notebooks that end sooner need no draft
 
 class Server(ThreadingHTTPServer):
     allow_reuse_address = sys.platform != "win32"  # Windows would let two previews share a port
+
+    def server_bind(self) -> None:
+        """Bind without looking up this machine's name, which `HTTPServer` does, and which takes half a minute on some Macs."""
+        socketserver.TCPServer.server_bind(self)
+        self.server_port = self.server_address[1]
 
 
 def serve(root: Path, port: int | None, *, verbose: bool = False) -> None:
