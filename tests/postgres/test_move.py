@@ -8,13 +8,13 @@ import shutil
 import signal
 import subprocess
 import sys
-import tarfile
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
+from support import archives
 from support.child_processes import child
 from support.postgres_servers import Pooler, Schema, require, wait_for
 
@@ -191,8 +191,7 @@ def test_the_result_of_a_transaction_on_the_same_schema_is_kept(folder: Path, db
 
 
 def unpacked(release: str, name: str, folder: Path) -> Path:
-    with tarfile.open(RELEASED / release / "stores" / f"{name}.tar.gz") as archive:
-        archive.extractall(folder, filter="data")
+    archives.unpack(RELEASED / release / "stores" / f"{name}.tar.gz", folder)
     return folder
 
 

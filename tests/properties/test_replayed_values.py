@@ -3,10 +3,10 @@
 import os
 import subprocess
 import sys
-import tarfile
 from pathlib import Path
 
 import pytest
+from support import archives
 
 pytestmark = pytest.mark.slow
 pytest.importorskip("pandas")
@@ -30,8 +30,7 @@ def test_drawn_values_replay_with_another_hash_seed(tmp_path):
 
 
 def test_drawn_values_replay_from_a_store_of_the_lowest_packages(tmp_path):
-    with tarfile.open(HERE / "lowest_packages.tar.gz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    archives.unpack(HERE / "lowest_packages.tar.gz", tmp_path)
     outcomes = run_python("-m", "support.drawn_values", "finish", tmp_path)
     assert outcomes.count("replayed") == 44  # pydantic 2.10 could not read the others, so they were refused
 

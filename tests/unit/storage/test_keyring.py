@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import base64
-import tarfile
 from contextlib import closing
 from pathlib import Path
 
 import pytest
+from support import archives
 from support.memory_nodes import asynchronous, until
 from support.store_engines import DISK_ENGINES
 
@@ -77,8 +77,7 @@ def test_a_wrong_key_changes_nothing(ring: Keyring | None, why: str, tmp_path: P
 
 
 def test_an_interrupted_seal_of_a_released_store_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with tarfile.open(Path(__file__).parents[2] / "released/v1/stores/closed.tar.gz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    archives.unpack(Path(__file__).parents[2] / "released/v1/stores/closed.tar.gz", tmp_path)
     url = str(next(tmp_path.rglob("CURRENT")).parent)
     before = rows_of(url)
     writes = iter(range(5))
