@@ -6,6 +6,7 @@ import json
 import re
 import tomllib
 from pathlib import Path
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
@@ -18,7 +19,7 @@ from bookstitch.publishing.contents import Page
 from bookstitch.sphinx_engine import commands
 from bookstitch.steps import steps
 from bs4 import BeautifulSoup
-from press import STORY_PARTS, search, text
+from press import STORY_PARTS, cores, search, text
 
 CONFIGURATION = f"""\
 extensions = ["bookstitch", "press"]
@@ -102,8 +103,35 @@ def test_a_build_prints_its_phases_warnings_and_result_and_the_rest_only_with_v(
     assert "image file not readable" in output
     assert "build succeeded, 1 warning" in output
     assert "copying" not in output
+    assert "joined the site" not in output
     assert "IPKernelApp" not in output
     assert "copying" in dice.run("sphinx.cmd.build", "-M", "html", ".", "_build", "-E", "-v").text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("nox_session", "advises_the_file"), [("book", False), ("", True)])
+def test_jupyter_book_leaves_the_last_advice_to_nox(tmp_path, monkeypatch, nox_session, advises_the_file):
+    monkeypatch.setenv("NOX_CURRENT_SESSION", nox_session)
+    book = Book(tmp_path)
+    book.write("_config.yml", "sphinx: {extra_extensions: [press]}")
+    book.toc()
+    book.page("index", "# Front")
+    output = book.build().text
+    assert "build succeeded" in output
+    assert ("file://" in output) == advises_the_file
+
+
+@pytest.mark.parametrize(
+    ("core_count", "memory_bytes", "container_limit", "expected_workers"),
+    [(2, 16e9, None, 2), (32, 64e9, "max\n", 8), (8, 4e9, None, 4), (32, 64e9, "3000000000\n", 3), (2, 0.5e9, None, 1)],
+)
+def test_workers_fit_the_cores_and_the_memory(tmp_path, monkeypatch, core_count, memory_bytes, container_limit, expected_workers):
+    monkeypatch.setattr(cores.os, "sched_getaffinity", lambda _pid: range(core_count), raising=False)
+    monkeypatch.setattr(cores.psutil, "virtual_memory", lambda: SimpleNamespace(total=memory_bytes))
+    monkeypatch.setattr(cores, "CONTAINER_MEMORY", tmp_path / "memory.max")
+    if container_limit:
+        cores.CONTAINER_MEMORY.write_text(container_limit)
+    assert cores.worker_count(gigabytes_each=1) == expected_workers
 
 
 @pytest.mark.slow

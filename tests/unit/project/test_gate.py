@@ -103,13 +103,13 @@ def run_suite(tmp_path):
 @pytest.mark.slow
 def test_a_missing_tool_fails_in_the_gate_and_is_skipped_elsewhere(run_suite):
     sources = {
-        "call": "def test_it(): pytest.skip('needs git')",
+        "call": "from support.git_command import git\ndef test_it(): git('.', '--version')",
         "mark": "@pytest.mark.skipif(True, reason='no Chromium')\ndef test_it(): pass",
         "package": "pytest.importorskip('no_such_package')",
         "other_session": "def test_it(): pytest.skip('nox -s sweep')",
     }
-    assert " 4 skipped in" in run_suite(sources)
-    assert " 1 failed, 1 skipped, 2 errors in" in run_suite(sources, DURABLE_STRICT_SKIPS="1")
+    assert " 4 skipped in" in run_suite(sources, PATH="")
+    assert " 1 failed, 1 skipped, 2 errors in" in run_suite(sources, PATH="", DURABLE_STRICT_SKIPS="1")
 
 
 @pytest.mark.slow
