@@ -135,6 +135,15 @@ def test_a_session_notices_a_module_that_it_once_failed_to_import(
     assert "newcomer" in shop.html("page-1")
 
 
+@pytest.mark.parametrize(("new_text", "kept_results"), [("same", 1), ("edit", 0)])
+def test_a_drawing_is_not_kept_if_the_library_changes_during_its_run(shop: Shop, new_text: str, kept_results: int) -> None:
+    shop.write("library/word.txt", "same")
+    shop.append("figures/draw.py", f"Path(library.__file__).with_name('word.txt').write_text({new_text!r})")
+    shop.page("page-1", f"# One\n\n{DRAWN}")
+    assert shop.runs() == ["drawing"]
+    assert len(shop.results()) == kept_results
+
+
 def test_results_from_below_the_build_folder_can_be_committed_as_they_are(shop: Shop) -> None:
     shop.write("shop/data/inner/a.txt", "tea")
     shop.runs()
