@@ -32,7 +32,7 @@ def files(top: Path) -> Iterator[Path]:
             continue
         visited_folders.add(real_folder)
         subfolders[:] = sorted(name for name in subfolders if not name.startswith(".") and name not in GENERATED)
-        yield from (Path(folder) / name for name in sorted(file_names))
+        yield from map(Path(folder).joinpath, sorted(file_names))
 
 
 def paths_to_copy(folder: Path, ancestors: frozenset[Path] = frozenset()) -> Iterator[Path]:

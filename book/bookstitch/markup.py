@@ -14,7 +14,7 @@ import re
 from html import escape
 
 VOID = frozenset({"br", "hr", "img", "input", "wbr"})  # the elements that have no closing tag
-NOT_XML = re.compile("[^\t\n\r -\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+NOT_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 
 
 class Markup(str):
