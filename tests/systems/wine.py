@@ -29,11 +29,14 @@ def on_drive(path: Path) -> str:
 def environment(folder: Path) -> dict[str, str]:
     own = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "VIRTUAL_ENV", "TMPDIR"))}
     return own | {
+        "PYTHONUTF8": os.environ.get("PYTHONUTF8", "0"),
         "WINEPREFIX": str(folder / "prefix"),
         "WINEDEBUG": os.environ.get("WINEDEBUG", "-all"),
         # No Mono, Gecko, debugger or menus, and no mount manager, which slows every `stat`.
-        # The C++ runtime is Microsoft's, which comes with this Python: RocksDB hangs with Wine's.
-        "WINEDLLOVERRIDES": "mscoree,mshtml,winedbg.exe,winemenubuilder.exe,mountmgr.sys=;msvcp140,vcruntime140,vcruntime140_1=n",
+        # The C and C++ runtimes are Microsoft's, which come with this Python: with Wine's, NumPy crashes and RocksDB hangs.
+        "WINEDLLOVERRIDES": (
+            "mscoree,mshtml,winedbg.exe,winemenubuilder.exe,mountmgr.sys=;msvcp140,vcruntime140,vcruntime140_1=n;ucrtbase=n,b"
+        ),
         "WINEPATH": ";".join(on_drive(folder / "python" / part) for part in ("", "Library/bin")),
         "LC_ALL": "C.UTF-8",
         # On some machines Wine cannot name the user, whom Jupyter looks up to set the permissions of a kernel's connection file.
