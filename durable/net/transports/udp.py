@@ -84,7 +84,8 @@ class Datagrams:
         elif len(sealed := self._seal.seal(data)) > DATAGRAM_BYTES_MAX:
             self._dropped["not sent: too long"] += 1
         else:
-            way.send(sealed, (host, to.port))
+            # Windows' event loop takes every address of two parts for IPv4.
+            way.send(sealed, (host, to.port, 0, 0) if family == socket.AF_INET6 else (host, to.port))
 
     def _way_beside(self, family: socket.AddressFamily, host: str, port: int) -> _Socket | None:
         here = ip_address(host).is_loopback
@@ -142,7 +143,7 @@ class _Socket(asyncio.DatagramProtocol):
         self._socket: asyncio.DatagramTransport | None = None
         self.full = False
 
-    def send(self, data: bytes, to: tuple[str, int]) -> None:
+    def send(self, data: bytes, to: tuple[str, int] | tuple[str, int, int, int]) -> None:
         if self._socket is not None and not self._socket.is_closing():
             self._socket.sendto(data, to)
 
