@@ -11,8 +11,16 @@ import pytest
 import durable
 from durable.cli import main
 from durable.cluster.local.local_cluster import LocalCluster
+from durable.os_compat import WINDOWS
 from durable.storage import InMemoryStore, RocksDBStore, open_read_only, open_store
 from durable.storage.urls import engine_and_path, folder_of, is_database, named_folder, without_password
+
+colons = pytest.mark.skipif(WINDOWS, reason="on Windows, a colon in a path can only follow a drive's letter")
+
+
+def posix_names(*names: str) -> list[object]:
+    return [pytest.param(name, marks=colons) for name in names]
+
 
 FOREIGN = [
     "mysql://host/orders",
@@ -35,8 +43,7 @@ FOREIGN = [
     "leveldb://",
     "leveldb:",
     "rocksdb:",
-    "C:\\orders",
-    "C:/orders",
+    *posix_names("C:\\orders", "C:/orders"),
     "",
 ]
 
@@ -44,7 +51,7 @@ FOREIGN = [
 @pytest.fixture(autouse=True)
 def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "home").mkdir()
-    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    monkeypatch.setenv("USERPROFILE" if WINDOWS else "HOME", str(tmp_path / "home"))
     monkeypatch.chdir(tmp_path)
     return tmp_path
 
@@ -71,7 +78,10 @@ def test_invalid_store_name_is_refused_and_creates_no_folder(name: str, here: Pa
 
 @pytest.mark.parametrize(
     "name",
-    ["orders.db", "orders:2024", "12:30", "a:b:c", "./redis://x", "data/C:/x", "~backup", "größe", "日本", "a b", "memory", "-x"],
+    [
+        *("orders.db", "~backup", "größe", "日本", "a b", "memory", "-x"),
+        *posix_names("orders:2024", "12:30", "a:b:c", "./redis://x", "data/C:/x"),
+    ],
 )
 def test_an_ordinary_name_is_a_folder(name: str, here: Path) -> None:
     assert engine_and_path(name) == ("", name)
@@ -85,7 +95,7 @@ def test_an_ordinary_name_is_a_folder(name: str, here: Path) -> None:
     reader.close()
 
 
-@pytest.mark.parametrize("name", ["redis://host/0", "Memory:", "C:\\orders", "~/orders"])
+@pytest.mark.parametrize("name", [*posix_names("redis://host/0", "Memory:", "C:\\orders"), "~/orders"])
 def test_a_folder_that_exists_is_opened_whatever_its_name_looks_like(name: str) -> None:
     Path(name).mkdir(parents=True)
     store = open_store(name)
@@ -106,6 +116,7 @@ def test_a_path_with_an_at_sign_is_not_a_database(name: str) -> None:
     assert not is_database(name)
 
 
+@colons
 def test_a_path_object_is_a_path(here: Path) -> None:
     for path in (Path("memory:"), Path("redis://x"), Path("~")):
         open_store(path).close()
@@ -125,6 +136,15 @@ def test_tilde_expands_to_the_home_folder(here: Path) -> None:
     assert isinstance(open_store("memory://"), InMemoryStore)
 
 
+if WINDOWS:  # no other system has drives
+
+    def test_missing_drive_is_not_reported_as_a_damaged_store() -> None:
+        drive = next(f"{letter}:" for letter in "QRSTUVW" if not Path(f"{letter}:/").exists())
+        with pytest.raises(durable.errors.StoreError, match=f"there is no drive {drive}"):
+            open_store(f"{drive}/orders")
+
+
+@pytest.mark.skipif(WINDOWS, reason="on Windows, a file's name is text, and not bytes")
 def test_a_path_that_is_not_utf_8_is_refused_and_makes_no_folder(here: Path) -> None:
     for name in (b"caf\xe9", os.fsdecode(b"caf\xe9"), Path(os.fsdecode(b"caf\xe9")), "rocksdb:" + os.fsdecode(b"caf\xe9")):
         with pytest.raises(ValueError, match="is not UTF-8"):
