@@ -291,7 +291,7 @@ def run(program: str, *import_folders: str, timeout_s: float = TIMEOUT_S) -> Run
             process = subprocess.run(command, cwd=work_folder, env=env_variables, input=b"", capture_output=True, timeout=timeout_s)
         except subprocess.TimeoutExpired:
             raise BadQuiz(f"the program did not end within {timeout_s:g} s") from None
-    stdout = process.stdout.decode(errors="replace")
+    stdout = process.stdout.decode(errors="replace").replace(os.linesep, "\n")
     if process.returncode == 0:
         return Run(stdout, "")
     stderr = process.stderr.decode(errors="replace")
