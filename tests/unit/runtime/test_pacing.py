@@ -165,7 +165,8 @@ async def test_an_operator_may_step_in_between_two_parts_of_the_commands(tmp_pat
     monkeypatch.setattr(syncer, "FAST_SYNC_S", 3_600)  # beside a slow sync in a thread, all parts would be recorded
     async with durable.open(tmp_path) as runtime:
         handle = await runtime.submit(mixed, 60, "mixed")
-        await most_in_a_turn(BEGUN, 1)
+        if not BEGUN:  # from Python 3.12 on, the first call begins before `submit` returns
+            await most_in_a_turn(BEGUN, 1)
         assert runtime._engine.live["mixed"].machine.commands
         if verb != "close":
             await getattr(handle, verb)()
