@@ -17,11 +17,11 @@ import argparse
 import json
 import os
 import random
-import select
 import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -97,15 +97,14 @@ class Chaos:
         told = b""
         killed = False
         phase = "starting"
-        while True:
-            left = deadline - time.monotonic()
-            if left <= 0:
-                killed = True
-                process.kill()
-                break
-            readable, _, _ = select.select([process.stdout], [], [], left)
-            if readable:
-                chunk = os.read(process.stdout.fileno(), 65536)
+        with ThreadPoolExecutor(1) as reader:  # on Windows, `select` cannot wait for a pipe
+            while not killed:
+                reading = reader.submit(os.read, process.stdout.fileno(), 65536)
+                left = deadline - time.monotonic()
+                if left <= 0 or not wait([reading], left).done:
+                    killed = True
+                    process.kill()
+                chunk = reading.result()
                 if not chunk:
                     break
                 if not told and mortal and not from_start:

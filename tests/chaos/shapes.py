@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
+import threading
 from datetime import timedelta
 from typing import Any
 
@@ -16,6 +17,8 @@ from durable import Context, RetryPolicy, current_call, function, workflow
 
 EFFECTS = ""
 """The side-effect file; set by the child process."""
+APPENDING = threading.Lock()
+"""On Windows an append is a seek and then a write, so one thread could overwrite the line of another."""
 
 
 def note(value: Any) -> Any:
@@ -24,7 +27,8 @@ def note(value: Any) -> Any:
     line = f"{call.idempotency_key} {call.attempt} {value}\n".encode()
     file = os.open(EFFECTS, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
     try:
-        os.write(file, line)
+        with APPENDING:
+            os.write(file, line)
     finally:
         os.close(file)
     return value

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from support import skip_marks
 
 from durable import StoreLocked, Unreachable
+from durable.os_compat import WINDOWS
 from durable.ports import Link, Rendezvous
 from durable.runtime.sharing import rendezvous as rendezvous_module
 from durable.runtime.sharing.rendezvous import FolderRendezvous
@@ -55,7 +56,8 @@ def ends(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
         monkeypatch.delattr(asyncio, "open_connection")
 
     async def rendezvous() -> Rendezvous:
-        return FolderRendezvous(tmp_path / "store" / ("longer than the name of a socket may be" * 3), SystemEntropy())
+        name = "longer than the name of a socket may be" * (1 if WINDOWS else 3)  # Windows limits a path to 260 characters
+        return FolderRendezvous(tmp_path / "store" / name, SystemEntropy())
 
     with asyncio.Runner() as runner:
         yield [End(runner.run(rendezvous()), runner.run) for _ in "ab"]

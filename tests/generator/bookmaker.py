@@ -75,7 +75,7 @@ class Book:
     def page(self, name: str, text: str) -> Path:
         path = self.root / f"{name}.md"
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text, "utf8")
+        path.write_text(text, "utf8", newline="")
         return path
 
     def notebook(self, name: str, *cells: dict[str, Any], **metadata: Any) -> Path:
@@ -85,7 +85,7 @@ class Book:
             cell["id"] = f"cell-{index + 1}"
         kernel = {"kernelspec": {"name": "python3", "display_name": "Python 3", "language": "python"}}
         content = {"cells": list(cells), "metadata": {**kernel, **metadata}, "nbformat": 4, "nbformat_minor": 5}
-        path.write_text(json.dumps(content, indent=1), "utf8")
+        path.write_text(json.dumps(content, indent=1), "utf8", newline="")
         return path
 
     def saved(self, name: str, *cells: dict[str, Any], **metadata: Any) -> Path:
@@ -94,7 +94,7 @@ class Book:
 
     def write(self, name: str, text: str) -> None:
         (self.root / name).parent.mkdir(parents=True, exist_ok=True)
-        (self.root / name).write_text(text, "utf8")
+        (self.root / name).write_text(text, "utf8", newline="")
 
     def append(self, name: str, line: str) -> None:
         self.write(name, (self.root / name).read_text("utf8") + f"{line}\n")
@@ -102,12 +102,12 @@ class Book:
     def toc(self, *pages: str) -> None:
         chapters = "".join(f"  - file: {page}\n" for page in pages)
         text = "format: jb-book\nroot: index\n" + ("chapters:\n" + chapters if pages else "")
-        (self.root / "_toc.yml").write_text(text, "utf8")
+        (self.root / "_toc.yml").write_text(text, "utf8", newline="")
 
     def configure(self, **options: Any) -> None:
         """Set options of the generator, by their names without the prefix."""
         lines = "".join(f"    bookstitch_{name}: {json.dumps(value)}\n" for name, value in options.items())
-        (self.root / "_config.yml").write_text(CONFIG + lines, "utf8")
+        (self.root / "_config.yml").write_text(CONFIG + lines, "utf8", newline="")
 
     def build(self, *arguments: str) -> Built:
         return self.run("jupyter_book.cli.main", "build", ".", *arguments)

@@ -285,7 +285,7 @@ def test_any_name_survives_the_table_of_contents() -> None:
     chance = random.Random(1)
     for _ in range(500):
         name = "".join(chance.choices(" #:-'\"[]{}&*!%@é早\\\n\t1", k=4)) + ".ipynb"
-        assert toc_file.file_named_in(f"# {toc_file.entry_line(Path(name))}  # why") == name
+        assert toc_file.file_named_in(f"# {toc_file.entry_line(Path(name))}  # why") == Path(name).as_posix()
 
 
 @pytest.mark.parametrize(

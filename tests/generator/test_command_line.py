@@ -155,11 +155,12 @@ def test_version_is_that_of_the_package(capsys):
 
 
 def test_advice_is_spelled_as_the_program_was_started(tmp_path, monkeypatch):
-    (tmp_path / "bookstitch").touch(0o755)
+    program, quoted = ("bookstitch.exe", '"a $b"') if sys.platform == "win32" else ("bookstitch", "'a $b'")
+    (tmp_path / program).touch(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     assert advice.command("serve") == advice.shell_line(sys.executable, "-m", "bookstitch", "serve")
     monkeypatch.setattr("sys.argv", [str(tmp_path / "bookstitch")])
-    assert advice.command("serve", "a $b") == "bookstitch serve 'a $b'"
+    assert advice.command("serve", "a $b") == f"bookstitch serve {quoted}"
 
 
 @pytest.mark.slow

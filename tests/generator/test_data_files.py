@@ -20,6 +20,7 @@ from bookstitch.notebooks.results import Result
 from bookstitch.publishing import jupyterlite
 from bookstitch.publishing.jupyterlite_files import lay_out
 from support.git_command import git
+from support.symlinks import symlink
 
 
 @pytest.fixture
@@ -97,10 +98,7 @@ def test_an_editable_cell_does_not_get_what_only_other_cells_have_read(settings:
 def test_a_private_file_is_withheld_with_a_warning(settings: Settings, name: str, reason: str) -> None:
     if "to-" in name:
         target = "../../outside.csv" if "outside" in name else "../data/grades.csv"
-        try:
-            (settings.root / name).symlink_to(Path(target))
-        except OSError:
-            pytest.skip("this user cannot make links")
+        symlink(settings.root / name, target)
     written_name = name.removeprefix("demos/") if name.startswith("demos/") else f"../{name}"
     result = result_of(settings, code(f"open({written_name!r}), open('.env')"), read=(name, "demos/.env"))
     sentence = f"{name} is not published, because {reason}"

@@ -71,7 +71,7 @@ def test_commands_run_one_after_another_in_a_copy(programs: Path) -> None:
 
 
 def test_a_command_is_killed_at_the_line_that_is_named(programs: Path) -> None:
-    text = run(programs, "python steps.py wait", "@kill step 1", "cat seen.txt")
+    text = run(programs, "python steps.py wait", "@kill step 1", """python -c 'print(open("seen.txt").read())'""")
     assert "step 1\nKilled\n" in text
     assert "step 2" not in text
 
@@ -93,7 +93,7 @@ def test_the_folder_s_own_path_is_left_out(programs: Path) -> None:
         (["python fails.py"], "ended with status 3"),
         (["python steps.py", "@fails"], "ended with status 0"),
         (["python steps.py", "@kill step 9"], "never printed 'step 9'"),
-        (["no-such-program"], "cannot be run: No such file"),
+        (["no-such-program"], "cannot be run: ." if sys.platform == "win32" else "cannot be run: No such file"),
         (["python -c 'print(1)"], "cannot be run: No closing quotation"),
         (["python leaks.py"], "a local path"),
     ],

@@ -22,6 +22,7 @@ from bookstitch.site_files import site_record
 from coursemaker import PICTURE, Course
 from sitefiles import files_with, site_files
 from support.git_command import git
+from support.symlinks import symlink
 
 SECRET = "topsecret"
 MANUAL_PAGE = (REPOSITORY / "book/chapters/bookstitch/privacy.md").read_text("utf8")
@@ -54,13 +55,13 @@ def reason_for(course, name, **options):
 @pytest.mark.parametrize("layout", ["no repository", "top", "subfolder", "linked", "nested", "damaged", "no git", "in a hook"])
 def test_an_ignored_file_is_private_in_every_layout(course, layout, monkeypatch, tmp_path):
     course.write(".gitignore", "\ufeffstaff/\r\n*.key\r\n!open.key\r\n")
-    private_names = ["staff/deep/june.txt", "été 1.key", ":odd[1].key"]
+    private_names = ["staff/deep/june.txt", "été 1.key", "odd[1].key" if sys.platform == "win32" else ":odd[1].key"]
     for name in [*private_names, "open.key"]:
         course.write(name, "")
     if layout != "no repository":
         git(course.root.parent if layout == "subfolder" else course.root, "init")
     if layout == "linked":
-        (tmp_path / "link").symlink_to(course.root)
+        symlink(tmp_path / "link", course.root)
         course = Course(tmp_path / "link")
     elif layout == "nested":
         git(course.root / "staff", "init")
@@ -71,9 +72,10 @@ def test_an_ignored_file_is_private_in_every_layout(course, layout, monkeypatch,
     elif layout == "in a hook":
         git(tmp_path, "init", "other")
         monkeypatch.setenv("GIT_WORK_TREE", str(tmp_path / "other"))
-    (course.root / "alias").symlink_to("staff/deep")
-    assert {reason_for(course, name) for name in [*private_names, "alias/june.txt"]} == {privacy.IGNORED}
+    assert {reason_for(course, name) for name in private_names} == {privacy.IGNORED}
     assert reason_for(course, "open.key") is None
+    symlink(course.root / "alias", "staff/deep")
+    assert reason_for(course, "alias/june.txt") == privacy.IGNORED
 
 
 def test_the_repository_is_the_boundary_of_a_book(course):
@@ -138,15 +140,16 @@ def test_each_rule_holds_back_its_own_files_and_no_others(course, name, options,
     for neighbour in ("data/key.csv", "../kit/tools.py", "nbgrader/source/week1/task.ipynb", "otter/student/task.ipynb"):
         course.write(neighbour, "")
     course.write(".gitignore", "rain.csv")
-    (course.root / "to-key.csv").symlink_to("data/key.csv")
-    (course.root / "to-readme.md").symlink_to("README.md")
+    if name.startswith("to-") or sys.platform != "win32":  # there, a link may skip the test
+        symlink(course.root / "to-key.csv", "data/key.csv")
+        symlink(course.root / "to-readme.md", "README.md")
     assert reason_for(course, name, **options) == reason
 
 
 def test_a_book_behind_a_hidden_link_keeps_its_own_rules(course, tmp_path):
     course.write(".gitignore", "rain.csv")
-    (course.root / "to-key.csv").symlink_to("data/key.csv")
-    (tmp_path / ".link").symlink_to(course.root)
+    symlink(course.root / "to-key.csv", "data/key.csv")
+    symlink(tmp_path / ".link", course.root)
     linked_course = Course(tmp_path / ".link")
     assert reason_for(linked_course, "to-key.csv", private=["/data/key.csv"]) == privacy.CHOSEN
     assert reason_for(linked_course, "data/rain.csv", public=["data/"]) is None

@@ -8,6 +8,7 @@ import io
 import json
 import os
 import sys
+import sysconfig
 import tarfile
 from pathlib import Path
 from typing import Any
@@ -136,7 +137,8 @@ def test_without_node_npm_comes_from_the_python_package(monkeypatch: pytest.Monk
     monkeypatch.setattr(downloads.shutil, "which", lambda _name: None)
     command, environment = downloads.npm_command()
     assert [Path(part).name for part in command] == ["node", "npm-cli.js"]
-    assert all(Path(part).exists() for part in command)
+    assert Path(command[0] + sysconfig.get_config_var("EXE")).exists()
+    assert Path(command[1]).exists()
     assert environment["PATH"].startswith(str(Path(command[0]).parent))
 
 

@@ -186,8 +186,8 @@ def test_invalid_seed_variable_exits_2_and_is_named(
 @pytest.mark.parametrize(
     ("arguments", "code", "why"),
     [
-        (["submit", "squares"], 1, f"nobody runs the workflows of {Path.cwd()}/durable-data"),
-        (["cancel", "order-7"], 1, f"nobody runs the workflows of {Path.cwd()}/durable-data"),
+        (["submit", "squares"], 1, f"nobody runs the workflows of {Path.cwd() / 'durable-data'}"),
+        (["cancel", "order-7"], 1, f"nobody runs the workflows of {Path.cwd() / 'durable-data'}"),
         (["submit", "squares", "--seeds", "127.0.0.1:1"], 1, "none of 127.0.0.1:1 answers"),
         (["list", "--seeds", "127.0.0.1:1"], 1, "none of 127.0.0.1:1 answers"),
         (["node", "--id", "a", "--app", "json"], 2, "with --data"),

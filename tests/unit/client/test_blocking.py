@@ -175,7 +175,7 @@ def test_result_timeout_fires_while_a_function_blocks_the_event_loop() -> None:
 def test_store_is_opened_lazily_by_the_first_call(tmp_path: Path) -> None:
     orders = durable.open(tmp_path / "orders.db")
     handle = orders.handle("four")
-    assert repr(orders) == f"<durable {tmp_path}/orders.db: not opened yet>"
+    assert repr(orders) == f"<durable {tmp_path / 'orders.db'}: not opened yet>"
     assert not (tmp_path / "orders.db").exists()
     orders.submit(doubling, 4, workflow_id="four")
     assert handle.result() == 8

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import socket
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -18,6 +19,7 @@ from durable.net.transports import tcp
 from durable.net.transports.encryption import Sealed, Sealer, Secrets, Unsealed
 from durable.net.transports.hostnames import Names
 from durable.net.transports.sockets import SocketTransport
+from durable.os_compat import WINDOWS
 from durable.ports import Link
 from durable.world import SystemEntropy
 
@@ -94,7 +96,7 @@ def test_the_same_port_can_be_bound_again_at_once_and_not_twice() -> None:
     async def run() -> None:
         first = SocketTransport(LOOPBACK)
         address = await first.open(Heard())
-        with pytest.raises(OSError, match="in use"):
+        with pytest.raises(OSError, match=str(errno.EADDRINUSE) if WINDOWS else "in use"):
             await SocketTransport(address).open(Heard())
         await SocketTransport(LOOPBACK).ask(address, b"x")  # leaves a connection behind
         await first.close()
@@ -145,7 +147,7 @@ def test_replayed_and_oversized_datagrams_are_dropped() -> None:
                 stranger.sendto(data, (at_b.host, at_b.port))
         await counted(b.dropped, "replayed")
         await counted(b.dropped, "too long")
-        await counted(b.dropped, "not sealed", 2)
+        await counted(b.dropped, "not sealed", 1 if WINDOWS else 2)  # Windows' event loop drops the empty one itself
         assert heard.datagrams.qsize() == 1
 
     between(body, lambda: (key(), key()))

@@ -6,7 +6,6 @@ import asyncio
 import errno
 import json
 import os
-import shutil
 import socket
 import stat
 import sys
@@ -22,6 +21,7 @@ from hypothesis import strategies as st
 from support import skip_marks
 from support.child_processes import output_of
 from support.memory_nodes import PATIENCE_S, asynchronous, reached, until
+from support.store_engines import copy_open
 
 import durable
 from durable import (
@@ -45,6 +45,7 @@ from durable.net.rpc.frames import CARD
 from durable.net.transports.encryption import HELLO_BYTES, Rejected
 from durable.net.transports.local_auth import LocalAuth
 from durable.net.transports.local_listener import LocalListener
+from durable.os_compat import WINDOWS
 from durable.runtime.config import NodeConfig
 from durable.runtime.sharing import rendezvous
 from durable.runtime.sharing.role import FolderRole
@@ -412,6 +413,7 @@ async def test_a_call_that_would_block_its_own_host_is_refused(tmp_path: Path) -
             durable.connect(tmp_path).list()
 
 
+@pytest.mark.skipif(WINDOWS, reason="Windows' event loop accepts connections in a task of its own")
 @asynchronous
 async def test_a_host_without_guests_adds_no_task_to_the_program(tmp_path: Path) -> None:
     before = asyncio.all_tasks()
@@ -570,7 +572,7 @@ async def test_only_those_who_may_write_the_folder_may_read_the_key(tmp_path: Pa
 async def test_a_copy_of_the_folder_does_not_lead_to_the_host(tmp_path: Path) -> None:
     async with durable.open(tmp_path / "orders") as runtime:
         await runtime.submit(doubling, 1)
-        shutil.copytree(tmp_path / "orders", tmp_path / "copy")
+        copy_open(tmp_path / "orders", tmp_path / "copy")
         with pytest.raises(Unreachable):
             await durable.connect(tmp_path / "copy", patience=0.1)
 
@@ -617,7 +619,7 @@ def test_local_handshake_requires_the_key(own: bytes, others: bytes, frame: byte
 @pytest.mark.parametrize(
     ("command", "shown"),
     [
-        ("/bin/python /bin/durable send order-7 card 4929", "python /bin/durable"),
+        (f"{Path('/bin/python')} /bin/durable send order-7 card 4929", "python /bin/durable"),
         ("python -X dev -m durable terminate order-7 --reason 4929", "python -X dev -m durable"),
         ("python -uc pay(4929)", "python"),
     ],

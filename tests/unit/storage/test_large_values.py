@@ -1,10 +1,9 @@
 """An empty scan reads the block that follows it. A store must not read a large value again for each such scan."""
 
-import shutil
 from random import Random
 
 import pytest
-from support.store_engines import open_engine
+from support.store_engines import copy_open, open_engine
 
 from durable.errors import StoreCorrupted
 from durable.storage import open_read_only, torn_writes
@@ -88,9 +87,9 @@ def killed_folder(engine, tmp_path):
     store = open_engine(engine, tmp_path / "live")
     store.write([(b"large", LARGE_VALUE)])
     store.sync()
-    folder = shutil.copytree(tmp_path / "live", tmp_path / "killed")
+    copy_open(tmp_path / "live", tmp_path / "killed")
     store.close()
-    return folder
+    return tmp_path / "killed"
 
 
 def test_large_last_record_is_not_verified_in_python(engine, killed_folder, monkeypatch):

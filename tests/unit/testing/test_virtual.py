@@ -13,6 +13,7 @@ from support import skip_marks
 
 import durable
 from durable import Context, FunctionTimeout, NotAllowedHere
+from durable.os_compat import WINDOWS
 from durable.storage import InMemoryStore, syncer
 from durable.testing import NothingWillHappen, run, virtual_time
 
@@ -164,6 +165,7 @@ def test_there_is_no_network_and_the_error_says_what_to_do() -> None:
         run(asyncio.create_subprocess_exec("true"))
 
 
+@pytest.mark.skipif(WINDOWS, reason="on Windows, every event loop connects two sockets to wake itself")
 def test_no_socket_is_opened(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(socket.socket, "connect", lambda *_: pytest.fail("a connection"))
     assert run(result_of(sleeper, 1)) == 86_400
