@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
 from itertools import pairwise
 
@@ -125,6 +126,7 @@ def test_snapshot_on_a_stuck_link_is_abandoned_so_the_next_can_start(monkeypatch
 
 def test_sender_yields_to_the_event_loop_when_its_time_slice_is_used_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshots, "WORK_S", 1e-9)  # so each piece uses it up
+    monkeypatch.setattr(time, "monotonic", time.perf_counter)  # before Python 3.13, it moves only every 16 ms on Windows
     link = SlowLink(room=10**6)
     counts = [0]
 

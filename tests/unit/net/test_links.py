@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import time
 import tracemalloc
 from collections import Counter
 from collections.abc import Awaitable, Callable
@@ -224,12 +225,13 @@ def test_frames_that_are_empty_or_too_long_are_refused_where_they_are_made() -> 
 
 
 def test_idle_links_live_and_silent_ones_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(links_module, "KEEPALIVE_S", 0.01)
+    keepalive_s = max(0.01, 3 * time.get_clock_info("monotonic").resolution)  # a timer below the resolution may fire at once
+    monkeypatch.setattr(links_module, "KEEPALIVE_S", keepalive_s)
 
     async def body(a: End, b: End) -> None:
         link = await a.transport.connect(b.at)
         for _ in range(20):
-            await asyncio.sleep(0.01)
+            await asyncio.sleep(keepalive_s)
         assert not link.closed, "kept alive by frames that nobody hears of"
         assert not b.ear.heard, "kept alive by frames that nobody hears of"
         accepted = next(iter(b.transport._streams.links._links))
