@@ -28,6 +28,7 @@ class Lamp(Figure):
     def picture(self): return "<b>shining</b>"
 """
 FIGURE = "```{live} lamp.Lamp\n:name: lamp\n:title: A lamp\n:run: Switch it\n:alt: A lamp.\n```\n\n"
+LINK = "{play}`Later <lamp?at=100>`\n\n"
 BANNER = "built without npm"
 
 
@@ -92,7 +93,7 @@ def book(tmp_path, registry, monkeypatch):
     for name in ("package.json", "package-lock.json", "requirements.txt"):
         shutil.copy(REPOSITORY / "book/live" / name, book.root / "live")
     book.notebook("01-sum", markdown("# Sum"), code("print(1234 * 5678)", "editable"))
-    book.page("index", f"# Front\n\n{FIGURE}{marker(1)}")
+    book.page("index", f"# Front\n\n{FIGURE}{LINK}{marker(1)}")
     return book
 
 
@@ -117,6 +118,7 @@ def test_the_book_keeps_its_demos_and_pictures_and_says_what_is_missing(book, re
     assert "7006652" in book.html()
     assert "<b>shining</b>" in book.html()
     assert "live.js" not in book.html()
+    assert "<p>Later</p>" in book.html()
 
 
 def test_the_next_build_with_npm_restores_the_book_and_runs_no_demo_again(book, registry, pyodide):
@@ -128,6 +130,7 @@ def test_the_next_build_with_npm_restores_the_book_and_runs_no_demo_again(book, 
     assert build(book).executed == 0
     assert BANNER not in book.html()
     assert 'data-size=""' not in book.html()
+    assert "data-play" in book.html()
     assert "live/editable.js" in book.html()
     assert (book.root / "_build/html/_static/vendor/font/package.json").exists()
 
@@ -138,11 +141,12 @@ def test_a_build_that_may_be_published_stops(book, registry, monkeypatch, name, 
     registry.fault = "forbids"
     built = build(book)
     assert built.status != 0
-    assert "npm could not fetch" in built.text
+    assert f"stops because {name} is set" in built.text
 
 
-def test_another_book_stops(book, registry):
-    book.append("conf.py", "extensions.remove('press')")
+@pytest.mark.parametrize("line", ["extensions.remove('press')", "html_baseurl = 'https://example.org'"])
+def test_another_book_stops_and_so_does_one_with_an_address(book, registry, line):
+    book.append("conf.py", line)
     registry.fault = "forbids"
     built = build(book)
     assert built.status != 0
@@ -161,3 +165,4 @@ def test_an_archive_that_differs_from_the_registrys_checksum_stops_the_build(boo
     built = build(book)
     assert built.status != 0
     assert "integrity checksum failed" in built.text
+    assert "firewall" in built.text

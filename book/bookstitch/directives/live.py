@@ -152,6 +152,8 @@ class Play(ReferenceRole):
             parse_trail(parameters.get("do", ""), int(parameters.get("at", 0)))
         except ValueError as error:
             page.problems.append(f"{location}: play: {error}")
+        if build_of(self.env).bundle_folder is None:  # a link would lead to the picture of another moment
+            return [nodes.Text(self.title)], []
         link = tag("a", self.title, href=f"#{figure_name}", data_play=query)
         return [nodes.raw("", link, format="html"), nodes.raw("", self.title, format="text")], []
 
