@@ -176,7 +176,9 @@ def _parts_of(name: str, value: object) -> list[tuple[str, object]]:
 
 
 def _is_bookkeeping(key: str, member: object) -> bool:
-    """Whether a class's attribute is a method that `dataclasses` has written, or private data such as a docstring or a cache."""
+    """Whether a class's attribute is a method that Python has written, or private data such as a docstring or a cache."""
+    if key.startswith("__annotate"):  # from Python 3.14 on, this function gives the annotations, which the class's shape covers
+        return True
     if isinstance(member, FunctionType):
         code = getattr(inspect.unwrap(member), "__code__", member.__code__)
         return code.co_qualname.startswith("__create_fn__")

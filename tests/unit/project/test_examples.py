@@ -29,6 +29,8 @@ def modules_with_examples(package: ModuleType) -> Iterator[str]:
 @pytest.mark.parametrize("name", [*modules_with_examples(durable), *modules_with_examples(bookstitch)])
 @pytest.mark.usefixtures("own_registrations")
 def test_the_examples_run(name: str) -> None:
+    if name == "durable.storage.leveldb":  # the book's reference may have imported it with a mock for plyvel
+        pytest.importorskip("plyvel")
     try:
         module = importlib.import_module(name)
     except ImportError as missing:
