@@ -7,6 +7,7 @@ import os
 import signal
 
 import pytest
+from bookstitch.sphinx_engine.report import Report
 from bookstitch.sphinx_engine.speedups import CheckedTasks
 from sphinx.errors import SphinxParallelError
 
@@ -55,3 +56,19 @@ def test_the_death_of_a_process_that_had_to_wait_for_a_core_is_noticed(tasks):
     all_added.set()
     with pytest.raises(SphinxParallelError, match="its process died"):
         tasks.join()
+
+
+def test_the_progress_counts_pages_that_are_read_at_the_same_moment(tasks, capfd):
+    report = Report(is_quiet=False, is_parallel=True)
+    report.begin_reading(100_000)
+    both_have_started = multiprocessing.get_context("fork").Barrier(2)
+
+    def read_half_of_the_pages():
+        both_have_started.wait()
+        for _ in range(50_000):
+            report.note_page_read("page")
+
+    tasks.add_task(read_half_of_the_pages)
+    tasks.add_task(read_half_of_the_pages)
+    tasks.join()
+    assert capfd.readouterr().out.count("read 100000 of 100000") == 1

@@ -13,6 +13,7 @@ from logging import LogRecord, getLogger
 from typing import Any
 
 from sphinx.util import logging
+from sphinx.util.parallel import parallel_available
 
 from bookstitch.stitching.build_state import LINES_PER_CELL, Work
 
@@ -26,7 +27,8 @@ class Report:
     """The progress of one build."""
 
     def __init__(self, *, is_quiet: bool, is_parallel: bool) -> None:
-        self.shows_reading_progress = is_parallel and not is_quiet  # in one process, Sphinx counts them itself
+        # In one process, Sphinx counts the pages itself.
+        self.shows_reading_progress = is_parallel and parallel_available and not is_quiet
         self.main_pid = os.getpid()
         self.phase_starts: list[float] = []  # when each of the `PHASES` so far began, in monotonic seconds
         self.reading_began = 0.0  # in seconds since the epoch
@@ -45,7 +47,7 @@ class Report:
 
     def begin_reading(self, page_count: int) -> None:
         self.page_count = page_count
-        self.pages_read = multiprocessing.RawValue("i") if self.shows_reading_progress else None
+        self.pages_read = multiprocessing.get_context("fork").Value("i") if self.shows_reading_progress else None
         self.reading_began = time.time()
         del self.phase_starts[1:]  # one application can build several times
         log.info("")
@@ -54,8 +56,9 @@ class Report:
     def note_page_read(self, docname: str) -> None:
         """Show a page that another process has read. Sphinx hears of those only in batches, half a minute apart."""
         if os.getpid() != self.main_pid and self.pages_read is not None:
-            self.pages_read.value += 1
-            read_count = self.pages_read.value
+            with self.pages_read.get_lock():
+                self.pages_read.value += 1
+                read_count = self.pages_read.value
             line = f"read {read_count} of {self.page_count}: {docname}"
             if sys.stdout.isatty():
                 sys.stdout.write(f"\x1b[2K{line}\r" if read_count < self.page_count else "\x1b[2K")
