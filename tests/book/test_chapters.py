@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import ast
+import json
 import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from bookmaker import contents
@@ -19,6 +21,7 @@ STORY = sorted((ROOT / "book" / "chapters").glob("0[1-6]-*.md"))
 INTRODUCTION = ROOT / "book/chapters/01-introduction.md"
 FIRST_WORKFLOW = ROOT / "book/chapters/01-your-first-workflow.md"
 EXAMPLES = sorted((ROOT / "book" / "examples").glob("*.py"))
+NOTEBOOKS = sorted((ROOT / "demos").glob("*.ipynb"))
 each_chapter = pytest.mark.parametrize("chapter", CHAPTERS, ids=lambda path: path.stem)
 DIRECTIVE = re.compile(r"^```\{(\w+)\}[ \t]*([^\n]*)\n((?::[^\n]*\n)*)(.*?)^```", re.MULTILINE | re.DOTALL)
 
@@ -103,15 +106,50 @@ def test_every_reference_is_cited_and_every_citation_has_its_reference() -> None
 MARKER = re.compile(r'^<!-- @demo:num="(\d+)" -->$(?!\n```$)', re.MULTILINE)  # not one that a page quotes
 
 
+def cells_of(demo: Path) -> list[dict[str, Any]]:
+    return json.loads(demo.read_text("utf8"))["cells"]
+
+
+def numbered_title_of(demo: Path) -> str:
+    return "".join(cells_of(demo)[0]["source"]).partition("\n")[0].removeprefix("# ")
+
+
+def page_of(demo: Path) -> Path:
+    page = f"book/chapters/demonstrations/{demo.stem}.md"
+    assert (ROOT / page).exists(), f"add the page {page}"
+    return ROOT / page
+
+
 def test_each_demonstration_has_a_page_with_its_title_and_a_card_in_chapter_seven() -> None:
-    notebooks = sorted((ROOT / "demos").glob("*.ipynb"))
     cards = MARKER.findall((ROOT / "book/chapters/07-demonstrations.md").read_text("utf8"))
-    assert sorted(map(int, cards)) == [int(path.name[:2]) for path in notebooks]
-    for path in notebooks:
-        [(number, title)] = re.findall(r'"# (\d+)\. (.*?)\\n', path.read_text("utf8"))
-        page = (ROOT / "book/chapters/demonstrations" / f"{path.stem}.md").read_text("utf8")
-        assert f"# {title}" in page.splitlines()
-        assert MARKER.findall(page) == [number]
+    for demo in NOTEBOOKS:
+        number, _, title = numbered_title_of(demo).partition(". ")
+        marker = f'<!-- @demo:num="{number}" -->'
+        page = page_of(demo).read_text("utf8")
+        assert f"# {title}" in page.splitlines(), f"give {demo.stem}.md the heading `# {title}`"
+        assert MARKER.findall(page) == [number], f"put {marker} into {demo.stem}.md, as its only marker"
+        assert cards.count(number) == 1, f"put {marker} into one gallery of book/chapters/07-demonstrations.md"
+    assert len(cards) == len(NOTEBOOKS), "remove the card that has no notebook"
+
+
+def test_each_demo_opens_on_one_of_its_own_cells() -> None:
+    for demo in NOTEBOOKS:
+        number = str(int(demo.name[:2]))
+        blocks = [options for argument, options, _ in directives(page_of(demo), "demo") if argument == number]
+        openings = [options for options in blocks if "book-opening" in options.get("class", "")]
+        example = f"```{{demo}} {number}\n:cell: card\n:class: book-opening only-on-screen\n```"
+        assert openings, f"add this above the marker in {demo.stem}.md:\n{example}"
+        cell_name = openings[0].get("cell")
+        names = {name for cell in cells_of(demo) for name in (cell["id"], *cell["metadata"].get("tags", ()))}
+        assert cell_name in names, f"in {demo.name}, give the tag `{cell_name}` to the cell with the opening figure"
+
+
+def test_each_demo_has_its_number_and_title_in_the_menu() -> None:
+    entries = re.findall(r'file: \S+/demonstrations/(\S+)\s+title: (".*")', (ROOT / "_toc.yml").read_text("utf8"))
+    for demo in NOTEBOOKS:
+        title = json.dumps(numbered_title_of(demo), ensure_ascii=False)
+        example = f"- file: book/chapters/demonstrations/{demo.stem}\n  title: {title}"
+        assert (demo.stem, title) in entries, f"list the demo in _toc.yml:\n{example}"
 
 
 @each_chapter

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from promises import PROMISES, blocks
-from test_notebooks import NOTEBOOKS, RUN_S_MAX, each_notebook, kernel_in
+from promises import blocks, check_promises
+from test_notebooks import RUN_S_MAX, each_notebook, kernel_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]  # the first test waits for all the notebooks
 
@@ -68,8 +68,10 @@ async def read_slowly(notebook: Any, folder: Path, turn: asyncio.Lock) -> list[i
 
 
 @pytest.fixture(scope="module")
-def outcomes(tmp_path_factory: pytest.TempPathFactory) -> dict[Path, Any]:
-    """For each demo, the executed notebook, or the error that stopped it."""
+def outcomes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[Path, Any]:
+    """For each demo whose test is selected, the executed notebook, or the error that stopped it."""
+    tests = [test for test in request.session.items if test.path == request.path and "outcomes" in test.fixturenames]
+    paths = [test.callspec.params["path"] for test in tests]
 
     async def read(path: Path, turn: asyncio.Lock) -> Any:
         notebook = nbformat.read(path, as_version=4)
@@ -78,9 +80,9 @@ def outcomes(tmp_path_factory: pytest.TempPathFactory) -> dict[Path, Any]:
 
     async def read_all() -> list[Any]:
         turn = asyncio.Lock()
-        return await asyncio.gather(*(read(path, turn) for path in NOTEBOOKS), return_exceptions=True)
+        return await asyncio.gather(*(read(path, turn) for path in paths), return_exceptions=True)
 
-    return dict(zip(NOTEBOOKS, asyncio.run(read_all()), strict=True))
+    return dict(zip(paths, asyncio.run(read_all()), strict=True))
 
 
 @each_notebook
@@ -88,7 +90,7 @@ def test_notebook_keeps_its_promises_with_a_minute_between_cells(path: Path, out
     outcome = outcomes[path]
     if isinstance(outcome, BaseException):
         raise outcome
-    PROMISES[path.stem](blocks(outcome.cells))
+    check_promises(path.stem, outcome.cells)
 
 
 def test_reader_pauses_only_after_cells_that_leave_something_running(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

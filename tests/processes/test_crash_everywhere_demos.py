@@ -1,4 +1,4 @@
-"""Every workflow of the demonstrations, crashed before and after every journal write, resumed in another process.
+"""Every workflow of the demos in `SCENES`, crashed before and after every journal write, resumed in another process.
 
 What `test_crash_everywhere` does with its corpus of shapes is done here with what the notebooks define, as they define it.
 """
@@ -36,13 +36,13 @@ def own_names() -> Iterator[None]:
 @pytest.fixture(scope="module")
 def stage(own_names: None, tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, Staged]:
     folder = tmp_path_factory.mktemp("demos")
-    extract_workflows(folder)
+    extract_workflows(folder, NOTEBOOKS)
     return staged(folder)
 
 
 @pytest.mark.parametrize("notebook", NOTEBOOKS, ids=lambda path: path.stem)
 def test_no_workflow_of_a_notebook_is_left_out(notebook: Path, tmp_path: Path) -> None:
-    assert uncovered(notebook, tmp_path) == []
+    assert uncovered(notebook, tmp_path) == [], "give each workflow a row in SCENES, in tests/support/demo_workflows.py"
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_a_new_workflow_asks_for_a_scene(cell: str, told: str, tmp_path: Path) -
 @pytest.mark.parametrize("group", GROUPS)
 def test_every_crash_resumes_to_the_same_end_under_another_hash_seed(group: str, tmp_path: Path) -> None:
     names = GROUPS[group]
-    extract_workflows(code := tmp_path / "code")
+    extract_workflows(code := tmp_path / "code", NOTEBOOKS)
     finished = crash_and_resume(tmp_path, code, names, (sys.executable, 1), (sys.executable, 4_242))
     assert len(finished) > 4 * len(names)
     assert_all_alike(finished, names)

@@ -37,7 +37,6 @@ from durable.workflows.workflow_definition import Workflow
 from support.workflow_shapes import Shape
 
 DEMOS = Path(__file__).resolve().parents[2] / "demos"
-NOTEBOOKS = sorted(DEMOS.glob("*.ipynb"))
 
 
 # --- out of the notebook --------------------------------------------------------------------------------------------
@@ -98,7 +97,7 @@ def _read(table: symtable.SymbolTable) -> set[str]:
     return names.union(*map(_read, table.get_children()))
 
 
-def extract_workflows(folder: Path, notebooks: Iterable[Path] = NOTEBOOKS) -> None:
+def extract_workflows(folder: Path, notebooks: Iterable[Path]) -> None:
     """A module for each notebook that has workflows, into a folder."""
     folder.mkdir(exist_ok=True)
     for notebook in notebooks:
@@ -305,6 +304,8 @@ SCENES = {
     "14 an invoice": Scene("14-agent-killed", "settle", "Please settle invoice 7", "Invoice 7 is paid."),
     "15 a station": Scene("15-long-computation", "climate", 2),
 }
+NOTEBOOKS = sorted({DEMOS / f"{scene.demo}.ipynb" for scene in SCENES.values()})
+"""The demos that the crash tests cover. A demo joins with its first scene, and then needs one for each of its workflows."""
 
 
 @durable.workflow("everybody-of-a-scene")
