@@ -30,7 +30,7 @@ def about() -> dict[str, str]:
     try:
         return {
             "version": version("dbos"),
-            "sync": "SQLite, synchronous=FULL, an fsync a transaction (its default)",
+            "sync": "SQLite, synchronous=FULL, one fsync per transaction (its default)",
         }
     except PackageNotFoundError:
         return {}

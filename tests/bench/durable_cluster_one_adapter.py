@@ -8,7 +8,7 @@ absent = cluster.absent
 
 
 def about() -> dict[str, str]:
-    return {**cluster.about(), "sync": "RocksDB on the only node of a cluster, an fsync a group commit"}
+    return {**cluster.about(), "sync": "RocksDB on the only node of a cluster, one fsync per group commit"}
 
 
 class Adapter(cluster.Adapter):

@@ -47,7 +47,7 @@ def absent() -> str | None:
 
 
 def about() -> dict[str, str]:
-    return {"version": SERVER_VERSION, "sync": "RocksDB write-ahead log, fsynced a batch (its default)"}
+    return {"version": SERVER_VERSION, "sync": "RocksDB write-ahead log, one fsync per batch (its default)"}
 
 
 def _binary() -> Path:
