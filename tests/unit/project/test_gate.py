@@ -58,23 +58,39 @@ def test_the_gates_shares_hold_every_file_once():
 
 def test_the_full_gate_has_every_part_but_the_short_one():
     parts_with_jobs = set(re.findall(r"\w+", " ".join(re.findall(r"(?m)^([a-z,]+)  +\S", GATE))))
-    [parts_of_full] = re.findall(r"= full \]; then set -- (.*); fi", GATE)
+    [parts_of_full] = re.findall(r'full_gate="(.*)"', (ROOT / ".ci" / "parts.sh").read_text("utf8"))
     assert set(parts_of_full.split()) == parts_with_jobs - {"short"}
 
 
-def test_the_short_gate_names_only_files_that_exist():
-    assert [pattern for pattern in short_gate.FILE_PATTERNS if not any(ROOT.glob(pattern))] == []
+def matches_a_test(name):
+    """Whether a folder or a file has a test, or the one named. Only pytest can check a test's parameters, when it collects them."""
+    path, _, test = name.partition("::")
+    definition = f"def {test.partition('[')[0]}(" if test else "def test_"
+    return any(definition in file.read_text("utf8") for file in short_gate.files_named(ROOT, [path]))
+
+
+@pytest.mark.parametrize("suite", short_gate.SUITES.values(), ids=list(short_gate.SUITES))
+def test_every_name_in_a_suite_matches_a_test(suite):
+    assert suite.keys() <= {"tests", "without", "keywords"}
+    names = suite["tests"] + suite.get("without", [])
+    assert [name for name in names if not matches_a_test(name)] == [], "correct these names in tests/suites.toml"
+
+
+def test_the_short_suite_leaves_out_only_folders_and_files():
+    """`short_gate` would ignore anything else."""
+    assert "keywords" not in short_gate.SHORT
+    assert [name for name in short_gate.SHORT["without"] if "::" in name] == []
 
 
 @pytest.mark.slow
 def test_the_short_gate_collects_each_single_test_and_no_permutation():
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "--short"]
     lines = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout.splitlines()
-    tests = {line.removeprefix("tests/") for line in lines if "::" in line}
+    tests = {line for line in lines if "::" in line}
     functions = {test.partition("[")[0] for test in tests}
     assert short_gate.SINGLE_TESTS - tests - functions == set()
-    assert [test for test in tests if re.search(r"\[delayed|^peers/.*\[cluster", test)] == []
-    assert not any(test.startswith("processes/test_chaos.py") for test in tests)
+    assert [test for test in tests if re.search(r"\[delayed|^tests/peers/.*\[cluster", test)] == []
+    assert not any(test.startswith("tests/processes/test_chaos.py") for test in tests)
 
 
 def test_the_longest_file_gets_a_worker_to_itself():
