@@ -25,7 +25,7 @@ assert list(option_problems({"line_numbers": 3})) == ["line_numbers: 3 is not tr
 
 
 def section(title: str) -> str:
-    return GUIDE.split(f"\n## {title}\n")[1].partition("\n## ")[0]
+    return GUIDE.split(f"## {title}\n")[1].partition("\n##")[0]
 
 
 def test_the_route_names_files_that_exist() -> None:
