@@ -21,7 +21,7 @@ STORY = sorted((ROOT / "book" / "chapters").glob("0[1-6]-*.md"))
 INTRODUCTION = ROOT / "book/chapters/01-introduction.md"
 FIRST_WORKFLOW = ROOT / "book/chapters/01-your-first-workflow.md"
 EXAMPLES = sorted((ROOT / "book" / "examples").glob("*.py"))
-NOTEBOOKS = sorted((ROOT / "demos").glob("*.ipynb"))
+NOTEBOOKS = sorted((ROOT / "demos").glob("[0-9][0-9]-*.ipynb"))
 each_chapter = pytest.mark.parametrize("chapter", CHAPTERS, ids=lambda path: path.stem)
 DIRECTIVE = re.compile(r"^```\{(\w+)\}[ \t]*([^\n]*)\n((?::[^\n]*\n)*)(.*?)^```", re.MULTILINE | re.DOTALL)
 
@@ -110,8 +110,14 @@ def cells_of(demo: Path) -> list[dict[str, Any]]:
     return json.loads(demo.read_text("utf8"))["cells"]
 
 
-def numbered_title_of(demo: Path) -> str:
-    return "".join(cells_of(demo)[0]["source"]).partition("\n")[0].removeprefix("# ")
+def number_of(demo: Path) -> str:
+    return demo.name[:2].removeprefix("0")
+
+
+def title_of(demo: Path) -> str:
+    heading = re.match(rf"# {number_of(demo)}\. (.+)", "".join(cells_of(demo)[0]["source"]))
+    assert heading, f"begin {demo.name} with `# {number_of(demo)}. Your title`"
+    return heading[1].strip()
 
 
 def page_of(demo: Path) -> Path:
@@ -121,20 +127,22 @@ def page_of(demo: Path) -> Path:
 
 
 def test_each_demonstration_has_a_page_with_its_title_and_a_card_in_chapter_seven() -> None:
-    cards = MARKER.findall((ROOT / "book/chapters/07-demonstrations.md").read_text("utf8"))
+    chapter = (ROOT / "book/chapters/07-demonstrations.md").read_text("utf8")
+    cards = MARKER.findall("".join(re.findall(r"(?s):::\{div\} gallery\n(.*?):::", chapter)))
     for demo in NOTEBOOKS:
-        number, _, title = numbered_title_of(demo).partition(". ")
+        number = number_of(demo)
+        title = title_of(demo)
         marker = f'<!-- @demo:num="{number}" -->'
         page = page_of(demo).read_text("utf8")
         assert f"# {title}" in page.splitlines(), f"give {demo.stem}.md the heading `# {title}`"
         assert MARKER.findall(page) == [number], f"put {marker} into {demo.stem}.md, as its only marker"
         assert cards.count(number) == 1, f"put {marker} into one gallery of book/chapters/07-demonstrations.md"
-    assert len(cards) == len(NOTEBOOKS), "remove the card that has no notebook"
+    assert len(MARKER.findall(chapter)) == len(NOTEBOOKS), "remove the marker that has no notebook, or is in no gallery"
 
 
 def test_each_demo_opens_on_one_of_its_own_cells() -> None:
     for demo in NOTEBOOKS:
-        number = str(int(demo.name[:2]))
+        number = number_of(demo)
         blocks = [options for argument, options, _ in directives(page_of(demo), "demo") if argument == number]
         openings = [options for options in blocks if "book-opening" in options.get("class", "")]
         example = f"```{{demo}} {number}\n:cell: card\n:class: book-opening only-on-screen\n```"
@@ -145,11 +153,12 @@ def test_each_demo_opens_on_one_of_its_own_cells() -> None:
 
 
 def test_each_demo_has_its_number_and_title_in_the_menu() -> None:
-    entries = re.findall(r'file: \S+/demonstrations/(\S+)\s+title: (".*")', (ROOT / "_toc.yml").read_text("utf8"))
+    yaml = pytest.importorskip("yaml", reason="the extra `book` is not installed")
+    parts = yaml.safe_load((ROOT / "_toc.yml").read_text("utf8"))["parts"]
+    sections = [section for part in parts for chapter in part["chapters"] for section in chapter.get("sections", ())]
     for demo in NOTEBOOKS:
-        title = json.dumps(numbered_title_of(demo), ensure_ascii=False)
-        example = f"- file: book/chapters/demonstrations/{demo.stem}\n  title: {title}"
-        assert (demo.stem, title) in entries, f"list the demo in _toc.yml:\n{example}"
+        entry = {"file": f"book/chapters/demonstrations/{demo.stem}", "title": f"{number_of(demo)}. {title_of(demo)}"}
+        assert entry in sections, f"add this to _toc.yml, indented like the other demos:\n{yaml.dump([entry], allow_unicode=True)}"
 
 
 @each_chapter
