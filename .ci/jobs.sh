@@ -18,7 +18,8 @@ in_a_copy() ( # run a function that writes beside the clone, where it finds a fo
     top=$(mktemp -d)
     trap 'rm -rf "$top"' EXIT
     mkdir "$top/clone" "$top/notebooks"
-    git ls-files -z | xargs -0 cp --parents -t "$top/clone"
+    # Copy the work tree as it is: with its new files, and without those that were deleted.
+    git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$top/clone"
     cp book/bookstitch/template/demos/01-dice.md "$top/notebooks"
     cd "$top/clone"
     "$@"
@@ -48,6 +49,7 @@ job() { # run a command, and show its output in one piece; that of a failure is 
         printf '%s\n%s s: %s\n' "$output" "$SECONDS" "$1" | tee -a "$log"
     else
         printf '%s\nFAILED: %s\n' "$output" "$1" >>"$log.failed"
+        echo "FAILED: $1 (its output follows when this step has ended)"
         return 1
     fi
 }
