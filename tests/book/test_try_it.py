@@ -49,7 +49,7 @@ EXERCISES = {
     "10 no heartbeats": ({"saved = call.last_heartbeat or 0": "saved = 0"}, "Done twice: 1 to 8."),
     "10 a heartbeat for each picture": ({"per_heartbeat = 3": "per_heartbeat = 1"}, "Done twice: 5"),
     "10 never continues as new": ({"per_run = 3": "per_run = 8"}, "answered from the journal: 1 to 7"),
-    "11 kill the seed": ({"kill(victim)": "kill(seed)"}, "in vain for node-1"),
+    "11 kill the founder": ({"kill(victim)": "kill(founder)"}, "in vain for node-1"),
     "11 freeze": ({"cluster.kill": "cluster.pause"}, "in vain for node-2"),
     "12 ask the owner": ({'"order-3"': '"order-1"'}, "node-1 owns order-1"),
     "12 many positions": ({"virtual_nodes_per_node=1\n": "virtual_nodes_per_node=150\n"}, "60 of 60"),
