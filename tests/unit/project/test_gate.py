@@ -186,3 +186,18 @@ def test_a_session_without_a_supported_python_fails_and_says_what_to_install(ses
     process = subprocess.run([sys.executable, "-m", "nox", "-s", session], cwd=tmp_path, env=environment, capture_output=True)
     assert process.returncode == 1
     assert process.stderr.splitlines()[-1].startswith(b"Install Python 3.97 to 3.98")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("session", ["book", "publish"])
+def test_install_only_leaves_the_built_book_and_the_published_one(session, tmp_path):
+    noxfile = (ROOT / "noxfile.py").read_text("utf8")
+    (tmp_path / "noxfile.py").write_text(f"{noxfile}\ndef install(*arguments): pass\n", "utf8")
+    (tmp_path / "book").mkdir()
+    shutil.copy(ROOT / "book/pyproject.toml", tmp_path / "book")  # the noxfile reads it
+    text_by_page = {tmp_path / "_build/html/index.html": "built", tmp_path / "dist/durable-book/index.html": "published"}
+    for page, text in text_by_page.items():
+        page.parent.mkdir(parents=True)
+        page.write_text(text)
+    subprocess.run([sys.executable, "-m", "nox", "--install-only", "-s", session], cwd=tmp_path, check=True)
+    assert {page: page.read_text() for page in tmp_path.rglob("index.html")} == text_by_page
