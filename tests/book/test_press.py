@@ -129,9 +129,21 @@ def test_workers_fit_the_cores_and_the_memory(tmp_path, monkeypatch, core_count,
     monkeypatch.setattr(cores.os, "sched_getaffinity", lambda _pid: range(core_count), raising=False)
     monkeypatch.setattr(cores.psutil, "virtual_memory", lambda: SimpleNamespace(total=memory_bytes))
     monkeypatch.setattr(cores, "CONTAINER_MEMORY", tmp_path / "memory.max")
+    monkeypatch.setattr(cores, "CONTAINER_CPU", tmp_path / "cpu.max")
     if container_limit:
         cores.CONTAINER_MEMORY.write_text(container_limit)
     assert cores.worker_count(gigabytes_each=1) == expected_workers
+
+
+@pytest.mark.parametrize(
+    ("quota", "expected_workers"),
+    [("200000 100000", 2), ("75000 50000", 2), ("50000 100000", 1), ("1600000 100000", 6), ("max 100000", 6)],
+)
+def test_workers_fit_a_containers_cpu_quota(tmp_path, monkeypatch, quota, expected_workers):
+    monkeypatch.setattr(cores.os, "sched_getaffinity", lambda _pid: range(6), raising=False)
+    monkeypatch.setattr(cores, "CONTAINER_CPU", tmp_path / "cpu.max")
+    cores.CONTAINER_CPU.write_text(f"{quota}\n")
+    assert cores.worker_count(gigabytes_each=0.001) == expected_workers
 
 
 @pytest.mark.slow
