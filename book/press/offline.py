@@ -52,6 +52,7 @@ def announce_and_download(content: str, *arguments: Any, **options: Any) -> list
 def do_without(app: Sphinx, config: Config) -> None:
     app.tags.add(NO_BUNDLE)
     config.bookstitch_web = ""  # a later build with npm sees that this has changed, and reads every page again
+    config.html_css_files = [name for name in config.html_css_files if name != "fonts.css"]
     config.html_static_path = [*config.html_static_path, *map(str, STYLE_SHEETS)]
     for path in STYLE_SHEETS:
         app.add_css_file(path.name)

@@ -9,6 +9,7 @@ import threading
 from pathlib import Path
 
 import pytest
+import yaml
 from bookmaker import REPOSITORY, Book, code, markdown, marker
 from bookstitch.browser import downloads
 from press import offline
@@ -119,6 +120,16 @@ def test_the_book_keeps_its_demos_and_pictures_and_says_what_is_missing(book, re
     assert "<b>shining</b>" in book.html()
     assert "live.js" not in book.html()
     assert "<p>Later</p>" in book.html()
+
+
+def test_the_book_asks_for_none_of_its_missing_fonts(book, registry):
+    style_sheets = yaml.safe_load((REPOSITORY / "_config.yml").read_text("utf8"))["sphinx"]["config"]["html_css_files"]
+    book.append("conf.py", f"html_static_path = [{str(REPOSITORY / 'book/_static')!r}]\nhtml_css_files = {style_sheets}")
+    registry.fault = "forbids"
+    build(book)
+    linked_names = [name for name in style_sheets if f"_static/{name}" in book.html()]
+    assert "book.css" in linked_names
+    assert [name for name in linked_names if "vendor/" in (book.root / "_build/html/_static" / name).read_text("utf8")] == []
 
 
 def test_the_next_build_with_npm_restores_the_book_and_runs_no_demo_again(book, registry, pyodide):
