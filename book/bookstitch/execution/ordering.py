@@ -4,13 +4,14 @@ A chapter that has written files, or looks as if it will, runs after all earlier
 a write, the reader's `inputs` show it afterwards, and the `scheduler` runs the reader again.
 
 The author's own files are put back after every build (`originals`). So a chapter that changes one runs again before its readers do.
+Demos have no order, except for those that open the same database. They run as chapters do.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import json
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from itertools import groupby
 from pathlib import Path
@@ -26,7 +27,7 @@ from bookstitch.notebooks.discovery import Key
 from bookstitch.notebooks.results import Result
 from bookstitch.writes import products
 from bookstitch.writes.run_record import OVERWRITES, WRITTEN
-from bookstitch.writes.writing_code import may_write
+from bookstitch.writes.writing_code import database_names, may_write
 
 
 def batches(settings: Settings, chapters: list[Result]) -> Iterator[list[Result]]:
@@ -41,6 +42,13 @@ def batches(settings: Settings, chapters: list[Result]) -> Iterator[list[Result]
             yield from ([result] for result in group)
         else:
             yield list(group)
+
+
+def sharing_a_database(demos: list[Result]) -> list[Result]:
+    """Return the demos that open a database which another demo opens too."""
+    names_by_key = {result.demo.key: database_names(result.demo) for result in demos}
+    user_counts = Counter(name for names in names_by_key.values() for name in names)
+    return [result for result in demos if any(user_counts[name] > 1 for name in names_by_key[result.demo.key])]
 
 
 def writers_of_missing_file(cause: str, earlier_chapters: list[Result]) -> list[Result]:

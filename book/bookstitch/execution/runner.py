@@ -47,6 +47,7 @@ START_TIMEOUT_S = 300  # a kernel on two busy cores, first import of everything
 STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
 OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output arrives
 DEAD_KERNEL_ERROR = "DeadKernelError"
+CONTINUED_STORE = "an earlier run left the store {}, so the page may show a replay; to start afresh, open a temporary folder"
 CANCELLED = threading.Event()  # set while a build kills its kernels, which must not be started again
 
 
@@ -135,6 +136,8 @@ def run_watched(settings: Settings, result: Result, notebook: Any, originals: Or
             watch.finish()
     record = RunRecord(watch)
     originals.note_products(record.products())
+    for folder in sorted(watch.continued_stores):
+        say(f"{settings.name(result.demo.path)}: {CONTINUED_STORE.format(settings.name(folder))}")
     return problems, record
 
 

@@ -290,10 +290,13 @@ class Execution:
             runs = self.due_runs(demos)
             if not runs:
                 return
-            lone_runs = [due_run for due_run in runs if runs_alone(due_run.result.demo)]
+            ordered_demos = ordering.sharing_a_database(demos)
+            lone_runs = [due_run for due_run in runs if runs_alone(due_run.result.demo) or due_run.result in ordered_demos]
             with inputs.ignoring_writes_to_neighbours(self.settings), self.originals:
                 self.run_group([due_run for due_run in runs if due_run not in lone_runs], self.settings.workers)
                 self.run_group(lone_runs, 1)
+                written_files = self.originals.unedited_files_by_notebook()
+            ordering.refresh_records(self.settings, list(filter(self.is_selected, ordered_demos)), written_files, ())
             self.keep_current_despite_writes(demos)
 
     def run_chapters(self, chapters: list[Result]) -> None:

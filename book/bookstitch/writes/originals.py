@@ -3,7 +3,7 @@
 A notebook runs in its own folder, as in Jupyter, and a `%%writefile` or `!rm` there may hit a file that exists nowhere else. So a
 file gets one of the `backups` before it changes, and each `run_watch` reports its run's changes here. After the last run:
 
-1. A chapter's change is undone, if the file is still as the chapter left it.
+1. A chapter's change is undone, if the file is still as the chapter left it, and belongs to none of the `stores`.
 2. Any other changed file stays as it is. The build names it, and keeps its original.
 
 The changes are also noted on disk, so the next build does the same for a build that was killed.
@@ -28,7 +28,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files, write_atomically
 from bookstitch.notebooks.console import say
 from bookstitch.notebooks.discovery import Key, is_notebook
-from bookstitch.writes import backups, products
+from bookstitch.writes import backups, products, stores
 from bookstitch.writes.products import Product
 
 FOLDER = ORIGINALS
@@ -150,10 +150,11 @@ def settle(settings: Settings, changes: list[Change], watched_versions: dict[Pat
     """
     backup_by_version = backups.pending(settings)
     last_changes = {change.path: change for change in changes if version_of(change.path) == change.after}
+    # A later or killed run may have left a log beside a database that a chapter has changed.
+    undone_changes = {path: change for path, change in last_changes.items() if change.is_undone and not stores.store_of(path, {})}
     note_by_name = {}
-    for path, change in reversed(last_changes.items()):  # if links give a file two names, the earlier copy is the original
-        backup = backup_by_version.get((path, change.original))
-        if backup and change.is_undone:
+    for path, change in reversed(undone_changes.items()):  # if links give a file two names, the earlier copy is the original
+        if backup := backup_by_version.get((path, change.original)):
             with suppress(OSError):  # for example, a folder has taken its name; the second rule then applies
                 if note := put_back(settings, backup):
                     note_by_name[settings.name(path)] = note

@@ -38,6 +38,7 @@ class RunRecord:
         self.backup_by_version = backups.pending(self.settings) if watch.changes or watch.unexplained_files else {}
         self.written_files = {path for path, change in watch.changes.items() if change.after}
         self.made_files = {path for path in self.written_files if self.is_made(watch.changes[path])}
+        self.made_files |= {path for path in watch.store_files if path.parent in watch.continued_stores and path.exists()}
         self.answer_files = set(filter(self.is_answer, self.written_files))
         if watch.may_have_missed_writes:
             self.add_unexplained_files()

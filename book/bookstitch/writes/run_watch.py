@@ -8,6 +8,7 @@ unseen change to one of the author's files counts as the run's only if the file 
 - the code names the file and has a write that may hit any file, and the run did go where the tracer is blind.
 
 Suspects are copied before the run. So are the book's smallest files, in case the code computes a name.
+Every change to one of the `stores` that the run has used is the run's.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from bookstitch.caching.traces import Trace, Version
 from bookstitch.files import GENERATED, files
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Notebook
-from bookstitch.writes import backups, writing_code
+from bookstitch.writes import backups, stores, writing_code
 from bookstitch.writes.originals import Change, Originals, is_page, versions_in_book
 
 SUSPECT_BYTES_MAX = 500_000_000  # of the copies before one run
@@ -70,6 +71,9 @@ class RunWatch:
         self.command_files: set[Path] = set()  # the files that commands mention
         self.named_files: set[Path] = set()  # both kinds, and all others that the code names
         self.versions_before = self.look_at_files()
+        self.earlier_versions = originals.first_versions | self.versions_before  # these cover the whole book, if less exactly
+        self.store_files: set[Path] = set()  # the engines' own files, of the stores that the run has changed
+        self.continued_stores: set[Path] = set()  # the folders among those stores that the run has neither made nor replaced
         self.suspects = set(filter(self.could_be_suspect, self.named_files))
         self.safe_versions: dict[Path, Version] = {}  # of the suspects, before a cell that cannot change them unseen
         self.copy_in_advance()
@@ -177,6 +181,8 @@ class RunWatch:
         write = self.trace.first_writes[path]
         if write.version and write.changed_ns < self.began_ns:
             return write.version
+        if path in self.store_files:
+            return self.earlier_versions.get(path)
         if self.versions_before.get(path):
             return self.versions_before[path] if self.is_blind and self.has_written_unseen(path) else write.version
         # The file is new since the run began. It is the author's only if the run cannot have made it unseen.
@@ -188,13 +194,29 @@ class RunWatch:
         folder_names = [name for name in self.settings.name(path).split("/")[:-1] if name != os.pardir]
         if not self.demo.is_chapter or any(name.startswith(".") or name in GENERATED for name in folder_names):
             return False
+        if stores.store_of(path, self.earlier_versions):
+            return False
         if path.is_relative_to(self.settings.root) or path in self.relatively_named_files:
             return True
         return path.is_relative_to(self.repository) or path in self.real_book_files
 
+    def find_changed_stores(self) -> None:
+        self.trace.catch_up()
+        used_paths = {*self.trace.first_reads, *self.trace.first_writes, *self.named_files}
+        used_stores = {stores.store_of(path, self.earlier_versions) for path in used_paths}
+        for used_store in filter(None, used_stores):
+            paths = stores.engine_files(used_store, self.earlier_versions)
+            if all(version_of(path) == self.earlier_versions.get(path) for path in paths):
+                continue
+            self.store_files |= paths
+            lock_version = version_of(used_store / stores.LOCK)
+            if lock_version and lock_version == self.earlier_versions.get(used_store / stores.LOCK):
+                self.continued_stores.add(used_store)
+
     def find_changes(self, compared_paths: Iterable[Path]) -> None:
         self.trace.catch_up()
-        replaced_versions = {path: self.version_before_write(path) for path in self.trace.first_writes}
+        replaced_versions = {path: self.earlier_versions.get(path) for path in self.store_files}
+        replaced_versions |= {path: self.version_before_write(path) for path in self.trace.first_writes}
         for path in compared_paths:
             version = self.versions_before.get(path)
             if version_of(path) != version and self.has_written_unseen(path):
@@ -203,13 +225,15 @@ class RunWatch:
         for path, before in replaced_versions.items():
             after = version_of(path)
             if after != before:
-                original = self.originals.original_of(path, before, self.demo.key)
+                is_engines_work = path.parent in self.continued_stores  # copies of a few of its files would be no use
+                original = None if is_engines_work else self.originals.original_of(path, before, self.demo.key)
                 self.changes[path] = Change(path, before, after, original, original is not None and self.is_put_back(path))
         self.originals.note_changes(self.demo.key, self.changes)
 
     def find_all_changes(self) -> None:
         versions = dict.fromkeys(self.versions_before) | self.look_at_files()
         changed_files = {path for path, version in versions.items() if version != self.versions_before.get(path)}
+        self.find_changed_stores()
         self.find_changes(changed_files)
         self.unexplained_files = changed_files - self.changes.keys()
 

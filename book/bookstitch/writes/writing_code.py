@@ -26,10 +26,10 @@ WRITING_CODE = re.compile(
     | (?:save|write(?!_text|_bytes)|export|sink_|dump|tofile|urlretrieve|\.to_)[\w.]{0,20}
       \(\s*(?:[\w.]+,\s*)?(?:\w+\ ?=\ ?)?[rf]?["']([^"'\n]+\.[A-Za-z]\w*)["']\s*[,)]
 
-    # Writes that the tracer sees, and commands that leave the book's files alone.
+    # Writes that the tracer sees or that go into `stores`, and commands that leave the book's files alone.
     | \b(?:dump|tofile|touch|mkdir|makedirs|unlink|urlretrieve|extractall|write_text|write_bytes)\(
     | \bopen\((?:[^()\n]*,)?\ *(?:mode\ ?=\ ?)?["'](?:[wax][bt]?\+?|rb?\+)["']
-    | \b(?:os\.(?:remove|rename|replace)|shutil|sqlite3)\b
+    | \b(?:os\.(?:remove|rename|replace)|shutil|sqlite3|durable\.open|plyvel|rocksdict)\b
     | ^[ \t]*(?:%(?:run|store|mkdir)\b|!\ *(?:cat|head|tail|ls|wc|grep|echo|sleep|pip)\b[^;&|>\n]*$)
 
     | (?P<hidden>
@@ -43,6 +43,9 @@ WRITING_CODE = re.compile(
       )
     """,
     re.VERBOSE | re.MULTILINE,
+)
+OPENED_DATABASE = re.compile(
+    r"""\b(?:(?:durable|shelve)\.open|(?:sqlite3|duckdb)\.connect|plyvel\.DB|Rdict)\(\s*(?:Path\()?["'](?!:?memory:)([^"'\n]+)"""
 )
 COMMENT_LINE = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 NAMED_STRING = re.compile(r"""^[ \t]*(\w+) *= *(?:[\w.]*Path\()?(["'][^"'\n]+["'])""", re.MULTILINE)
@@ -94,6 +97,12 @@ def with_names_spelled_out(demo: Notebook, sources: list[str]) -> list[str]:
 
 def may_write(demo: Notebook) -> bool:
     return writes_in(sources_with_modules(demo)).exist
+
+
+def database_names(demo: Notebook) -> set[str]:
+    """Return the names of the databases that a notebook seems to open."""
+    sources = with_names_spelled_out(demo, sources_with_modules(demo))
+    return {os.path.normpath(name) for source in sources for name in OPENED_DATABASE.findall(source)}
 
 
 def target_files(demo: Notebook, targets: Iterable[str]) -> set[Path]:

@@ -1,0 +1,151 @@
+"""A notebook that keeps a database runs once, and no old file is put back among the database's newer ones."""
+
+from __future__ import annotations
+
+import re
+import sqlite3
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from bookmaker import MANUAL, code
+from bookstitch.notebooks.results import with_outputs
+from bookstitch.writes import record
+from lessons import Lessons
+
+pytestmark = pytest.mark.slow
+
+# Each program prints how many entries it has found, and adds one.
+DURABLE = """import durable
+@durable.workflow
+async def order(ctx): pass
+with durable.open("orders.db") as runtime:
+    count = len(list(runtime.list()))
+    runtime.submit(order, workflow_id=f"order-{count}").result()
+print(count)
+"""
+SQLITE = """import sqlite3
+database = sqlite3.connect("orders.db", isolation_level=None)
+database.execute("create table if not exists orders (id)")
+print(database.execute("select count(*) from orders").fetchone()[0])
+database.execute("insert into orders values (1)");
+"""
+SQLITE_WITH_LOG = SQLITE.replace("database.execute(", "database.execute('pragma journal_mode = wal')\ndatabase.execute(", 1)
+PROGRAMS = {
+    "rocksdb": DURABLE,
+    "leveldb": DURABLE.replace('"orders.db"', '"leveldb:orders.db"'),
+    "sqlite": SQLITE,
+    "sqlite with a log": SQLITE_WITH_LOG,
+    "shelve": "import shelve\nwith shelve.open('orders') as orders:\n    print(len(orders))\n    orders[str(len(orders))] = 1",
+}
+DELETE = "import shutil\nshutil.rmtree('orders.db', ignore_errors=True)"
+
+
+@pytest.fixture
+def course(tmp_path: Path) -> Lessons:
+    return Lessons(tmp_path / "course")
+
+
+@pytest.fixture(params=PROGRAMS)
+def program(request: pytest.FixtureRequest) -> str:
+    if request.param == "leveldb":
+        pytest.importorskip("plyvel")
+    return PROGRAMS[request.param]
+
+
+def run_as_author(folder: Path, program: str) -> str:
+    return subprocess.run([sys.executable, "-c", program], cwd=folder, capture_output=True, text=True, check=True).stdout.strip()
+
+
+def printed_by_all(course: Lessons) -> list[str]:
+    notebooks = [with_outputs(course.settings, result) for result in course.results().values()]
+    return [output.text.strip() for notebook in notebooks for cell in notebook.cells for output in cell.outputs]
+
+
+def test_demos_that_share_a_database_run_once_and_in_order(course: Lessons, program: str) -> None:
+    course.notebook("01-first", code("import time\ntime.sleep(1)"), code(program))
+    course.notebook("02-second", code(program))
+    course.execute()
+    assert printed_by_all(course) == ["0", "1"]
+    assert course.execute() == []
+
+
+def test_chapters_that_share_a_database_run_once_and_in_order(course: Lessons, program: str) -> None:
+    course.chapter("a", code("import time\ntime.sleep(1)"), code(program))
+    course.chapter("b", code(program))
+    course.execute()
+    assert printed_by_all(course) == ["0", "1"]
+    assert course.execute() == []
+
+
+def test_demo_with_a_store_runs_once_and_follows_the_authors_change(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
+    course.notebook("01-shop", code(DURABLE))
+    course.execute()
+    assert printed_by_all(course) == ["0"]
+    assert capsys.readouterr().err.splitlines() == ["[1/1] demos/01-shop.ipynb: it has no result yet"]
+    assert course.execute() == []
+    run_as_author(course.root / "demos", DURABLE)
+    course.execute()
+    assert printed_by_all(course) == ["2"]
+    assert "demos/01-shop.ipynb: an earlier run left the store demos/orders.db" in capsys.readouterr().err
+
+
+def test_authors_store_keeps_a_chapters_change_and_is_neither_copied_nor_offered(course: Lessons) -> None:
+    course.chapter("shop", code(DURABLE))
+    run_as_author(course.root, DURABLE)
+    course.execute()
+    assert course.printed("shop") == "1"
+    assert not (course.root / ".bookstitch-originals").exists()
+    assert record.files_written(course.settings, course.result("shop")) == set((course.root / "orders.db").iterdir())
+    assert run_as_author(course.root, DURABLE) == "2"
+
+
+def test_store_that_a_chapter_replaces_stays_whole_and_so_does_its_original(
+    course: Lessons, capsys: pytest.CaptureFixture[str]
+) -> None:
+    course.chapter("shop", code(DELETE), code(DURABLE))
+    for _ in range(2):
+        run_as_author(course.root, DURABLE)
+    course.execute()
+    assert course.printed("shop") == "0"
+    assert "an earlier run left" not in capsys.readouterr().err
+    assert run_as_author(course.root, DURABLE) == "1"
+    assert run_as_author(course.root / ".bookstitch-originals/1", DURABLE) == "2"
+
+
+def test_no_part_of_a_store_comes_back_after_a_chapter_has_cleaned_up(course: Lessons) -> None:
+    course.chapter("shop", code(DURABLE), code(DELETE))
+    run_as_author(course.root, DURABLE)
+    course.execute()
+    assert not (course.root / "orders.db").exists()
+
+
+def test_rows_in_the_log_of_the_authors_database_are_not_lost(course: Lessons) -> None:
+    """The chapter moves those rows into the database's own file, and deletes the log."""
+    course.chapter("shop", code(SQLITE), code("database.close()"))
+    run_as_author(course.root, f"{SQLITE_WITH_LOG}import os\nos._exit(0)")
+    course.execute()
+    assert run_as_author(course.root, SQLITE) == "2"
+
+
+def test_database_is_not_put_back_under_a_later_chapters_log(course: Lessons) -> None:
+    course.options = {"on_error": "saved"}
+    course.chapter("a", code(SQLITE), code("database.execute('create table parcels (id)')\ndatabase.close()"))
+    course.chapter("b", code(SQLITE), code("import os\nos._exit(1)"))
+    run_as_author(course.root, SQLITE_WITH_LOG)
+    course.execute()
+    with closing(sqlite3.connect(course.root / "orders.db")) as database:
+        assert database.execute("pragma integrity_check").fetchall() == [("ok",)]
+        assert database.execute("select count(*) from parcels").fetchall() == [(0,)]
+
+
+def test_notebook_that_follows_the_manual_starts_afresh_at_each_run(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
+    [opening] = re.findall(r"`(durable\.open\(tempfile.*?)`", MANUAL)
+    course.chapter("shop", code("import tempfile"), code(DURABLE.replace('durable.open("orders.db")', opening)))
+    course.execute()
+    course.execute(force=True)
+    assert course.printed("shop") == "0"
+    assert "an earlier run left" not in capsys.readouterr().err
+    assert course.execute() == []
