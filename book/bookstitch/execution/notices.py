@@ -15,10 +15,8 @@ from bookstitch.execution.failures import CAUSE_CHARS_MAX
 from bookstitch.kernels import environment, kernel
 from bookstitch.notebooks.console import say
 from bookstitch.notebooks.discovery import Notebook, join_lines, load, name_and_language, nonblank_lines
-from bookstitch.notebooks.results import IF_INTENDED, SAVED_ERROR, Result, cell_name
+from bookstitch.notebooks.results import IF_INTENDED, SAVED_ERROR, UNSEEN_TAGS, Result, cell_name
 from bookstitch.privacy.public import public_notebook
-
-HIDING_TAGS = {"remove-cell", "remove_cell", "remove-output", "remove_output"}
 
 
 def mention_missing_python(settings: Settings) -> None:
@@ -51,7 +49,7 @@ def mention_tracebacks(settings: Settings, result: Result) -> None:
         result = Result(replace(demo, saved=True), demo.path)
     for cell in public_notebook(settings, result).cells:
         error = next((output for output in cell.get("outputs", ()) if output["output_type"] == "error"), None)
-        if error and SAVED_ERROR in cell.metadata and HIDING_TAGS.isdisjoint(cell.metadata.tags):
+        if error and SAVED_ERROR in cell.metadata and UNSEEN_TAGS.isdisjoint(cell.metadata.tags):
             message = textwrap.shorten(f"{error.get('ename')}: {join_lines(error.get('evalue', ''))}", CAUSE_CHARS_MAX)
             say(f"{settings.name(demo.path)}: {cell_name(cell)}: the page shows {message.removesuffix(':')}; {IF_INTENDED}")
 

@@ -31,6 +31,7 @@ from bookstitch.notebooks.discovery import Notebook, name_and_language
 
 ORDINARY_NAMES = ("", "python", "python3")  # kernel names that say nothing about an environment
 IPYKERNEL_MODULES = ("ipykernel_launcher", "ipykernel")
+OUTPUT_MESSAGES = ("stream", "display_data", "update_display_data", "error")
 LAUNCHER_OPTIONS = (
     "--HistoryManager.enabled=False",
     "--InteractiveShellApp.exec_PYTHONSTARTUP=False",
@@ -106,8 +107,27 @@ class ShellChannel(AsyncZMQSocketChannel):
         self.socket.get(SocketOption.EVENTS)  # wakes whoever waits for a message that has arrived
 
 
+class OutputChannel(AsyncZMQSocketChannel):
+    """A channel that notes which requests have had output after their end. nbclient drops such output, and tells nobody."""
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.ended_request_ids: set[str] = set()
+        self.late_request_ids: set[str] = set()
+
+    async def get_msg(self, timeout: float | None = None) -> dict[str, Any]:  # type: ignore[override]
+        message = await super().get_msg(timeout)
+        request_id = message["parent_header"].get("msg_id")
+        if message["content"].get("execution_state") == "idle":
+            self.ended_request_ids.add(request_id)
+        elif message["msg_type"] in OUTPUT_MESSAGES and request_id in self.ended_request_ids:
+            self.late_request_ids.add(request_id)
+        return message
+
+
 class BookClient(AsyncKernelClient):
     shell_channel_class = Type(ShellChannel)
+    iopub_channel_class = Type(OutputChannel)
 
 
 class BookKernel(AsyncKernelManager):

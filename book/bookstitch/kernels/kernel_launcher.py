@@ -62,6 +62,16 @@ def end_at_first_input(kernel: Any, sign_file: Path) -> None:
     kernel.raw_input = kernel.getpass = end_kernel
 
 
+def wait_for_slow_reader(iopub_thread: Any) -> None:
+    """Let the kernel wait for a build that has fallen behind. By default, ZeroMQ drops the output, and tells nobody."""
+    from ipykernel.iostream import OutStream
+    from zmq import XPUB_NODROP
+
+    # Otherwise a long wait would print "IOStream.flush timed out" into the page.
+    OutStream.flush_timeout = None  # type: ignore[assignment]
+    iopub_thread.schedule(lambda: iopub_thread.socket.set(XPUB_NODROP, 1))  # only its own thread may touch a socket
+
+
 def finish_last_reply(control_thread: Any) -> None:
     """At exit, ipykernel closes its output first. If this thread were still answering the shutdown, it would hang until a kill."""
     control_thread.stop()
@@ -90,6 +100,8 @@ def main() -> None:
     except Exception:  # for example, a port is taken
         traceback.print_exc()
         os._exit(1)  # an ordinary exit can hang on the sockets that are open already
+    with if_it_fits():
+        wait_for_slow_reader(app.iopub_thread)
     if QUESTION_SIGN in os.environ:
         end_at_first_input(app.kernel, Path(os.environ.pop(QUESTION_SIGN)))
     plots = runpy.run_path(str(GENERATOR / "kernels" / "kernel_plots.py"))

@@ -8,7 +8,7 @@ from papermill.engines import Engine
 from papermill.log import logger
 
 from bookstitch.kernels.kernel import kill_process_group
-from bookstitch.widgets.client import WidgetClient
+from bookstitch.kernels.late_output import LateOutputClient
 
 DEFAULT_LIMIT_MB = 20  # of the text that one cell prints
 RICH_OUTPUT_FACTOR = 10  # pictures, videos and HTML may be this many times larger
@@ -20,7 +20,7 @@ class TooMuchOutput(Exception):
     """A cell has passed the limit. The text says which limit."""
 
 
-class LimitedClient(WidgetClient):
+class LimitedClient(LateOutputClient):
     """Counts the output of the running cell."""
 
     limit_mb: float = DEFAULT_LIMIT_MB

@@ -23,6 +23,7 @@ from typing import Any
 from bookstitch._moved import forward_names
 from bookstitch.config.rules import LEAKS
 from bookstitch.notebooks.discovery import join_lines
+from bookstitch.notebooks.results import UNSEEN_TAGS
 from bookstitch.widgets.trees import FINDINGS, widget_models
 
 ADDRESS = re.compile(r"\bat 0x[0-9a-fA-F]{4,}|\b0x(?:0000)?[0-9a-fA-F]{9,12}\b")
@@ -31,7 +32,6 @@ COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 TEXT_TYPE = re.compile(r"text/.+|image/svg\+xml")
 JSON_TYPE = re.compile(r"application/(?:json|.+\+json)")
 GENERIC_FOLDERS = {"/", "/usr", "/usr/local"}  # not specific to any machine
-UNSEEN_TAGS = frozenset({"remove-output", "remove_output", "remove-cell", "remove_cell"})
 UNSEEN_STDERR_TAGS = frozenset({"remove-stderr", "remove_stderr"})
 
 

@@ -1,0 +1,103 @@
+"""A page has every line that its cells printed, or the build says which cell's lines it lacks."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import pytest
+from bookmaker import code
+from bookstitch.kernels.output_limit import LimitedClient
+from lessons import Lessons
+
+pytestmark = pytest.mark.slow
+
+ANIMATION = """import os
+view = display("", display_id=True)
+for step in range(4000):
+    view.update("x" * 10_000)
+    if step % 100 == 0:
+        print(step, flush=True)
+        os.utime(os.pardir)
+"""
+WORKER = """import asyncio
+jobs = asyncio.Queue()
+async def work():
+    while job := await jobs.get():
+        print("served", job)
+        jobs.task_done()
+worker = asyncio.create_task(work())
+"""
+FLOOD = """import os, threading
+view = display("", display_id=True)
+def flood():
+    while True:
+        view.update("x" * 50_000)
+        os.utime(os.pardir)
+threading.Thread(target=flood, daemon=True).start()
+os.utime(os.pardir)
+print("started")
+"""
+FLUSH_BEFORE_LAST_REPLY = """import sys  # as ipykernel 6 does
+handlers = get_ipython().kernel.shell_handlers
+reply = handlers["kernel_info_request"]
+handlers["kernel_info_request"] = lambda *arguments: sys.stdout.flush() or reply(*arguments)
+"""
+JOB = "jobs.put_nowait(6 * 7)\nawait jobs.join()"
+FLUSH_TIMEOUT_S = 10  # after which ipykernel would complain into the cell's output
+
+
+@pytest.fixture
+def course(tmp_path: Path) -> Lessons:
+    return Lessons(tmp_path / "course", options={"timeout": 300})
+
+
+def wait_until_kernel_rests(course: Lessons, seconds: float) -> None:
+    """The cells touch the folder above the course as they advance."""
+    while time.time() - course.root.parent.stat().st_mtime < seconds:
+        time.sleep(0.1)
+
+
+def test_kernel_waits_for_a_build_that_has_fallen_behind(course: Lessons, monkeypatch: pytest.MonkeyPatch) -> None:
+    add_output = LimitedClient.output
+
+    def add_output_once_the_kernel_rests(client, outputs, *arguments):
+        if len(outputs) == 1:
+            wait_until_kernel_rests(course, FLUSH_TIMEOUT_S + 1)
+        return add_output(client, outputs, *arguments)
+
+    monkeypatch.setattr(LimitedClient, "output", add_output_once_the_kernel_rests)
+    course.chapter("walk", code(ANIMATION))
+    course.execute()
+    assert course.printed("walk").split() == [str(step) for step in range(0, 4000, 100)]
+
+
+def test_run_ends_although_a_thread_floods_the_build_after_the_last_cell(course: Lessons, monkeypatch: pytest.MonkeyPatch) -> None:
+    execute_cells = LimitedClient.papermill_execute_cells
+
+    def execute_cells_and_fall_behind(client):
+        execute_cells(client)
+        wait_until_kernel_rests(course, 2)
+
+    monkeypatch.setattr(LimitedClient, "papermill_execute_cells", execute_cells_and_fall_behind)
+    course.chapter("walk", code(FLUSH_BEFORE_LAST_REPLY), code(FLOOD))
+    course.execute()
+    assert course.printed("walk") == "started"
+
+
+def test_late_output_is_named_once_and_never_shown(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
+    course.chapter("queue", code("print('ready')"), code(WORKER), code(JOB), code(JOB))
+    course.execute()
+    assert course.printed("queue") == "ready"
+    [note] = capsys.readouterr().err.splitlines()[1:]
+    assert note.startswith("queue.ipynb: cell 2: the page lacks")
+    assert "42" not in note
+
+
+@pytest.mark.parametrize(
+    "cells", [[code(WORKER + JOB), code("1")], [code(WORKER, "remove-output"), code(JOB)]], ids=["waits", "hidden"]
+)
+def test_cell_that_loses_nothing_gets_no_note(course: Lessons, capsys: pytest.CaptureFixture[str], cells: list) -> None:
+    course.chapter("queue", *cells)
+    course.execute()
+    assert capsys.readouterr().err.splitlines()[1:] == []
