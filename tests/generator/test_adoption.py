@@ -250,6 +250,12 @@ def test_new_page_is_added_beside_a_part_without_pages(course: Course) -> None:
         ("b.md", "```{demo} 1\n:cell: 1\n```"),
         ("b.rst", ".. demo:: 1"),
         ("b.md", ":::{demo} demos/01-shown.ipynb\n:::"),
+        # The build will refuse these, and the book must be right once they are corrected.
+        ("b.md", marker("01")),
+        ("b.ipynb", "<!-- @Demo:num='1' -->"),
+        ("b.md", '<!-- @dmeo:num="1" -->'),
+        ("b.md", "<!\N{EM DASH} @demo:num=“1” \N{EM DASH}>"),
+        ("b.md", f"Demo 2 comes later. {marker(1)}"),
     ],
 )
 def test_notebook_that_a_page_asks_for_stays_a_demo(course: Course, page: str, text: str, is_first_run: bool) -> None:
@@ -264,7 +270,15 @@ def test_notebook_that_a_page_asks_for_stays_a_demo(course: Course, page: str, t
     assert "bookstitch_notebooks" not in course.options()
 
 
-@pytest.mark.parametrize("text", [f"`{marker(1).strip()}`", f"```html\n{marker(1)}```", "```{demo} week1/01-a.ipynb\n```"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"`{marker(1).strip()}`",
+        f"```html\n{marker(1)}```",
+        "```{demo} week1/01-a.ipynb\n```",
+        "Ask @demo-team about demo 1. <!-- TODO demo 1 -->",
+    ],
+)
 def test_quoted_marker_or_another_notebooks_path_makes_no_demo(course: Course, text: str) -> None:
     course.add("demos/01-a.ipynb")
     course.add("README.md", text=text)

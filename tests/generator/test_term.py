@@ -367,6 +367,42 @@ def test_notebook_among_the_demos_is_held_back_like_any_other(course):
     assert "no page shows demo 3" in course.command("check").text
 
 
+@pytest.mark.slow
+def test_book_builds_once_a_marker_that_init_saw_mistyped_is_corrected(course):
+    course.saved("01-dice", ran("6 * 6", printed("zebrathrows")))
+    course.page("README", f"# Waves\n\n{marker('01')}")
+    init(course)
+    assert "leading zeros" in course.command("check").text
+    course.page("README", f"# Waves\n\n{marker(1)}")
+    course.build("-W")
+    assert "zebrathrows" in course.html("README")
+
+
+@pytest.mark.slow
+def test_errors_lead_to_a_book_whose_first_marker_came_after_init(course):
+    course.saved("01-dice", ran("6 * 6", printed("zebrathrows")))
+    init(course)
+    course.page("README", f"# Waves\n\n{marker(1)}")
+    assert "set that option to the folder of 01-name.ipynb, and keep that file out of" in course.command("check").text
+    course.append("conf.py", "bookstitch_notebooks = 'demos'")
+    edit(course, "_toc.yml", "- file: demos/01-dice.ipynb", "")
+    course.build("-W")
+    assert "zebrathrows" in course.html("README")
+
+
+@pytest.mark.slow
+def test_mistyped_marker_holds_a_demo_back_and_releases_none(course):
+    for name in ("01-exam", "02-resit"):
+        course.notebook(name, code(LEAVE_A_TRACE.format(name)))
+    course.page("README", f"# Waves\n\n{marker('01')}")
+    course.page("later", f"# Later\n\n{marker(1, '02')}")
+    init(course)
+    edit(course, "_toc.yml", "- file: later", r"# \g<0>")
+    course.append("conf.py", "bookstitch_lookalikes = 'none'")
+    course.build("-W")
+    assert list(course.root.rglob("*.ran")) == []
+
+
 def test_init_obeys_what_a_project_has_told_nbsphinx_and_sphinx(course):
     course.write("conf.py", "extensions = ['nbsphinx']\nexclude_patterns = ['old']\n")
     course.chapter("week1/lab", code("1"))

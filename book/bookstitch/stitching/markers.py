@@ -23,6 +23,7 @@ MARKER = re.compile(r' {0,3}<!-- @demo:num="(0|[1-9][0-9]*)" -->[ \t]*\n?')
 DIRECTIVE = re.compile(r"(?:[`~:]{3} *\{|\.\. )(?:bookstitch-)?(?P<name>demo|include)(?:\}|::) +(?P<argument>[^`]+)$")
 
 COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
+CODE_SPAN = re.compile(r"`+[^`]*`+")
 NOT_MARKUP = re.compile(r"<(script|style|textarea)\b.*?</\1>", re.DOTALL | re.IGNORECASE)
 
 # These match normalised text. Visible text may speak of demos and numbers, so only the marker's own shape counts there.
@@ -105,7 +106,7 @@ def check_text(text: str, lookalike_rule: str = "close", *, is_rst: bool = False
         raise MalformedMarker(f"this text looks like a demo marker, {excerpt(text)}: {explanation}")
 
 
-def requests_in(source: str) -> Iterator[tuple[str, str]]:
+def requests_in(source: str, *, with_mistyped: bool) -> Iterator[tuple[str, str]]:
     """Yield the name and the argument of each `demo` and `include` directive outside a listing. A marker counts as `demo`."""
     listings = [token for token in MarkdownIt().parse(source) if token.type == "fence" and "{" not in token.info]
     quoted_rows = {row for listing in listings if listing.map for row in range(*listing.map)}
@@ -115,6 +116,21 @@ def requests_in(source: str) -> Iterator[tuple[str, str]]:
             yield directive["name"], directive["argument"].strip()
         elif marker := MARKER.fullmatch(line.lstrip(" \t>*+-.)0123456789").rstrip()):  # it may be in a list or a quotation
             yield "demo", marker[1]
+        elif with_mistyped:
+            yield from (("demo", str(number)) for number in numbers_in_mistyped(line))
+
+
+def numbers_in_mistyped(line: str) -> set[int]:
+    """Return the demos that a line of Markdown is meant to show, if the build would refuse it as a malformed marker."""
+    text = CODE_SPAN.sub("", line)
+    try:
+        check_text(COMMENT.sub("", text))
+        for comment in COMMENT.findall(text):
+            if parse_comment(comment) is not None:  # it shares its line with something else
+                return numbers_in(comment)
+    except MalformedMarker:
+        return numbers_in(text)
+    return set()
 
 
 def numbers_in(text: str) -> set[int]:
