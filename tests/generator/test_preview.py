@@ -6,6 +6,7 @@ import json
 import socket
 import subprocess
 import sys
+import threading
 import time
 import urllib.request
 from contextlib import contextmanager
@@ -132,6 +133,23 @@ def test_the_preview_takes_the_first_free_one_of_its_usual_ports(course, monkeyp
         monkeypatch.setattr(preview, "USUAL_PORTS", usual_ports)
         with preview.listen(book_preview, None) as server:
             assert server.server_port == usual_ports[1]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(
+    ("host", "is_told"),
+    [("127.0.0.1:8765", True), ("localhost", True), ("[::1]:80", True), ("elsewhere.test:8765", False), ("localhost.test", False)],
+)
+def test_the_preview_tells_its_faults_only_to_the_loopback_names(course, host, is_told):
+    book_preview = preview.Preview(course.root, verbose=False)
+    book_preview.status["problems"] = "the line is `answer = 42`"
+    with preview.listen(book_preview, 0) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        request = urllib.request.Request(f"http://127.0.0.1:{server.server_port}{preview.STATUS}", headers={"Host": host})
+        with urllib.request.urlopen(request) as answer:
+            problems = json.load(answer)["problems"]
+    assert problems
+    assert ("42" in problems) == is_told
 
 
 @pytest.mark.quick

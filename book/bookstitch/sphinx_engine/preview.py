@@ -10,6 +10,7 @@ import contextlib
 import functools
 import json
 import math
+import re
 import signal
 import socketserver
 import sys
@@ -32,6 +33,7 @@ from bookstitch.writes import originals
 
 POLL_S = 0.2
 STATUS = "/_bookstitch/status"
+LOOPBACK_HOST = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?", re.IGNORECASE)
 SCRIPT = Path(__file__).parents[1] / "static" / "preview.js"
 EDITED_SUFFIXES = (*PAGE_SUFFIXES, *NOTEBOOK_SIGNS, ".yml", ".css")
 USUAL_PORTS = range(8765, 8785)  # so that an open tab survives a restart
@@ -197,6 +199,9 @@ class Handler(SimpleHTTPRequestHandler):
         file_name = self.translate_path(self.path)
         path = Path(file_name, "index.html") if file_name.endswith("/") else Path(file_name)
         if self.path == STATUS:
+            # A fault may quote a solution, and any site can give its own name the loopback address.
+            if status["problems"] and not LOOPBACK_HOST.fullmatch(self.headers.get("Host", "")):
+                status["problems"] = "The build has reported a problem. Read it in the preview's terminal."
             self.send_answer(200, "application/json", json.dumps(status).encode())
         elif path.suffix == ".html" and "_downloads" not in path.parts:
             script = f'<script data-build="{status["build"]}" data-status="{STATUS}">{SCRIPT.read_text("utf8")}</script>'
