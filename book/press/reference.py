@@ -44,12 +44,14 @@ INDENTED_BLOCK = re.compile(r"(?m)^(\S.*)(?<!::)\n\n(?=    \S)")
 """Docstrings set code off by indenting it. reStructuredText wants `::` before such a block."""
 
 
-class FromSource(SphinxDirective):
-    """A directive whose page is read again when the library changes."""
+def depend_on_sources(env: BuildEnvironment) -> None:
+    """Have the current page read again when the library changes."""
+    for source in build_of(env).settings.sources:
+        depend_on(env, Watched(source))
 
-    def depend_on_sources(self) -> None:
-        for place in build_of(self.env).settings.sources:
-            depend_on(self.env, Watched(place))
+
+class FromSource(SphinxDirective):
+    """A directive whose page shows a part of the library."""
 
     def note_origins(self, key: str, names: Iterable[str]) -> None:
         """Keep where each name is defined. Otherwise every build would have to import the whole library to find out."""
@@ -70,7 +72,7 @@ class Api(FromSource):
     }  # fmt: skip
 
     def run(self) -> list[nodes.Node]:
-        self.depend_on_sources()
+        depend_on_sources(self.env)
         try:
             *names, last = self.arguments[0].split()
             text = "".join(self.described(name, "") for name in names) + self.described(last, self.example())
@@ -141,7 +143,7 @@ class PublicNames(FromSource):
     has_content = True
 
     def run(self) -> list[nodes.Node]:
-        self.depend_on_sources()
+        depend_on_sources(self.env)
         listing = nodes.definition_list(classes=["api-index"])
         for module in self.content:
             names = nodes.paragraph()

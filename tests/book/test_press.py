@@ -57,6 +57,18 @@ def test_a_plain_build_has_markdown_and_links_to_nothing_that_it_did_not_make(di
     assert not (site / "sitemap.xml").exists()
 
 
+@pytest.mark.slow
+def test_a_page_that_myst_nb_runs_follows_an_edit_of_the_library(dice: Book) -> None:
+    dice.append("conf.py", "bookstitch_sources = ['library']")
+    header = "---\nfile_format: mystnb\nkernelspec: {name: python3, display_name: Python 3}\nmystnb: {execution_mode: force}\n---"
+    cell = "```{code-cell}\nprint(open('../library/sides.txt').read())\n```"
+    dice.page("text/first", f"{header}\n# First\n\n{cell}\n\n```{{toctree}}\nroll\n```")
+    for sides in ("sixteen", "twenty"):
+        dice.write("library/sides.txt", sides)
+        assert commands.build(dice.root, strict=False) == 0  # a strict build reads every page
+        assert sides in dice.html("text/first")
+
+
 def test_an_excerpt_offers_its_whole_file(dice: Book) -> None:
     program = "sides = 6\nprint(sides)\n"
     (dice.root / "text/dice.py").write_text(program, "utf8")
