@@ -21,7 +21,15 @@ def create(folder: Path, engine: str = "sphinx", *, course: bool = False) -> lis
     else:
         copy_template("demos", folder / "demos")
         extra = "" if engine == "sphinx" else engine
+    if engine == "sphinx":
+        with (folder / "conf.py").open("a", encoding="utf8", newline="\n") as configuration:
+            configuration.write(f"{markdown_options()}\n")
     return github_pages.set_up(folder, extra)
+
+
+def markdown_options() -> str:
+    """Return the lines of `conf.py` that make Markdown read as on GitHub. Books from `new` and from `init` both get them."""
+    return (TEMPLATE / "markdown.txt").read_text("utf8").rstrip()
 
 
 def copy_template(name: str, target: Path) -> None:

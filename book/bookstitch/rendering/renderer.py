@@ -292,7 +292,7 @@ class Renderer(SphinxNbRenderer):  # type: ignore[misc]
         """Code in an unknown language, or with a mistake in it, is no reason for a warning."""
         is_known_language = not lexer_name or can_highlight(lexer_name)
         block = super().create_highlighted_code_block(text, lexer_name if is_known_language else "none", *arguments, **options)
-        block["force"] = True
+        block["force"] = lexer_name != "default"  # Sphinx shows a block without a language as plain text, unless it is Python
         return block
 
 

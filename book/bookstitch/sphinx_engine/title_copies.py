@@ -51,6 +51,30 @@ def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _do
             variables["title"] = app.builder.render_partial(title)["title"]
 
 
+def escape_printed_title(app: Any, docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+    """The book theme writes a title's text as HTML, into a box that only print shows. A `<table>` there would swallow the page."""
+    if "pagetitle" in context and docname in app.env.titles:
+        context["pagetitle"] = html.escape(clean_astext(app.env.titles[docname]))
+
+
+def escape_header_links(app: Any, _docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+    """PyData's theme writes the titles of the top pages as HTML too, each on a line of its own."""
+    draw_with_theme: Any = context.get("generate_header_nav_html")
+
+    def draw_links(*arguments: Any, **options: Any) -> str:
+        links_html: str = draw_with_theme(*arguments, **options)
+        menu_titles = build_of(app.env).menu_titles
+        for docname in app.env.toctree_includes.get(app.config.root_doc, ()):
+            parts = [nodes.Text(menu_titles[docname])] if docname in menu_titles else app.env.titles.get(docname, ())
+            title = "".join(part.astext() for part in parts)
+            title_html = "".join(part.astext() if isinstance(part, nodes.raw) else html.escape(part.astext()) for part in parts)
+            links_html = links_html.replace(f">\n    {title}\n", f">\n    {title_html}\n")
+        return links_html
+
+    if draw_with_theme:
+        context["generate_header_nav_html"] = draw_links
+
+
 def name_search_results(app: Any) -> list[Any]:
     """Give the search index the menu's titles, and take the author's HTML out of its headings."""
     indexer = app.builder.indexer

@@ -4,8 +4,6 @@ language = "en"
 extensions = ["bookstitch", "sphinx_copybutton"]
 exclude_patterns = [".*", "venv", "README.md"]
 html_theme = "sphinx_book_theme"
-myst_enable_extensions = ["amsmath", "colon_fence", "dollarmath"]
-myst_dmath_double_inline = True  # $$…$$ may stand inside a paragraph, as in Jupyter
 copybutton_selector = "div.highlight pre:not(.cell_output *, .quiz *)"
 numfig = True
 
