@@ -86,6 +86,6 @@ def test_result_cached_under_the_older_key_with_pictures_is_still_valid(mine: Pr
     mine.write("demos/a.png", "")
     mine.notebook("01-one", code("print(1)"))
     with monkeypatch.context() as earlier_version:
-        earlier_version.setattr(scheduler, "common_digests", lambda settings: cache_keys.common_digests(settings)[1:])
+        earlier_version.setattr(scheduler, "common_digests", lambda settings: cache_keys.common_digests(settings)[-1:])
         assert mine.executed(results="_results") == (1, "1\n")
     assert mine.executed(results="_results") == (0, "1\n")

@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 from bookmaker import MANUAL, code
+from bookstitch.execution import cache_keys
 from bookstitch.notebooks.results import with_outputs
+from bookstitch.publishing.archive import Archive
 from bookstitch.writes import record
 from lessons import Lessons
 
@@ -89,7 +91,46 @@ def test_demo_with_a_store_runs_once_and_follows_the_authors_change(course: Less
     run_as_author(course.root / "demos", DURABLE)
     course.execute()
     assert printed_by_all(course) == ["2"]
-    assert "demos/01-shop.ipynb: an earlier run left the store demos/orders.db" in capsys.readouterr().err
+    assert "demos/01-shop.ipynb: continued the store demos/orders.db" in capsys.readouterr().err
+
+
+def test_demo_with_a_command_does_not_take_another_demos_store_for_its_own(course: Lessons) -> None:
+    wait_for_store = "import os, time\nos.system('')\nwhile not os.path.exists('o' + 'rders.db/CUR' + 'RENT'): time.sleep(0.01)"
+    course.notebook("01-command", code(wait_for_store))
+    course.notebook("02-shop", code(DURABLE))
+    course.execute()
+    assert record.files_written(course.settings, course.results()[1]) == set()
+
+
+def test_opening_a_store_between_builds_runs_only_the_demos_that_name_it(course: Lessons) -> None:
+    course.notebook("01-other", code("print(1)"))
+    course.notebook("02-shop", code(DURABLE))
+    course.notebook("03-native", code("import os\nprint(os.path.isdir('orders.db'))"))
+    run_as_author(course.root / "demos", DURABLE)
+    course.execute()
+    run_as_author(course.root / "demos", DURABLE)
+    assert course.execute() == [2, 3]
+
+
+def test_committed_result_whose_name_counts_a_store_beside_it_still_holds(course: Lessons, monkeypatch: pytest.MonkeyPatch) -> None:
+    course.options = {"results": "_results"}
+    course.notebook("01-other", code("print(1)"))
+    run_as_author(course.root / "demos", DURABLE)
+    with monkeypatch.context() as release_0_10:
+        release_0_10.setattr(cache_keys.inputs, "counts_for_every_demo", lambda _settings, _name: True)
+        course.execute()
+    assert course.execute() == []
+
+
+def test_zip_leaves_out_only_the_stores_that_builds_have_made(course: Lessons) -> None:
+    course.notebook("01-shop", code(DURABLE))
+    course.chapter("new", code(DURABLE.replace("orders.db", "new.db")))
+    course.chapter("sample", code(DURABLE))
+    run_as_author(course.root, DURABLE)
+    course.execute()
+    course.execute(force=True)
+    names = Archive(course.settings, course.results().values()).source_by_name
+    assert {name.parent.as_posix() for name in names if name.suffix != ".ipynb"} == {"orders.db"}
 
 
 def test_authors_store_keeps_a_chapters_change_and_is_neither_copied_nor_offered(course: Lessons) -> None:
@@ -110,7 +151,7 @@ def test_store_that_a_chapter_replaces_stays_whole_and_so_does_its_original(
         run_as_author(course.root, DURABLE)
     course.execute()
     assert course.printed("shop") == "0"
-    assert "an earlier run left" not in capsys.readouterr().err
+    assert "continued the store" not in capsys.readouterr().err
     assert run_as_author(course.root, DURABLE) == "1"
     assert run_as_author(course.root / ".bookstitch-originals/1", DURABLE) == "2"
 
@@ -147,5 +188,5 @@ def test_notebook_that_follows_the_manual_starts_afresh_at_each_run(course: Less
     course.execute()
     course.execute(force=True)
     assert course.printed("shop") == "0"
-    assert "an earlier run left" not in capsys.readouterr().err
+    assert "continued the store" not in capsys.readouterr().err
     assert course.execute() == []

@@ -19,14 +19,15 @@ from bookstitch.notebooks.discovery import Notebook
 
 
 def common_digests(settings: Settings) -> list[str]:
-    """The part of the hash that all demos of a book share, and that part as it is in the results of version 0.3 and earlier.
+    """The part of the hash that all demos of a book share, and that part as it is in the results of earlier versions.
 
-    Those results were committed under names that count the pictures beside the notebooks.
+    Up to version 0.10, the names of committed results count the stores beside the notebooks, and up to 0.3 the pictures too.
     """
     source_fingerprints = inputs.source_fingerprints(settings)
     neighbours = inputs.neighbour_fingerprints(settings)
+    counted_files = {name: fingerprint for name, fingerprint in neighbours.items() if inputs.counts_for_every_demo(settings, name)}
     without_pictures = {name: fingerprint for name, fingerprint in neighbours.items() if not is_picture(Path(name))}
-    return [digest(source_fingerprints, files, settings.parameters) for files in (without_pictures, neighbours)]
+    return [digest(source_fingerprints, files, settings.parameters) for files in (counted_files, without_pictures, neighbours)]
 
 
 def chapter_digest(settings: Settings, demo: Notebook, library_digest: str) -> str:

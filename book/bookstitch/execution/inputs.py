@@ -2,7 +2,7 @@
 
 - The *neighbours* are the files in the folder of notebooks. They count for every notebook, in any language and however it reads
   them. Changes that the notebooks make there themselves do not count, or a notebook that saves a plot would never be up to date.
-  Pictures are mostly there for the prose, so they count only as inputs.
+  Pictures are mostly there for the prose, and a store changes whenever it is opened, so both count only as inputs.
 - The *inputs* are the files that one notebook was seen to use (`file_tracer`), wherever they are, and those that its code names
   as `../something`. If it may have read files unseen, whole `file_groups` are inputs too.
 
@@ -27,6 +27,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files, write_atomically
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Notebook, is_numbered_notebook
+from bookstitch.writes import stores
 from bookstitch.writes.run_record import RunRecord
 
 LEFT_BY_EDITORS = re.compile(r"\.(?!env$).*|.*~|#.*#")
@@ -50,6 +51,11 @@ def neighbour_fingerprints(settings: Settings) -> dict[str, str]:
         if fingerprint_by_name.get(name, "") == fingerprint_after:
             fingerprint_by_name[name] = fingerprint_before
     return {name: file_fingerprint for name, file_fingerprint in fingerprint_by_name.items() if file_fingerprint}
+
+
+def counts_for_every_demo(settings: Settings, neighbour_name: str) -> bool:
+    path = settings.root / neighbour_name
+    return not file_groups.is_picture(path) and not stores.is_store_folder(path.parent, {})
 
 
 def neighbour_fingerprints_on_disk(settings: Settings) -> dict[str, str]:
@@ -109,6 +115,7 @@ def input_marks(settings: Settings, demo: Notebook, record: RunRecord) -> dict[P
         other_paths += [own_folder / file_groups.LISTING] if own_folder in watch.trace.listed_folders else []
     else:
         other_paths = [*files_named_in_parent_folders(settings, demo, written_files), *named_pictures(demo, written_files)]
+        other_paths += [path for used_store in watch.used_stores for path in files(used_store) if path not in written_files]
     for path in other_paths:
         marks.setdefault(path, store.OVERTAKEN if watch.may_have_missed_edit(path) else fingerprint(settings, path))
     return store.without_hashed_inputs(settings, marks, source_fingerprints(settings))

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from bookstitch.caching import file_groups, store
+from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.execution import failures, inputs
@@ -64,7 +64,7 @@ def key_parts(settings: Settings, result: Result) -> dict[str, str]:
         "bookstitch_parameters": digest(settings.parameters),
         "bookstitch_leaks": digest(settings.leaks),
         **inputs.source_fingerprints(settings),
-        **{name: fingerprint for name, fingerprint in neighbours.items() if not file_groups.is_picture(Path(name))},
+        **{name: fingerprint for name, fingerprint in neighbours.items() if inputs.counts_for_every_demo(settings, name)},
         "its limits": digest(demo.timeout or settings.timeout_s, demo.output_limit),
     }
 

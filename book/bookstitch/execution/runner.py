@@ -47,7 +47,9 @@ START_TIMEOUT_S = 300  # a kernel on two busy cores, first import of everything
 STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
 OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output arrives
 DEAD_KERNEL_ERROR = "DeadKernelError"
-CONTINUED_STORE = "an earlier run left the store {}, so the page may show a replay; to start afresh, open a temporary folder"
+CONTINUED_STORE = (
+    "continued the store {}, so it may replay an earlier run or another notebook; to start afresh, open a temporary folder"
+)
 CANCELLED = threading.Event()  # set while a build kills its kernels, which must not be started again
 
 

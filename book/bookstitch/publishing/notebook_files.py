@@ -17,6 +17,7 @@ from bookstitch.notebooks.results import Result
 from bookstitch.privacy import data_files, import_path
 from bookstitch.privacy.public import for_download, for_readers
 from bookstitch.privacy.solution_files import data_files_for_students
+from bookstitch.writes import products, stores
 
 HTML_COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 
@@ -32,7 +33,15 @@ class UsedFiles(NamedTuple):
 def files_beside_demos(settings: Settings) -> set[Path]:
     """Return the public files in the folder of demos that are neither demos nor pages."""
     paths = {path for path in files(settings.notebooks) if not is_numbered_notebook(path) and path not in settings.pages}
-    return paths - data_files.withheld_files(settings, paths).keys()
+    return without_stores_of_builds(settings, paths) - data_files.withheld_files(settings, paths).keys()
+
+
+def without_stores_of_builds(settings: Settings, paths: set[Path]) -> set[Path]:
+    """Leave out the stores that runs have made. With one of those, a reader's first run would be a replay."""
+    folders = {folder for folder in {path.parent for path in paths} if stores.is_store_folder(folder, {})}
+    product_by_path = products.load(settings) if folders else {}
+    made_folders = {folder for folder in folders if folder / stores.LOCK in product_by_path}
+    return {path for path in paths if path.parent not in made_folders}
 
 
 def files_of(settings: Settings, result: Result) -> tuple[set[Path], dict[Path, str]]:
@@ -41,7 +50,7 @@ def files_of(settings: Settings, result: Result) -> tuple[set[Path], dict[Path, 
     withheld_files = data_files.withheld_files(settings, used_files.paths)
     needed_paths = used_files.needed | {path for path in used_files.named if withheld_files.get(path) == privacy.OUTSIDE}
     missing_files = {path: reason for path, reason in withheld_files.items() if path in needed_paths}
-    return used_files.paths - withheld_files.keys(), missing_files
+    return without_stores_of_builds(settings, used_files.paths) - withheld_files.keys(), missing_files
 
 
 def files_used_by(settings: Settings, result: Result) -> UsedFiles:

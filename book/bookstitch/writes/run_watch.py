@@ -72,6 +72,7 @@ class RunWatch:
         self.named_files: set[Path] = set()  # both kinds, and all others that the code names
         self.versions_before = self.look_at_files()
         self.earlier_versions = originals.first_versions | self.versions_before  # these cover the whole book, if less exactly
+        self.used_stores: set[Path] = set()  # those that the run has opened, or that its code names
         self.store_files: set[Path] = set()  # the engines' own files, of the stores that the run has changed
         self.continued_stores: set[Path] = set()  # the folders among those stores that the run has neither made nor replaced
         self.suspects = set(filter(self.could_be_suspect, self.named_files))
@@ -163,6 +164,8 @@ class RunWatch:
         version = self.versions_before.get(path)
         if path in self.targets:
             return True
+        if stores.store_of(path, self.earlier_versions) not in (None, *self.used_stores):  # a demo beside this one has it open
+            return False
         if version is None or self.originals.product_at(path, version):  # no file of the author's is at stake
             if path in self.named_files and self.may_write_anywhere:
                 return True
@@ -200,11 +203,11 @@ class RunWatch:
             return True
         return path.is_relative_to(self.repository) or path in self.real_book_files
 
-    def find_changed_stores(self) -> None:
+    def find_stores(self) -> None:
         self.trace.catch_up()
         used_paths = {*self.trace.first_reads, *self.trace.first_writes, *self.named_files}
-        used_stores = {stores.store_of(path, self.earlier_versions) for path in used_paths}
-        for used_store in filter(None, used_stores):
+        self.used_stores = set(filter(None, (stores.store_of(path, self.earlier_versions) for path in used_paths)))
+        for used_store in self.used_stores:
             paths = stores.engine_files(used_store, self.earlier_versions)
             if all(version_of(path) == self.earlier_versions.get(path) for path in paths):
                 continue
@@ -233,7 +236,7 @@ class RunWatch:
     def find_all_changes(self) -> None:
         versions = dict.fromkeys(self.versions_before) | self.look_at_files()
         changed_files = {path for path, version in versions.items() if version != self.versions_before.get(path)}
-        self.find_changed_stores()
+        self.find_stores()
         self.find_changes(changed_files)
         self.unexplained_files = changed_files - self.changes.keys()
 

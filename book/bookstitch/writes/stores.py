@@ -23,9 +23,13 @@ ENGINE_SUFFIXES = (*LOG_SUFFIXES, "-shm")
 ENGINE_SUFFIX = re.compile(f"({'|'.join(map(re.escape, ENGINE_SUFFIXES))})$")
 
 
+def is_store_folder(folder: Path, earlier_versions: Mapping[Path, Version]) -> bool:
+    return all(version_of(folder / name) or earlier_versions.get(folder / name) for name in FOLDER_SIGNS)
+
+
 def store_of(path: Path, earlier_versions: Mapping[Path, Version]) -> Path | None:
     """Return the folder or the database that a file belongs to, if that is a store now or was one earlier."""
-    if all(version_of(path.parent / name) or earlier_versions.get(path.parent / name) for name in FOLDER_SIGNS):
+    if is_store_folder(path.parent, earlier_versions):
         return path.parent
     database = ENGINE_SUFFIX.sub("", str(path))
     logs = [Path(database + suffix) for suffix in LOG_SUFFIXES]
