@@ -83,6 +83,8 @@ class Tries:
         """The error of the last try that may have taken effect."""
         self._no_quorum_error: NoQuorum | None = None
         self._too_many_clients_error: TooManyClients | None = None
+        self._unreachable_error: Unreachable | None = None
+        """The error of the last try that reached no node. It names the address."""
         self._last_error: DurableError | None = None
 
     @property
@@ -129,7 +131,7 @@ class Tries:
             case TooManyClients():
                 self._too_many_clients_error = error
             case Unreachable():
-                pass
+                self._unreachable_error = error
             case _:
                 raise error
         self._last_error = error
@@ -164,7 +166,7 @@ class Tries:
         if self._request_id is None:
             error = NoQuorum(error.partition, error.have, error.need, error.retry_after_s, asked=True)
         if self._no_quorum_error is None:
-            error.__cause__ = self._last_error
+            error.__cause__ = self._unreachable_error or self._last_error
         return error
 
     def _pause_before_next_round(self) -> None:

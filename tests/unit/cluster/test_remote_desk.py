@@ -28,6 +28,7 @@ from durable.errors import (
     StoreClosed,
     TooManyClients,
     Unanswered,
+    Unreachable,
     WorkflowAlreadyExists,
     WorkflowCancelled,
     WorkflowError,
@@ -319,6 +320,21 @@ async def test_an_owner_whose_address_is_unknown_ends_as_no_quorum() -> None:
         with pytest.raises(NoQuorum) as caught:
             await submits(remote(caller, {"node-1": None}, rpc_timeout_s=0.1))
     assert "where node-1 listens is not known" in str(caught.value.__cause__)
+
+
+@pytest.mark.parametrize("request_id", ["id-1", None], ids=["a write", "a read"])
+def test_no_quorum_names_an_unreachable_address_although_another_node_answered_last(request_id: str | None) -> None:
+    tries = request_retries.Tries(Router(PartitionRing()), 3, 0.0, request_id)
+    tries.note_error(Unreachable("cannot connect to node-1:7800"))
+    tries.note_error(NotOwner(3))
+    assert str(tries.final_error(3)).endswith("an address that they advertise: cannot connect to node-1:7800")
+
+
+def test_no_quorum_that_a_node_reported_blames_no_address() -> None:
+    tries = request_retries.Tries(Router(PartitionRing()), 3, 0.0, "id-1")
+    tries.note_error(Unreachable("cannot connect to node-1:7800"))
+    tries.note_error(NO_QUORUM)
+    assert str(tries.final_error(3)).endswith("bring back the nodes that are missing.")
 
 
 @in_socket_cluster("node-1")
