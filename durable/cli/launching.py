@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import os
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -87,6 +88,8 @@ def add_cluster(commands: Any, as_json: argparse.ArgumentParser) -> None:
 def _serve(options: argparse.Namespace) -> int:
     if options.where is not None:
         options.store = options.where
+    if os.environ.get("CLUSTER_SEED_NODES"):
+        complain("CLUSTER_SEED_NODES is ignored: `durable serve` joins no cluster. To run a cluster's node, use `durable node`")
     return run_server(options)
 
 

@@ -255,3 +255,15 @@ def test_a_reader_that_goes_away_is_no_error(store: str) -> None:
     done = subprocess.run(["bash", "-c", command, sys.executable, store], capture_output=True, text=True)
     assert done.returncode == 0
     assert done.stderr == ""
+
+
+@pytest.mark.parametrize(("seeds", "line_count"), [("10.0.0.1:7800", 1), ("", 0)], ids=["set", "empty"])
+def test_serve_says_that_it_ignores_the_seeds_of_a_cluster(
+    seeds: str, line_count: int, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("CLUSTER_SEED_NODES", seeds)
+    monkeypatch.setattr("durable.cli.launching.run_server", lambda options: 0)
+    assert main(["serve", "--app", "orders"]) == 0
+    complaints = capsys.readouterr().err.splitlines()
+    assert len(complaints) == line_count
+    assert all("CLUSTER_SEED_NODES is ignored" in line and "`durable node`" in line for line in complaints)
