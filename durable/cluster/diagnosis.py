@@ -25,6 +25,7 @@ import msgspec
 from msgspec.structs import replace
 
 from durable.cluster.admin import NodeView, Report, Survey
+from durable.cluster.membership.joining import TWO_CLUSTERS_ADVICE
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication.lag import Progress
 from durable.cluster.replication.voter_status import Role
@@ -49,7 +50,7 @@ ADVICE = {
     "clock": "Timers fire by their owner's clock. Synchronise the clocks, then restart a node whose clock was ahead.",
     "no workflows": "Restart it with --app, or with --witness if it is not meant to run any.",
     "waiting": "If this lasts, read that node's log.",
-    "two clusters": "Stop the one that was founded by mistake, with --bootstrap on a new disk.",
+    "two clusters": f"{TWO_CLUSTERS_ADVICE}.",
 }
 """Every kind of problem, and what to do about it."""
 
@@ -142,10 +143,13 @@ def diagnose(survey: Survey, partitions: int = PARTITIONS) -> Health:
         status = "degraded"
     else:
         status = "healthy"
+    notes = list(_notes(views, newest_view))
+    if status == "healthy":  # a dead node that the cluster has removed, or an advertised address that this machine can't reach
+        notes += [f"a seed or an advertised address does not answer: {reason}" for reason in survey.silent.values()]
     return Health(
         status=status,
         problems=problems,
-        notes=list(_notes(views, newest_view)),
+        notes=notes,
         voters=newest_view.voters,
         answered=[view.node_id for view in views],
         unowned=unowned,

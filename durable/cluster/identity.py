@@ -88,7 +88,8 @@ def warn_if_copied(store: Store, core: Replication) -> None:
     if was_copied and core.voter_set is not None and len(core.voter_set.voters) > 1:
         log.warning(
             "%s is a copy of the folder that %s last ran on. That is fine if it was moved. If it is a backup or a clone, stop the "
-            "node, and start it on an empty folder: it may have forgotten what it acknowledged",
+            "node, and start it on an empty folder: it may have forgotten what it acknowledged. Keep the copy, which `durable "
+            "recover` needs if the other nodes have lost their disks too",
             disk.folder,
             core.shared.me,
         )

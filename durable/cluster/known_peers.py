@@ -4,7 +4,7 @@
 have all left would wait for ever, or the cluster would come back as two halves that don't know each other.
 
 **How it works.** One row in the node's store holds the address of each member, and is rewritten when one changes. The node asks
-these addresses as well as its seeds.
+these addresses as well as its seeds. It stops asking an address once the row has lost it, as when its member is found elsewhere.
 
 =========================================  =========================
 a name that was heard of                   its address is
@@ -16,7 +16,8 @@ no longer a member, in the voter set       kept: it is expected back
 neither                                    forgotten
 =========================================  =========================
 
-**Limits.** `REMEMBERED_MAX` addresses, those of voters first.
+**Limits.** `REMEMBERED_MAX` addresses, those of voters first. A node on a copied folder calls the original of each member that it
+has not found elsewhere, so only another key keeps the two apart for certain.
 """
 
 from __future__ import annotations

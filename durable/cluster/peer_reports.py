@@ -64,6 +64,8 @@ class _Peer:
     report: PeerReport | None = None
     version: str = ""
     """Empty until it has been heard."""
+    cluster_id: bytes = b""
+    """The cluster that its last frame named; empty if it belongs to none yet."""
     clock_lead_ms: int = 0
     """Its clock is at least this far ahead of ours."""
     read_error: str = ""
@@ -136,7 +138,11 @@ class PeerReports:
 
     def note_frame(self, now: float, sender: NodeId, hello: Hello) -> None:
         """Take note of a frame, and of its report if it has one. Raises `ProtocolError`, `StoreError`."""
+        voter_set = self._core.voter_set
+        if voter_set is not None and hello.cluster_id not in (b"", voter_set.cluster_id):
+            return  # gossip ignores another cluster too, so its frames would look like TCP without UDP
         peer = self._peer_state(sender)
+        peer.cluster_id = hello.cluster_id
         peer.heard_at = now
         peer.read_error = ""
         if now - self._last_frame_at > self._frame_gap_s_max:
@@ -162,7 +168,7 @@ class PeerReports:
         peer.clock_lead_ms = max(0, report.now_ms - self._clock.now_ms())
         peer.report = report
         peer.version = report.version
-        if self._core.voter_set is not None and self._core.voter_set.voters.get(sender) == report.stamp.disk:
+        if voter_set is not None and voter_set.voters.get(sender) == report.stamp.disk:
             self.stamps.record_peer_stamp(sender, report.stamp, report.checked)
 
     def note_unreadable(self, sender: NodeId, reason: str) -> None:
@@ -172,6 +178,10 @@ class PeerReports:
     def note_alive(self, node: NodeId) -> None:
         """Start counting a member's silence anew."""
         self._peer_state(node).heard_at = self._loop.time()
+
+    def belongs_to_a_cluster(self, node: NodeId) -> bool:
+        """Whether a peer's last frame named a cluster. A founder that still waits for the others names none."""
+        return bool(self._peer_state(node).cluster_id)
 
     def contact(self, node: NodeId) -> Contact:
         """Return what is known of a peer."""

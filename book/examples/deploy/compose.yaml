@@ -1,4 +1,4 @@
-# The image `shop` has durable installed, and orders.py in its working directory.
+# The image `shop` has durable-book[cluster] installed, and orders.py in its working directory.
 x-node: &node
   image: shop
   # A list, so that no shell stands between SIGTERM and the node.

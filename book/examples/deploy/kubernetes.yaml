@@ -1,4 +1,4 @@
-# The image `shop:1` has durable installed, and orders.py in its working directory. First make the key:
+# The image `shop:1` has durable-book[cluster] installed, and orders.py in its working directory. First make the key:
 #   kubectl create secret generic durable --from-file=key=./key
 apiVersion: v1
 kind: Service

@@ -25,7 +25,7 @@ processes with one name are both in already, the one with the lesser claim stops
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
 from durable.cluster.membership.messages import Join, Refused
@@ -75,11 +75,13 @@ def _check_list_has_room(view: View, tuning: Tuning, join: Join) -> str:
     return f"the cluster has {tuning.members_max} members, and no room for more" if is_full else ""
 
 
-OTHER_CLUSTER = (
-    "they belong to two clusters of the same name, and share no executions. Either one of them was founded by mistake, with "
-    "--bootstrap on a new disk, or this folder is in the wrong place. Nothing was touched. See which of the two has your "
-    "executions (durable list); a node of the other can join it on an empty folder, without --bootstrap"
+TWO_CLUSTERS_ADVICE = (
+    "Most likely a node founded the second cluster on an empty folder, because it had --bootstrap, or no seed that still had its "
+    "disk. Otherwise a folder or a seed is in the wrong place. Keep the folders of both clusters: each may hold the only copy of "
+    'an execution. To see which has which, follow "Two clusters of one name" on the manual\'s page "Repairing a cluster"'
 )
+"""What a node's log, a refusal, a client and ``durable health`` all say when two clusters meet."""
+OTHER_CLUSTER = f"they belong to two clusters of the same name, and share no executions. Nothing was touched. {TWO_CLUSTERS_ADVICE}"
 FINAL = True
 NOT_YET = False
 _AdmissionCheck: TypeAlias = tuple[Callable[["View", "Tuning", Join], str], bool]
@@ -120,6 +122,10 @@ class Seeds:
             raise ValueError(f"{len(seeds)} seeds are too many: a few suffice, {SEEDS_MAX} is the limit")
         self._sequence_by_seed = dict.fromkeys(seeds, 0)
         self._retry_pause_s = self._interval_s
+
+    def keep_only(self, addresses: Collection[NodeAddress]) -> None:
+        """Stop asking every seed that is not among these addresses."""
+        self._sequence_by_seed = {seed: sequence for seed, sequence in self._sequence_by_seed.items() if seed in addresses}
 
     def begin_attempt(self, next_sequence: Callable[[], int]) -> list[tuple[NodeAddress, int]]:
         """Return the seeds to ask now, each with a fresh sequence number."""

@@ -35,7 +35,7 @@ Source: Das, Gupta, Motivala, "SWIM" (DSN 2002); Dadgar, Phillips, Currey, "Life
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from durable.address import NodeAddress
@@ -188,6 +188,10 @@ class Swim:
         """Ask these addresses to admit us, until each has answered. Our own address is skipped."""
         self._seeds.start_over([seed for seed in seeds if seed != self.me.address])
         self._timers.set(JOIN, now)
+
+    def keep_asking_only(self, seeds: Collection[NodeAddress]) -> None:
+        """Stop asking the addresses given to `join` that are not among these, and ignore their answers."""
+        self._seeds.keep_only(seeds)
 
     def belong(self, cluster_id: bytes) -> None:
         """Tell this member which cluster's journals it keeps. From then on it ignores members of any other cluster."""

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from support.memory_nodes import asynchronous, until
+from support.ports import free_port
 from support.rpc_endpoints import LOOPBACK
 from support.socket_nodes import SocketCluster, in_socket_cluster
 
@@ -279,3 +280,21 @@ async def test_gathering_answers_skips_nodes_that_hang_or_refuse() -> None:
     assert await gather_answers([]) == []
     with pytest.raises(ZeroDivisionError):
         await gather_answers([refuse(ZeroDivisionError())])
+
+
+@pytest.mark.parametrize(
+    "ask",
+    [lambda cluster: cluster.submit(collects), lambda cluster: cluster.list(), lambda cluster: cluster.owner("order-7")],
+    ids=["submit", "list", "owner"],
+)
+@asynchronous
+async def test_a_client_names_the_advertised_address_that_it_cannot_reach(ask: Any) -> None:
+    seed = NodeAddress("127.0.0.1", free_port())
+    node = ClusterNode(ClusterConfig.lan("node-1", bind_address=seed, advertise_address=NOBODY))
+    await node.join()
+    try:
+        async with ClusterClient([seed], rpc_timeout=0.2) as cluster:
+            with pytest.raises(NoQuorum, match=rf"an address that they advertise: .*{NOBODY}\b"):
+                await ask(cluster)
+    finally:
+        await node.close()

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from durable.address import NodeAddress
-from durable.cluster.founding import Founding, look_up
+from durable.cluster.founding import Founding, Seed, look_up
 from durable.cluster.membership.member import NodeId
 from durable.errors import JoinRejected
 
@@ -108,3 +108,11 @@ def test_a_store_that_ran_alone_founds_where_the_only_seed_is_itself(me: str) ->
     assert Told(me, ran_alone=True).begin("node-1.internal:7800", a=me) == [((), ())]
     with pytest.raises(JoinRejected, match="ran without a cluster"):
         Told(me, ran_alone=True).begin(*BY_NAME.values(), a=me)
+
+
+def test_a_lone_seed_whose_name_comes_to_mean_the_node_itself_founds_nothing() -> None:
+    told = Told("10.0.0.1:7800")
+    told.begin("all-nodes.internal:7800", a="10.0.0.1:7800")
+    seed = Seed(NodeAddress("all-nodes.internal", 7800), (NodeAddress("10.0.0.1", 7800),))
+    told.founding.update_seeds((seed,), by_address({"a": "10.0.0.1:7800"}))
+    assert told.asked == ["let me in"]
