@@ -54,6 +54,15 @@ def test_a_runtime_is_called_runtime() -> None:
     assert names == {"runtime", "opening"}  # the web app makes its `Opening` before the runtime exists
 
 
+@pytest.mark.parametrize("page", ["watching", "when-a-cluster-breaks"])
+def test_the_recommended_alerts_use_metrics_that_exist(page: str) -> None:
+    prometheus = pytest.importorskip("durable.prometheus", reason="the extra `prometheus` is not installed", exc_type=ImportError)
+    expressions = re.findall(r"^ +expr: (.*)", PAGES[f"book/chapters/{page}"], re.MULTILINE)
+    used_metrics = set(re.findall(r"durable_\w+", " ".join(expressions)))
+    assert len(used_metrics) == 3
+    assert used_metrics <= {metric.name for metric in prometheus.Collector(None).describe()}
+
+
 def steady(transcript: str) -> list[str]:
     """Return the lines without what differs from run to run, and in any order: executions run side by side."""
     return sorted(" ".join(VARYING.sub("0", line).split()) for line in transcript.splitlines())
