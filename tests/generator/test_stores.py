@@ -15,7 +15,7 @@ from bookstitch.execution import cache_keys
 from bookstitch.notebooks.results import with_outputs
 from bookstitch.publishing.archive import Archive
 from bookstitch.writes import record
-from lessons import Lessons
+from lessons import PAUSE, Lessons
 
 pytestmark = pytest.mark.slow
 
@@ -100,6 +100,14 @@ def test_demo_with_a_command_does_not_take_another_demos_store_for_its_own(cours
     course.notebook("02-shop", code(DURABLE))
     course.execute()
     assert record.files_written(course.settings, course.results()[1]) == set()
+
+
+def test_store_that_another_process_changes_during_a_command_gets_no_originals(course: Lessons) -> None:
+    course.chapter("command", code("import os\nos.system('exit');"), code(PAUSE))
+    run_as_author(course.root, DURABLE)
+    with course.paused_execution():
+        run_as_author(course.root, DURABLE)
+    assert not (course.root / ".bookstitch-originals").exists()
 
 
 def test_opening_a_store_between_builds_runs_only_the_demos_that_name_it(course: Lessons) -> None:

@@ -189,7 +189,10 @@ def put_back(settings: Settings, backup: backups.Backup) -> str:
 
 
 def unexplained_changes(settings: Settings, changes: list[Change], versions: dict[Path, Version]) -> Iterable[tuple[Path, Version]]:
-    """Yield the author's files that have changed apart from ``changes``, with their earlier versions. Saving a page is no news."""
+    """Yield the author's files that have changed apart from ``changes``, with their earlier versions.
+
+    Saving a page is no news, and neither is an engine's work in its folder.
+    """
     explained_paths = {change.path for change in changes}
     product_by_path = products.load(settings)
     paths_at_risk = {backup.path for backup in backups.pending(settings).values() if backup.is_at_risk}
@@ -198,7 +201,7 @@ def unexplained_changes(settings: Settings, changes: list[Change], versions: dic
             continue
         is_product = path in product_by_path and product_by_path[path].has_version(version)
         is_saved_page = path not in paths_at_risk and path.exists() and is_page(path)
-        if not is_product and not is_saved_page:
+        if not (is_product or is_saved_page or stores.is_store_folder(path.parent, {})):
             yield path, version
 
 
