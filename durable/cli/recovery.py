@@ -44,7 +44,8 @@ def _recover(options: argparse.Namespace) -> int:
     if options.json:
         put_json({"executions": done.executions, "unsure": done.unsure, "missing": done.missing})
     else:
-        put_lines([f"{counted(done.executions, 'execution')} in {done.folder}. Never start a node on one of the old folders again"])
+        warning = "Never start a node on one of the folders that you merged"
+        put_lines([f"{counted(done.executions, 'execution')} in {done.folder}. {warning}"])
     if done.missing:
         complain(f"incomplete: {len(done.missing)} partitions have no copy left: {ranges(done.missing)}")
     if done.unsure:

@@ -136,6 +136,8 @@ def diagnose(survey: Survey, partitions: int = PARTITIONS) -> Health:
         text = f"fewer than {wanted_replicas} whole copies of {count_phrase(len(under_replicated), 'partition')}"
         problems.append(_problem("too few copies", "", text))
     problems += [*_node_problems(survey, newest_view), *_lag_problems(progress_by_partition.values())]
+    # To each of two clusters, the other's nodes look cut off. The advice for that would mislead.
+    problems = [problem for problem in problems if problem.kind == "two clusters"] or problems
     status: Literal["healthy", "degraded", "unavailable"]
     if unowned:
         status = "unavailable"

@@ -212,8 +212,8 @@ def health_through(world: SimWorld, *seeds: str) -> Health:
     return diagnose(world.call(B, survey(world.node(B)._transport, addresses, "durable")), FEW)
 
 
-def test_health_says_to_keep_the_folders_of_two_clusters(two_clusters: SimWorld) -> None:
-    (problem,) = [problem for problem in health_through(two_clusters, A, B, C).problems if problem.kind == "two clusters"]
+def test_health_says_only_to_keep_the_folders_of_two_clusters(two_clusters: SimWorld) -> None:
+    (problem,) = health_through(two_clusters, A, B, C).problems
     check_advice(problem.advice)
 
 
