@@ -64,12 +64,10 @@ def end_at_first_input(kernel: Any, sign_file: Path) -> None:
 
 def wait_for_slow_reader(iopub_thread: Any) -> None:
     """Let the kernel wait for a build that has fallen behind. By default, ZeroMQ drops the output, and tells nobody."""
-    from ipykernel.iostream import OutStream
-    from zmq import XPUB_NODROP
-
-    # Otherwise a long wait would print "IOStream.flush timed out" into the page.
-    OutStream.flush_timeout = None  # type: ignore[assignment]
-    iopub_thread.schedule(lambda: iopub_thread.socket.set(XPUB_NODROP, 1))  # only its own thread may touch a socket
+    never_drop = importlib.import_module("zmq").XPUB_NODROP
+    stream_class = importlib.import_module("ipykernel.iostream").OutStream
+    stream_class.flush_timeout = None  # or a long wait would print "IOStream.flush timed out" into the page
+    iopub_thread.schedule(lambda: iopub_thread.socket.set(never_drop, 1))  # only its own thread may touch a socket
 
 
 def finish_last_reply(control_thread: Any) -> None:
