@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 from bookmaker import displayed, marker, ran
+from bookstitch.adoption.templates import markdown_options
 from bookstitch.browser import downloads, registry
 from bookstitch.problems import BookError
 from bookstitch.publishing import mathjax, pdf
@@ -192,7 +193,7 @@ def test_a_new_book_draws_tex_s_extensions_from_disk_and_in_the_pdf(tmp_path: Pa
         pytest.skip("needs Chromium")
     book = Project(tmp_path)
     template = (Path(mathjax.__file__).parents[1] / "template/sphinx/conf.py").read_text("utf8")
-    book.write("conf.py", f"{template}bookstitch_pdf = 'book.pdf'\nbookstitch_workers = 2\n")
+    book.write("conf.py", f"{template}{markdown_options()}\nbookstitch_pdf = 'book.pdf'\nbookstitch_workers = 2\n")
     book.page("index", "# Book\n\n```{toctree}\n:glob:\nweeks/*\n```")
     for week in range(6):  # Sphinx reads fewer pages one by one
         book.page(f"weeks/{week}", f"# Week {week}")

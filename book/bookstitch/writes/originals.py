@@ -191,7 +191,7 @@ def put_back(settings: Settings, backup: backups.Backup) -> str:
 def unexplained_changes(settings: Settings, changes: list[Change], versions: dict[Path, Version]) -> Iterable[tuple[Path, Version]]:
     """Yield the author's files that have changed apart from ``changes``, with their earlier versions.
 
-    Saving a page is no news, and neither is an engine's work in its folder.
+    It leaves out the pages that the author has saved, and the files that an engine has changed in its own folder.
     """
     explained_paths = {change.path for change in changes}
     product_by_path = products.load(settings)
