@@ -80,7 +80,7 @@ TWO_CLUSTERS_ADVICE = (
     "disk. Otherwise a folder or a seed is in the wrong place. Keep the folders of both clusters: each may hold the only copy of "
     'an execution. To see which has which, follow "Two clusters of one name" on the manual\'s page "Repairing a cluster"'
 )
-"""What a node's log, a refusal, a client and ``durable health`` all say when two clusters meet."""
+"""The advice that a node's log, a refusal, a client and ``durable health`` give when two clusters meet."""
 OTHER_CLUSTER = f"they belong to two clusters of the same name, and share no executions. Nothing was touched. {TWO_CLUSTERS_ADVICE}"
 FINAL = True
 NOT_YET = False
