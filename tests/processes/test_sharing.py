@@ -197,6 +197,43 @@ def test_serve_takes_the_folder_from_an_application_and_gives_it_back(tmp_path: 
             durable.connect("orders.db", patience=0.1).start()
 
 
+NEW_RELEASE = """
+    import asyncio, sys
+    import durable
+
+    @durable.workflow("{name}", version=2)
+    async def newer(ctx: durable.Context, name: str) -> str:
+        return f"welcome {{name}}"
+
+    @durable.workflow
+    async def {other_name}(ctx: durable.Context, name: str) -> str:
+        return name
+
+    opening = durable.open(sys.argv[1])
+
+    def plain_route() -> None:
+        try:
+            opening.submit("mistyped")
+        except durable.NotRegistered:
+            print(opening.{submit}.result(60))
+
+    async def main() -> None:
+        async with opening:
+            await asyncio.to_thread(plain_route)
+
+    asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("submit", ["submit(newer, 'you')", "submit_many(newer, iter([('one', 'you')]))[0]"])
+@pytest.mark.parametrize(("name", "other_name"), [("welcome", "greet"), ("greet", "other")], ids=["new workflow", "new version"])
+def test_thread_of_a_new_release_gets_the_folder_for_its_workflow(name: str, other_name: str, submit: str, tmp_path: Path) -> None:
+    with child(GREETER, tmp_path) as old_release:
+        assert "hosted here" in answer(old_release)
+        new_release = NEW_RELEASE.format(name=name, other_name=other_name, submit=submit)
+        assert output_of(new_release, tmp_path) == "welcome you\n"
+
+
 CONTAINER = "unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"
 
 
