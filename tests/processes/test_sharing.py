@@ -197,6 +197,53 @@ def test_serve_takes_the_folder_from_an_application_and_gives_it_back(tmp_path: 
             durable.connect("orders.db", patience=0.1).start()
 
 
+def serve_greeter():
+    return child("import sys, durable.cli; sys.exit(durable.cli.main())", "serve", "orders.db", "--app", "greeter")
+
+
+def limit_file_size(server: Child, size_bytes: int) -> None:
+    """A small size stands in for a full disk, and -1 lifts the limit."""
+    resource = pytest.importorskip("resource")
+    resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (size_bytes, resource.RLIM_INFINITY))
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can change the limits of another process")
+def test_lone_server_exits_after_a_full_disk_and_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("greeter.py").write_text(GREETER)
+    with serve_greeter() as server:
+        server.line()
+        with durable.connect("orders.db", patience=PATIENCE_S) as client:
+            client.submit("greet", "you", "early").result()
+            limit_file_size(server, 100)
+            with pytest.raises(durable.StoreFull):
+                client.submit("greet", "me")
+            assert server.process.wait(PATIENCE_S) != 0
+        complaint = server.process.stderr.read()
+    assert "Free some space" in complaint
+    assert "Traceback" not in complaint
+    with serve_greeter() as server:
+        server.line()
+        with durable.connect("orders.db", patience=PATIENCE_S) as client:
+            assert client.handle("early").result() == "hello you"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can change the limits of another process")
+def test_server_stays_after_a_full_disk_if_another_takes_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("greeter.py").write_text(GREETER)
+    with serve_greeter() as first:
+        first.line()
+        with serve_greeter() as second:
+            assert "guest of" in second.line()
+            limit_file_size(first, 100)
+            with durable.connect("orders.db", patience=PATIENCE_S) as client:
+                assert client.submit("greet", "you").result() == "hello you"
+                limit_file_size(first, -1)
+                second.kill()
+                assert client.submit("greet", "me").result() == "hello me"
+
+
 NEW_RELEASE = """
     import asyncio, sys
     import durable
