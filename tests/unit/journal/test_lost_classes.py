@@ -1,0 +1,151 @@
+"""The log names a value that will come back without its class: once, with its place and the hint to write, not its content."""
+
+import collections
+import dataclasses
+import datetime
+import enum
+import http
+import uuid
+from decimal import Decimal
+from typing import Any, NamedTuple, TypedDict
+
+import pytest
+from support.memory_nodes import asynchronous, open_node
+
+import durable
+from durable.journal.codec import encode_value, value_type
+from durable.journal.values import lost_classes
+
+PRICE = Decimal("4242.42")
+
+
+class Verdict(enum.Enum):
+    FRAUD = 2
+
+
+class Line(TypedDict):
+    price: Decimal
+
+
+class Point(NamedTuple):
+    x: int
+
+
+@dataclasses.dataclass
+class Order:
+    total: Decimal
+    extra: dict
+
+
+@dataclasses.dataclass
+class Restoring:
+    total: Any
+
+    def __post_init__(self):
+        self.total = Decimal(self.total)
+
+
+@pytest.fixture(autouse=True)
+def _no_warning_yet(monkeypatch):
+    monkeypatch.setattr(lost_classes, "_settled_names", set())
+
+
+def warnings_for(value, hint, caplog):
+    for _ in range(2):
+        value_type(hint).encode(value, "load: result")
+    return caplog.messages
+
+
+@pytest.mark.parametrize(("value", "hint", "place", "remedy"), [
+    (PRICE, Any, "", "declare it as Decimal"),
+    ({"price": PRICE}, dict, "['price']", "declare the dict around it as a TypedDict with `price: Decimal`"),
+    ({"price": PRICE}, dict[str, Any] | None, "['price']", "a TypedDict with `price: Decimal`"),
+    ({"4242-4242": PRICE}, dict, "[...]", "as dict[str, Decimal]"),
+    ([None, PRICE], list, "[1]", "as list[Decimal]"),
+    ({PRICE}, set, "[0]", "as set[Decimal]"),
+    ((1, PRICE), Any, "[1]", "a tuple with Decimal in that place"),
+    ((1, PRICE), tuple[int, Any], "[1]", "declare it as Decimal"),
+    (Order(PRICE, {"tip": PRICE}), Order, ".extra['tip']", "`tip: Decimal`"),
+    (Order(PRICE, {}), dict, ".total", "as Order"),
+    (Order(PRICE, {}), dict[str, Any], ".total", "as Order"),
+    ([{"tip": None}] * 500 + [{"tip": PRICE}], list[dict], "[500]['tip']", "`tip: Decimal`"),
+    ({f"column {number}": 0 for number in range(50)} | {"price": PRICE}, dict, "['price']", "`price: Decimal`"),
+    ([[[[[[[PRICE]]]]]]], Any, "[0]" * 7, "as list[Decimal]"),
+])  # fmt: skip
+def test_warning_has_the_place_and_the_hint_but_not_the_value(value, hint, place, remedy, caplog):
+    [warning] = warnings_for(value, hint, caplog)
+    assert warning.startswith(f"load: result{place} has the class Decimal and no type hint")
+    assert warning.endswith(f"{remedy}.")
+    assert "4242" not in warning
+
+
+LOST = [
+    Verdict.FRAUD, b"text", {1}, Point(1), Order(PRICE, {}), uuid.UUID(int=7), datetime.date(2030, 1, 1), datetime.time(9),
+    datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), datetime.timedelta(1),
+]  # fmt: skip
+
+
+@pytest.mark.parametrize("count", [1, 100])
+@pytest.mark.parametrize("value", LOST, ids=lambda value: type(value).__name__)
+def test_advised_hint_keeps_the_class_and_ends_the_warning(value, count, caplog):
+    typed = value_type(list[type(value)])
+    assert typed.decode(typed.encode([value] * count)) == [value] * count
+    assert not caplog.messages
+    [warning] = warnings_for([value] * count, list, caplog)
+    assert warning.endswith(f"as list[{type(value).__name__}].")
+
+
+@pytest.mark.parametrize(("value", "hint"), [
+    ({"price": PRICE}, Line), ({"price": PRICE}, dict[str, Decimal]), ((PRICE, {"a": [1.5, None]}), tuple[Decimal, dict]),
+    (Order(PRICE, {"note": "fragile"}), Order), ((1, "a"), Any), (http.HTTPStatus.OK, Any), (collections.Counter("a"), Any),
+    ({"id": uuid.UUID(int=7)}, dict[str, str]), (PRICE, Decimal | dict), (Restoring(PRICE), Restoring), ({1}, list),
+])  # fmt: skip
+def test_value_that_loses_nothing_or_only_as_declared_gets_no_warning(value, hint, caplog):
+    assert warnings_for(value, hint, caplog) == []
+
+
+def test_state_and_messages_get_no_warning_because_only_their_reader_knows_the_type(caplog):
+    encode_value({"price": PRICE}, "message")
+    assert not caplog.messages
+
+
+def test_class_that_first_appears_in_a_late_value_is_named(caplog):
+    for _ in range(500):
+        value_type(dict).encode({"discount": None}, "load: result")
+    assert len(warnings_for({"discount": PRICE}, dict, caplog)) == 1
+
+
+def test_arrays_keep_their_class_and_do_not_hide_a_lost_one(caplog):
+    numpy = pytest.importorskip("numpy")
+    assert warnings_for({"scores": numpy.arange(3), "best": numpy.int64(2)}, dict, caplog) == []
+    assert len(warnings_for({"scores": numpy.arange(3), "price": PRICE}, dict, caplog)) == 1
+
+
+def test_open_field_of_a_pydantic_model_is_searched(caplog):
+    pydantic = pytest.importorskip("pydantic")
+    model = pydantic.create_model("Quote", total=(Decimal, ...), extra=(Any, None))
+    assert warnings_for(model(total=PRICE, extra="note"), model, caplog) == []
+    assert warnings_for({"total": PRICE}, model, caplog) == []
+    [warning] = warnings_for(model(total=PRICE, extra=PRICE), model, caplog)
+    assert warning.startswith("load: result.extra has the class Decimal")
+
+
+@durable.function("lost-load")
+async def load(day) -> dict:
+    return {"price": PRICE}
+
+
+@durable.workflow("lost-bill")
+async def bill(ctx, verdict):
+    line = await ctx.call(load, datetime.date(2030, 1, 1))
+    await ctx.sleep(0.01)
+    return line["price"] * 2, PRICE
+
+
+@asynchronous
+async def test_each_argument_and_result_is_named_once_and_comes_back_as_released(caplog):
+    async with await open_node(park_after=0) as node:
+        for _ in range(2):
+            assert await (await node.submit(bill, Verdict.FRAUD)) == ["4242.424242.42", "4242.42"]
+    places = [message.partition(" has ")[0] for message in caplog.messages]
+    assert places == ["lost-bill: input", "lost-load: args[0]", "lost-load: result['price']", "lost-bill: result[1]"]
