@@ -32,9 +32,9 @@ class NodeConfig:
     max_pending: int = 100_000
     """The most executions that are neither finished nor parked. Beyond it, ``submit`` raises `Overloaded`."""
     park_after: float = 1.0
-    """An execution that waits longer than this is dropped from memory, until it is needed. A journal of 32 entries or more stays
-    longer once it has been replayed: this long again for every 32 entries, and for each operation that it waits for. If it waits
-    for a `Limit`, it stays while there is room."""
+    """An execution that waits longer than this is dropped from memory, until it is needed. One that has had to replay 32 entries or
+    more stays longer. For example, after a replay of 320 entries, with 50 children still to come, it stays 320 / 32 + 50 times
+    longer. One with a long journal that waits for a `Limit` stays while there is room."""
     max_waiting_in_memory: int = 1_000
     """The most waiting executions kept in memory. Beyond it, the one that has waited longest is dropped at once."""
     max_threads: int = 32

@@ -47,7 +47,8 @@ class Restoring:
 
 @pytest.fixture(autouse=True)
 def _no_warning_yet(monkeypatch):
-    monkeypatch.setattr(lost_classes, "_settled_names", set())
+    monkeypatch.setattr(lost_classes, "_settled_sources", set())
+    monkeypatch.setattr(lost_classes, "_value_counts", collections.Counter())
 
 
 def warnings_for(value, hint, caplog):
@@ -58,18 +59,20 @@ def warnings_for(value, hint, caplog):
 
 @pytest.mark.parametrize(("value", "hint", "place", "remedy"), [
     (PRICE, Any, "", "declare it as Decimal"),
-    ({"price": PRICE}, dict, "['price']", "declare the dict around it as a TypedDict with `price: Decimal`"),
-    ({"price": PRICE}, dict[str, Any] | None, "['price']", "a TypedDict with `price: Decimal`"),
+    ({"price": PRICE, "zip": "01234"}, dict, "['price']", "as a TypedDict with a type for every key, and Decimal for this one"),
+    (["violin", PRICE], list, "[1]", "as a tuple with a type for every item, and Decimal for this one"),
+    ({"key_SecretWords": PRICE, "other": None}, dict, "[...]", "as dict[str, Decimal | None]"),
+    ({"price": PRICE}, dict[str, Any] | None, "['price']", "declare what holds it as dict[str, Decimal]"),
     ({"4242-4242": PRICE}, dict, "[...]", "as dict[str, Decimal]"),
-    ([None, PRICE], list, "[1]", "as list[Decimal]"),
+    ([None, PRICE], list, "[1]", "as list[Decimal | None]"),
     ({PRICE}, set, "[0]", "as set[Decimal]"),
-    ((1, PRICE), Any, "[1]", "a tuple with Decimal in that place"),
+    ((PRICE, PRICE), Any, "[0]", "as tuple[Decimal, ...]"),
     ((1, PRICE), tuple[int, Any], "[1]", "declare it as Decimal"),
-    (Order(PRICE, {"tip": PRICE}), Order, ".extra['tip']", "`tip: Decimal`"),
+    (Order(PRICE, {"tip": PRICE}), Order, ".extra['tip']", "as dict[str, Decimal]"),
     (Order(PRICE, {}), dict, ".total", "as Order"),
     (Order(PRICE, {}), dict[str, Any], ".total", "as Order"),
-    ([{"tip": None}] * 500 + [{"tip": PRICE}], list[dict], "[500]['tip']", "`tip: Decimal`"),
-    ({f"column {number}": 0 for number in range(50)} | {"price": PRICE}, dict, "['price']", "`price: Decimal`"),
+    ([{"tip": None}] * 500 + [{"tip": PRICE}], list[dict], "[500]['tip']", "as dict[str, Decimal]"),
+    ({f"column {number}": 0 for number in range(50)} | {"price": PRICE}, dict, "['price']", "Decimal for this one"),
     ([[[[[[[PRICE]]]]]]], Any, "[0]" * 7, "as list[Decimal]"),
 ])  # fmt: skip
 def test_warning_has_the_place_and_the_hint_but_not_the_value(value, hint, place, remedy, caplog):
@@ -115,6 +118,14 @@ def test_class_that_first_appears_in_a_late_value_is_named(caplog):
     assert len(warnings_for({"discount": PRICE}, dict, caplog)) == 1
 
 
+def test_values_that_have_lost_nothing_are_searched_less_often_but_not_never(caplog, monkeypatch):
+    monkeypatch.setattr(lost_classes, "_THEN_EVERY", 30)
+    for extra in [{}] * 20 + [{"tip": PRICE}] * 9:
+        value_type(Order).encode(Order(PRICE, extra), "load: result")
+    assert not caplog.messages
+    assert len(warnings_for(Order(PRICE, {"tip": PRICE}), Order, caplog)) == 1
+
+
 def test_arrays_keep_their_class_and_do_not_hide_a_lost_one(caplog):
     numpy = pytest.importorskip("numpy")
     assert warnings_for({"scores": numpy.arange(3), "best": numpy.int64(2)}, dict, caplog) == []
@@ -149,3 +160,18 @@ async def test_each_argument_and_result_is_named_once_and_comes_back_as_released
             assert await (await node.submit(bill, Verdict.FRAUD)) == ["4242.424242.42", "4242.42"]
     places = [message.partition(" has ")[0] for message in caplog.messages]
     assert places == ["lost-bill: input", "lost-load: args[0]", "lost-load: result['price']", "lost-bill: result[1]"]
+
+
+@durable.workflow("lost-ids")
+async def draws_ids(ctx) -> None:
+    for number in range(3):
+        await ctx.side_effect(f"id-{number}", uuid.uuid4)
+    assert isinstance(await ctx.side_effect("typed", lambda: uuid.uuid4(), uuid.UUID), uuid.UUID)
+
+
+@asynchronous
+async def test_side_effect_is_named_once_although_its_name_varies(caplog):
+    async with await open_node() as node:
+        await (await node.submit(draws_ids))
+    [warning] = caplog.messages
+    assert warning.endswith("declare it as UUID, in the `type` of this side effect.")

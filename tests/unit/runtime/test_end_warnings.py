@@ -76,6 +76,21 @@ async def forgets_task(ctx):
         task.add_done_callback(tasks.discard)
 
 
+async def forgets_gather(ctx):
+    asyncio.gather(ctx.call(charge), ctx.call(refund))
+
+
+async def forgets_kept_gather(ctx):
+    both = asyncio.gather(remind(), ctx.call(refund))
+    await ctx.sleep(60)
+    assert both.done()
+
+
+async def forgets_task_in_a_cycle(ctx):
+    cycle = [asyncio.create_task(ctx.call(charge))]
+    cycle.append(cycle)
+
+
 async def cancels_dead_task(ctx):
     task = asyncio.create_task(remind())
     await ctx.sleep(60)
@@ -89,12 +104,15 @@ async def handles_only_a_later_failure(ctx):
 
 
 @pytest.mark.parametrize(("code", "words"), [
-    (forgets_call, "CALL 'ends-charge', which failed: ValueError: card declined (test_end_warnings.py:"),
-    (forgets_side_effect, "SIDE_EFFECT 'notes', which failed: ValueError"),
+    (forgets_call, "CALL 'ends-charge' (entry 0), which failed: ValueError: card declined (test_end_warnings.py:"),
+    (forgets_side_effect, "SIDE_EFFECT 'notes' (entry 0), which failed: ValueError"),
     (forgets_step, "CALL 'ends-charge'"),
-    (forgets_message, "SEND 'news', which failed: durable.errors.MailRefused"),
-    (forgets_refused_child, "CHILD 'ends-child', which failed: durable.errors.WorkflowAlreadyExists"),
+    (forgets_message, "SEND 'news' (entry 0), which failed: durable.errors.MailRefused"),
+    (forgets_refused_child, "CHILD 'ends-child' (entry 0), which failed: durable.errors.WorkflowAlreadyExists"),
     (forgets_task, "task 'remind', which failed: KeyError: 'no address' (test_end_warnings.py:"),
+    (forgets_gather, "gather or other future, which failed: ValueError"),
+    (forgets_kept_gather, "gather or other future, which failed: KeyError"),
+    (forgets_task_in_a_cycle, "CALL 'ends-charge' (entry 0)"),
     (cancels_dead_task, "task 'remind'"),
     (handles_only_a_later_failure, "CALL 'ends-charge'"),
 ])  # fmt: skip
@@ -146,12 +164,18 @@ async def loses_a_race(ctx, failing):
     await ctx.first(winner=winner, loser=failing)
 
 
+async def takes_the_first(ctx, failing):
+    await next(asyncio.as_completed([failing, ctx.call(charge, 5)]))
+
+
 async def times_out(ctx, failing):
     await asyncio.wait_for(asyncio.shield(failing), 30)
 
 
 @pytest.mark.parametrize("kind", ["call", "task"])
-@pytest.mark.parametrize("handle", [awaits_at_once, awaits_later, polls, gathers, groups, waits, races, loses_a_race, times_out])
+@pytest.mark.parametrize("handle", [
+    awaits_at_once, awaits_later, polls, gathers, groups, waits, races, loses_a_race, takes_the_first, times_out,
+])  # fmt: skip
 @in_virtual_time
 async def test_failure_that_the_code_waits_for_is_not_logged(handle, kind, caplog):
     async def code(ctx):

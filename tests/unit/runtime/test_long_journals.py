@@ -6,7 +6,8 @@ from collections import Counter
 import pytest
 from support.memory_nodes import in_virtual_time, open_node
 
-from durable import Limit, Overloaded, function, workflow
+from durable import Limit, Overloaded, Status, function, workflow
+from durable.storage import InMemoryStore
 
 RUNS = Counter()
 """How often the code of each execution has begun: once, and again for each replay."""
@@ -90,3 +91,26 @@ async def test_long_journals_that_wait_take_no_room_from_new_executions():
             await node.submit(polls, 0)
         with pytest.raises(Overloaded):
             await node.submit(polls, 0)
+
+
+@workflow("long-resumes")
+async def resumes(ctx) -> None:
+    await polls.run(ctx, 40)
+    await ctx.call(convert, 5)
+
+
+@pytest.mark.parametrize("is_woken", [False, True])
+@in_virtual_time
+async def test_restart_replays_a_long_journal_only_if_it_was_at_work(is_woken):
+    store = InMemoryStore.open()
+    async with await open_node(store) as node:
+        handle = await node.submit(resumes, workflow_id="loop")
+        await asyncio.sleep(3 * 40 + 1.5)
+        if is_woken:
+            await handle.send("end")
+            await asyncio.sleep(0.1)
+    RUNS.clear()
+    async with await open_node(store) as node:
+        await asyncio.sleep(60)
+        assert await node.handle("loop").status() is (Status.COMPLETED if is_woken else Status.WAITING)
+    assert RUNS["loop"] == is_woken
