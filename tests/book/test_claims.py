@@ -1,4 +1,4 @@
-"""The story's absolute statements about the library, each at its least convenient moment or beside another feature."""
+"""The absolute statements of chapters 1 to 6 about the library, each at its least convenient moment or beside another feature."""
 
 import asyncio
 from dataclasses import field, make_dataclass
@@ -9,6 +9,8 @@ from bookstitch.directives.programs import import_from_folder
 from support.memory_nodes import in_virtual_time, open_node
 
 import durable
+from durable.cluster.replication.messages import ZERO
+from durable.cluster.replication.replica import Replica
 from durable.journal.keys import partition_of
 from durable.sim.experiments.swim_at_scale import Swarm
 
@@ -185,3 +187,51 @@ def test_two_halves_reunite_after_their_members_have_become_tombstones(recording
         run.heal()
         run.run(90)
         assert all(run.believes(run.names, name, "ALIVE") for name in run.names)
+
+
+class KeepsOldLogEpoch(Replica):
+    """A follower that takes a new owner's entries, but goes into the next election with its old log epoch."""
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.kept_epoch = self.log_epoch
+
+    def adopt(self, epoch):
+        _, owner = epoch
+        if owner == self.shared.me or self.kept_epoch == ZERO:
+            self.kept_epoch = epoch
+        super().adopt(epoch)
+
+    def promise(self, epoch, reason):
+        self.log_epoch = self.kept_epoch
+        super().promise(epoch, reason)
+
+
+@pytest.mark.parametrize(
+    ("replica", "last_log"), [(KeepsOldLogEpoch, ["Ada"]), (Replica, ["Ada", "Ben"])], ids=["without R4", "with R4"]
+)
+def test_an_inherited_entry_is_lost_unless_its_followers_take_the_new_log_epoch(replica, last_log):
+    """The four numbered steps of `06-committed.md`."""
+    with import_from_folder("recorder", REPOSITORY / "book/figures/replication") as recorder:
+        run = recorder.Run(replica)
+
+    run.cut_off("node-1")
+    run.pay("node-1", "Ben")
+    run.until(lambda: run.log("node-1") == ["Ada", "Ben"])
+
+    run.until(lambda: run.row("node-3").fact == "epoch 2")  # node-3 has voted
+    run.lose("node-2", "node-3")
+    run.wait(0.1)
+    run.kill("node-2")
+    assert run.row("node-3").epoch == 1
+
+    run.heal()
+    run.until(lambda: run.owns("node-1") and run.row("node-1").epoch == 3)
+    run.until(lambda: run.row("node-1").committed == 2)
+    assert run.log("node-3") == ["Ada", "Ben"]
+
+    run.kill("node-1")
+    run.start("node-2")
+    assert run.row("node-2").epoch == 2
+    run.until(run.owner)
+    assert run.log(run.owner()) == last_log
