@@ -198,6 +198,9 @@ def test_a_bad_setting_is_refused_at_once(dice: Book, monkeypatch: pytest.Monkey
         (steps([(tag("p", "x", tag("svg", aria_label="A ring")), "It turns.")], "")._repr_html_(), "[Figure: A ring]\n\nIt turns."),
         ("<pre>```\nx\n```</pre>", "````\n```\nx\n```\n````"),
         (r'<span class="math">\(x_i\)</span>', "$x_i$"),
+        ("<p>2<sup><em>n</em> - 1</sup> ways</p>", "2^(n - 1) ways"),
+        ('<ol class="upperalpha"><li><p>Three.</p></li><li><p>One.</p></li></ol>', "- A. Three.\n- B. One."),
+        ("<ol><li><p>Stop.</p></li><li><p>Copy.</p></li></ol>", "1. Stop.\n2. Copy."),
         ('<a href="../a.html#b">c</a> <a href="https://x.example/a.html">d</a>', "[c](../a.md#b) [d](https://x.example/a.html)"),
     ],
 )
