@@ -219,3 +219,14 @@ def test_long_names_keep_the_part_that_tells_them_apart(draw, pattern):
     for shown in (drawn, str(figure)):
         assert "pay" in shown
         assert "look" in shown
+
+
+@pytest.mark.parametrize(
+    ("screens", "summary"),
+    [
+        ({"ada": ["hi"]}, "The screen shows 1 line."),
+        ({"ada": ["hi", "soup"], "ben": ["hi", "soup"]}, "Both screens show the same 2 lines, in the same order."),
+    ],
+)
+def test_the_summary_of_one_or_two_screens_is_plain_english(screens, summary):
+    assert str(notebook.chat_screens({}, screens)) == summary
