@@ -54,7 +54,12 @@ def round_trips() -> Figure:
 
 
 def retries() -> Figure:
-    return journal_timeline([entry for entry in journal_of(shapes.careful_order, "order-7") if entry.attempts])
+    @durable.workflow
+    async def pay(ctx: Context, order: str) -> str:
+        # Jitter would hide that the second wait is twice the first.
+        return await ctx.call(shapes.charge, order, retry=durable.RetryPolicy(max_attempts=5, initial_delay=1, jitter=0))
+
+    return journal_timeline(journal_of(pay, "order-7"))
 
 
 def at_once() -> Figure:

@@ -242,7 +242,7 @@ def saga_frames() -> Frames:
     yield story.kill(), "The process is killed before the shelf is released. The list was only in its memory."
     story.restart().until("line 4")
     yield story.show(3, "replays"), "A new process replays the steps, and so builds the same list again."
-    yield story.until("raised").show(7, "replays"), "It meets the recorded failure, recall and refund: nobody is paid twice."
+    yield story.until("raised").show(7, "replays"), "It meets the recorded failure, recall and refund: nobody is refunded twice."
     story.until("durable completion release")
     yield story.show(8, "answers"), "Only `release` was left to do. Everything is undone, and the order ends with its error."
     story.expect("reserve", "charge", "ship", "recall", "refund", "release", status="FAILED")

@@ -38,4 +38,4 @@ def check(code: ModuleType) -> str:
         helped = "node-1 does not reach it, and asks helpers that do"
         early = "it speaks again before anybody has missed it"
         raise Wrong(f"Nobody suspects {VICTIM}: {helped if 'w' in pressed else early}.")
-    return f"{VICTIM} was heard in time. It raised its incarnation, and this outranks every suspicion."
+    return f"{VICTIM} was heard in time. It denied the rumour, and its denial outranks every suspicion."

@@ -5,6 +5,8 @@ from travel import book_car, book_flight, book_hotel, cancel_car, cancel_flight,
 
 @durable.function
 async def give_back_car(result: str | None = None) -> None:
+    # Without a number, a booking may still exist. A careful compensation would
+    # find it by its traveller, but this company cancels only by number.
     if result is not None:
         await cancel_car(result)
 
