@@ -1,7 +1,10 @@
 """What the manual and the error messages advise a user of PostgreSQL."""
 
+import asyncio
 import re
+import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pydantic
 import pytest
@@ -41,3 +44,34 @@ def test_virtual_time_says_that_it_cannot_use_postgresql(db):
 
     with pytest.raises(durable.NotAllowedHere, match="cannot use PostgreSQL"):
         testing.run(open_database())
+
+
+def test_the_manuals_plain_route_starts_no_second_worker_while_the_loop_stalls(db):
+    manual = (Path(__file__).parents[2] / "book/chapters/web-apps.md").read_text("utf8")
+    [route] = [block for block in re.findall(r"(?s)```python\n(.*?)```", manual) if "durable.connect" in block]
+    loops = []
+
+    @durable.function("advice-look-up")
+    async def look_up(item: str) -> int:
+        loops.append(asyncio.get_running_loop())
+        return 990
+
+    @durable.workflow("advice-price")
+    async def work_out_price(ctx: durable.Context, item: str) -> int:
+        return await ctx.call(look_up, item)
+
+    app = SimpleNamespace(get=lambda path: lambda function: function)
+    names = {"durable": durable, "app": app, "work_out_price": work_out_price}
+    exec(route.replace("postgresql://app@db/shop", db.url), names)
+
+    async def serve():
+        async with durable.open(db.url):
+            answer = asyncio.get_running_loop().run_in_executor(None, names["quote"], "tea")
+            time.sleep(30)  # through `opening`, a second worker would start at 25 seconds
+            assert await answer == 990
+            assert loops == [asyncio.get_running_loop()]
+
+    try:
+        asyncio.run(serve())
+    finally:
+        names["client"].close()
