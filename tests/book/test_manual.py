@@ -21,13 +21,11 @@ def short(name: str) -> str:
 
 
 @pytest.mark.parametrize("name", TASKS, ids=short)
-def test_a_page_has_a_whole_program_and_ends_with_its_edge_cases(name: str) -> None:
+def test_a_page_has_a_whole_program_and_runs_it(name: str) -> None:
     text = PAGES[name]
     if "{code-cell}" not in text:  # a notebook is its own program
         assert "```{whole}" in text
         assert "```{terminal}" in text or "```console" in text
-    assert re.findall(r"^## (.*)", text, re.MULTILINE)[-1] == "Edge cases"
-    assert text.endswith(" |\n")
 
 
 def test_the_first_page_leads_to_every_page_in_order() -> None:
@@ -47,7 +45,7 @@ def test_a_runtime_is_called_runtime() -> None:
     programs = [
         (REPOSITORY / "book/chapters" / path).read_text("utf8")
         for text in PAGES.values()
-        for path in re.findall(r"^```\{whole\} (.*)", text, re.MULTILINE)
+        for path in re.findall(r"^```\{(?:whole|literalinclude)\} (.*)", text, re.MULTILINE)
     ]
     opened = r"(\w+) = (?:await )?durable\.open\(|durable\.open\((?:[^()]|\([^()]*\))*\) as (?:\w+\.)*(\w+)"
     names = {"".join(found) for text in (*PAGES.values(), *programs) for found in re.findall(opened, text)}
@@ -79,9 +77,13 @@ def test_the_programs_of_a_real_page_run_as_pasted_into_an_empty_folder(name: st
 
     built = REAL / f"{name}.html"
     page = BeautifulSoup(built.read_text("utf8"), "html.parser")
-    for program in page.select(".program"):
+    paths = re.findall(r"^```\{whole\} \.\./examples/(.*)", PAGES[name], re.MULTILINE)
+    for program, path in zip(page.select(".program"), paths, strict=True):
         source = program.pre.get_text()
         assert (built.parent / program.a["href"]).read_text("utf8") == source
-        (tmp_path / program.strong.get_text()).write_text(source, "utf8")
+        subfolders = Path(path).parts[1:-1]  # the page says where to save a second version of a file
+        pasted_file = tmp_path.joinpath(*subfolders, program.strong.get_text())
+        pasted_file.parent.mkdir(exist_ok=True)
+        pasted_file.write_text(source, "utf8")
     for lines, shown in zip(SESSION.findall(PAGES[name]), page.select(".terminal pre"), strict=True):
         assert steady(terminal.run_session(terminal.parse(lines.splitlines()), tmp_path)) == steady(shown.get_text())

@@ -1,16 +1,24 @@
 """The manual's patterns hold with equal inputs, a failure and a cancel."""
 
 import asyncio
+import json
+import re
 import runpy
+import shutil
+import subprocess
+import sys
 from contextlib import nullcontext
+from dataclasses import make_dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from support.memory_nodes import in_virtual_time, open_node
 
 import durable
+from durable.testing import run
 
 EXAMPLES = Path(__file__).parents[2] / "book/examples"
 LATER = datetime(2040, 1, 1, tzinfo=UTC)
@@ -174,3 +182,119 @@ def test_script_approves_the_other_orders_when_one_has_ended_since_the_listing(o
         monkeypatch.setattr(durable, "connect", lambda store: nullcontext(client))
         runpy.run_path(str(EXAMPLES / "web/approve_all.py"))
         assert waiting.result(timeout=20) is True
+
+
+def test_a_cancel_during_the_charge_is_refunded_after_that_charge(own_registrations, capsys):
+    runpy.run_path(str(EXAMPLES / "manual/cancel.py"), run_name="__main__")
+    assert capsys.readouterr().out.splitlines() == [
+        "the customer cancels",
+        "bank: charged order-7",
+        "bank: refunded whatever was paid for order-7",
+        "order-7 is CANCELLED",
+    ]
+
+
+@pytest.fixture
+def late_charge(own_registrations):
+    """The page's program, with the globals that its functions really use."""
+    return runpy.run_path(str(EXAMPLES / "manual/late_charge.py"), run_name="late_charge")["main"].__globals__
+
+
+def test_bank_refuses_a_charge_that_arrives_after_its_refund(late_charge, capsys):
+    run(late_charge["main"]())
+    assert capsys.readouterr().out.splitlines() == [
+        "bank: refunded 0 cents",
+        "bank: refused a charge whose key is void",
+        "the customer has paid 0 cents",
+    ]
+
+
+def test_a_bank_that_voids_no_key_keeps_the_late_charge(late_charge):
+    late_charge["bank_refunds"] = lambda key: late_charge["payments"].pop(key, 0)
+    run(late_charge["main"]())
+    assert list(late_charge["payments"].values()) == [4200]
+
+
+def test_only_a_declared_price_comes_back_as_a_decimal(own_registrations, capsys):
+    runpy.run_path(str(EXAMPLES / "manual/prices.py"), run_name="__main__")
+    assert capsys.readouterr().out == "loose: 9.909.909.90, typed: 29.70\n"
+
+
+def pydantic_order(fields):
+    return pytest.importorskip("pydantic").create_model("Order", **fields)
+
+
+def struct_order(fields):
+    return msgspec.defstruct("Order", [(name, *field) for name, field in fields.items()], omit_defaults=True)
+
+
+def dataclass_order(fields):
+    return make_dataclass("Order", [(name, *field) for name, field in fields.items()])
+
+
+@pytest.mark.parametrize(
+    ("make_class", "may_change", "status"),
+    [
+        (dataclass_order, False, "DIVERGED"),
+        (dataclass_order, True, "COMPLETED"),
+        (struct_order, False, "COMPLETED"),
+        (pydantic_order, False, "COMPLETED"),
+    ],
+)
+@in_virtual_time
+async def test_a_new_optional_field_does_what_the_page_on_values_says(own_registrations, make_class, may_change, status):
+    order_class = make_class({"cents": (int, 0)})
+
+    @durable.function("recipes-charge")
+    async def charge(order) -> None:
+        pass
+
+    @durable.workflow("recipes-pay")
+    async def pay(ctx: durable.Context) -> None:
+        with ctx.values_may_change() if may_change else nullcontext():
+            await ctx.call(charge, order_class(cents=4200))
+        await ctx.sleep(100)
+
+    async with await open_node() as node:
+        handle = await node.submit(pay)
+        await asyncio.sleep(50)
+        order_class = make_class({"cents": (int, 0), "gift": (bool, False)})
+        await asyncio.sleep(100)
+        assert (await handle.status()).name == status
+
+
+DEPLOY_AND_ORDER = """
+import importlib, sys, time
+import durable
+
+shop = importlib.import_module(sys.argv[1])
+with durable.open("shop.db") as runtime:
+    runtime.submit(shop.order, workflow_id=sys.argv[2])
+    runtime.handle("order-7").send("address", "12 Mill Lane", key="once")
+    while any(each.status.name in ("PENDING", "RUNNING") for each in runtime.list()):
+        time.sleep(0.05)
+"""
+
+
+@pytest.mark.slow
+def test_the_repair_of_diverged_orders_serves_the_old_and_the_new_ones(tmp_path):
+    """The numbered steps of `when-it-breaks.md`, after the bad deploy of `deploying.md`."""
+
+    def python(*arguments):
+        return subprocess.run([sys.executable, *arguments], cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
+
+    def statuses():
+        executions = json.loads(python("-m", "durable", "list", "--store", "shop.db", "--json").stdout)
+        return {each["workflow_id"]: each["status"] for each in executions}
+
+    page = (EXAMPLES.parent / "chapters/when-it-breaks.md").read_text("utf8")
+    check_old_code, check_mended_code = (command.split() for command in re.findall(r"`(durable replay .*?)`", page))
+    shutil.copytree(EXAMPLES / "manual", tmp_path, dirs_exist_ok=True)
+    python("shop.py")
+    python("-c", DEPLOY_AND_ORDER, "new.shop", "order-8")
+    assert statuses()["order-7"] == "DIVERGED"
+
+    assert [each["workflow_id"] for each in json.loads(python("-m", *check_old_code).stdout)] == ["order-8"]
+    assert python("-m", *check_mended_code).returncode == 0
+    assert python("-c", DEPLOY_AND_ORDER, "mended.shop", "order-9").stdout == "thank you\n"
+    assert statuses()["order-7"] == "COMPLETED"
