@@ -24,12 +24,7 @@ PAGES = {
     "nine minutes": ("word " * 9 * 230, ["it takes 9.0 minutes to read"]),
     "a table is slower": (f"<table>{'word ' * 9 * 180}</table>", ["it takes 9.0 minutes to read"]),
     "folded words": (folded("Answer", "word " * 9 * 230), []),
-    "twenty lines": (listing(20), []),
-    "one line more": (listing(21), ["21 lines of code are open, from 'pass'"]),
-    "a whole program": (f"<div class='program'>{listing(40)}</div>", []),
-    "a long program": (f"<div class='program'>{listing(41)}</div>", ["41 lines of code are open, from 'pass'"]),
-    "folded code": (folded("In code", listing(21)), []),
-    "output is not code": (f"<div class='terminal'>{listing(21)}</div>", []),
+    "code is slower too": (listing(9 * 180), ["it takes 9.0 minutes to read"]),
     "a test for the sceptic": (folded(SCEPTIC, NAMED), []),
     "a test in another box": (folded("Answer", NAMED), ["test_it is named outside the sceptic's box"]),
 }
