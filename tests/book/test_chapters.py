@@ -136,8 +136,9 @@ def test_each_demonstration_has_a_page_with_its_title_and_a_card_in_chapter_seve
         page = page_of(demo).read_text("utf8")
         assert f"# {title}" in page.splitlines(), f"give {demo.stem}.md the heading `# {title}`"
         assert MARKER.findall(page) == [number], f"put {marker} into {demo.stem}.md, as its only marker"
-        assert cards.count(number) == 1, f"put {marker} into one gallery of book/chapters/07-demonstrations.md"
+        assert cards.count(number) == 1, f"put {marker} into the gallery of book/chapters/07-demonstrations.md"
     assert len(MARKER.findall(chapter)) == len(NOTEBOOKS), "remove the marker that has no notebook, or is in no gallery"
+    assert cards == sorted(cards, key=int), "put the markers in the order of their numbers"
 
 
 def test_each_demo_opens_on_one_of_its_own_cells() -> None:
