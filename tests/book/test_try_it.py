@@ -53,6 +53,10 @@ EXERCISES = {
     "11 freeze": ({"cluster.kill": "cluster.pause"}, "in vain for node-2"),
     "12 ask the owner": ({'"order-3"': '"order-1"'}, "node-1 owns order-1"),
     "12 many positions": ({"virtual_nodes_per_node=1\n": "virtual_nodes_per_node=150\n"}, "60 of 60"),
+    "12 a print": (
+        {"    return current_node()": '    print("packing", item)\n    return current_node()'},
+        "│ packing tea for order-3",
+    ),
     "13 the gate in the first step, and a print": (
         {
             "    gate.wait(timeout=None)\n": "",
