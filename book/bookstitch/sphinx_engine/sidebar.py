@@ -1,21 +1,26 @@
-"""Draws the theme's list of pages once for each folder, and not once for each page.
+"""Draws the theme's list of pages once, and not once for each page.
 
-The book theme builds the whole list anew for every page, so a book's time grows with the square of its pages. Within a folder, the
-lists differ only in the marks on the way to the current page. So the first list of a folder is kept without its marks, and the
-others get theirs by a scan of that text. If marking does not give back the theme's own list, the theme draws them all.
+The book theme builds the whole list anew for every page, so a book's time grows with the square of its pages. The lists differ only
+in their relative links, and in the marks on the way to the current page. So the first list is kept without its marks, and the
+others are made by a scan of that text. If marking does not give back the theme's own list, the theme draws them all.
 """
 
 from __future__ import annotations
 
 import posixpath
 import re
+from dataclasses import dataclass
 from typing import Any
 
 from sphinx.application import Sphinx
+from sphinx.util.osutil import relative_uri
 
 TAG = re.compile(r"<(?P<end>/?)(?P<name>ul|li|details)\b[^>]*>")
 CURRENT_LINK = '<a class="current reference internal" href="#">'
 LINK = '<a class="reference internal" href="{}">'
+PAGE_ADDRESS = re.compile(r'(?<=<a class="reference internal" href=")[^"#]+')
+OTHER_ADDRESS = re.compile(r'(?<!<a class="reference (?:internal|external)") (?:href|src)="| href="#')
+"""An address that leads to no other page: a picture in a title, or a link within the page."""
 MARKS = {
     '<ul class="current">': "<ul>",
     '<ul class="current ': '<ul class="',
@@ -23,6 +28,30 @@ MARKS = {
     '<details open="open">': "<details>",
 }
 TEMPLATE = "sbt-sidebar-nav.html"
+
+
+@dataclass
+class UnmarkedList:
+    """The list of pages, with no page marked as the current one."""
+
+    html: str
+    page_address: str  # its relative links start from this page
+
+    def move_to(self, page_address: str) -> bool:
+        """Make the links start from another page. Returns False if the list has an address that only the theme can move."""
+        old_folder = posixpath.dirname(self.page_address)
+        if old_folder == posixpath.dirname(page_address):
+            return True
+        if OTHER_ADDRESS.search(self.html):
+            return False
+
+        def moved_address(old_address: re.Match[str]) -> str:
+            target = posixpath.normpath(posixpath.join(old_folder, old_address[0]))
+            return relative_uri(page_address, target) or posixpath.basename(target)
+
+        self.html = PAGE_ADDRESS.sub(moved_address, self.html)
+        self.page_address = page_address
+        return True
 
 
 def before_theme(_app: Sphinx, _page: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
@@ -39,8 +68,10 @@ def on_page(app: Sphinx, docname: str, _template: str, context: dict[str, Any], 
     draw_with_theme = context.get("generate_toctree_html")
     if not draw_with_theme or app.builder.name != "html":
         return
-    unmarked_lists: dict[str, str | None] = vars(app.builder).setdefault("bookstitch_lists", {})
-    page_link = LINK.format(posixpath.basename(app.builder.get_target_uri(docname)))
+    # By the theme's options. None says that marking does not give back the theme's list.
+    unmarked_lists: dict[str, UnmarkedList | None] = vars(app.builder).setdefault("bookstitch_lists", {})
+    page_address = app.builder.get_target_uri(docname)
+    page_link = LINK.format(posixpath.basename(page_address))
 
     def draw_list(**options: Any) -> Any:
         if (
@@ -50,16 +81,16 @@ def on_page(app: Sphinx, docname: str, _template: str, context: dict[str, Any], 
             or options.get("show_nav_level") != 1
         ):
             return draw_with_theme(**options)
-        list_key = repr((posixpath.dirname(docname), options))
-        unmarked_html = unmarked_lists.get(list_key)
-        if unmarked_html and unmarked_html.count(page_link) == 1:
-            return mark_current_page(unmarked_html, page_link)
+        list_key = repr(options)
+        kept_list = unmarked_lists.get(list_key)
+        if kept_list and kept_list.move_to(page_address) and kept_list.html.count(page_link) == 1:
+            return mark_current_page(kept_list.html, page_link)
         html = str(draw_with_theme(**options))
-        if list_key not in unmarked_lists and html.count(CURRENT_LINK) == 1:
-            unmarked_html = re.sub(
-                "<(?:ul|li|details)\\b[^>]*>", lambda tag: unmark_current_page(tag[0]), html.replace(CURRENT_LINK, page_link)
-            )
-            unmarked_lists[list_key] = unmarked_html if mark_current_page(unmarked_html, page_link) == html else None
+        has_marking_failed = kept_list is None and list_key in unmarked_lists
+        if not has_marking_failed and html.count(CURRENT_LINK) == 1:
+            unmarked_html = TAG.sub(lambda tag: unmark_current_page(tag[0]), html.replace(CURRENT_LINK, page_link))
+            is_faithful = mark_current_page(unmarked_html, page_link) == html
+            unmarked_lists[list_key] = UnmarkedList(unmarked_html, page_address) if is_faithful else None
         return html
 
     context["generate_toctree_html"] = lambda kind, **options: draw_list(kind=kind, **options)
