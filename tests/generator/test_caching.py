@@ -7,6 +7,8 @@ import json
 import os
 import re
 import shutil
+import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,6 +24,7 @@ from bookmaker import code, marker
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import commands, sidebar
 from coursemaker import Course
+from sphinx.builders.html import StandaloneHTMLBuilder
 from sphinxbook import Project, new_project
 
 pytestmark = pytest.mark.slow
@@ -196,6 +199,97 @@ def test_parallel_and_serial_builds_give_the_same_pages(
     serial.runs(strict=True)
     assert "read 13 of 13" not in capfd.readouterr().out
     assert shop.site() == serial.site()
+
+
+MENU_CONF = """
+html_theme = "sphinx_book_theme"
+templates_path = ["templates"]
+"""
+MENU = '{{ generate_toctree_html("sidebar", startdepth=0, show_nav_level=1, collapse=False, maxdepth=3, titles_only=%s) }}'
+
+
+@pytest.mark.parametrize(
+    ("title", "has_sections", "is_drawn_once"),
+    [("Plain", False, True), ('With <img src="logo.png">', False, False), ("Plain", True, True)],
+    ids=["plain", "picture in a title", "with sections"],
+)
+def test_menu_is_the_themes_own_in_every_folder(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, title: str, has_sections: bool, is_drawn_once: bool
+) -> None:
+    pages = ["01 intro/lesson", "02-é&ß/lesson", "02-é&ß/deep/er/lesson", "02-é&ß/more", "03/03", "03", "lesson"]
+    shop.configure(sources=["library"], workers=1)
+    with (shop.root / "conf.py").open("a") as file:
+        file.write(MENU_CONF)
+    shop.write("templates/sbt-sidebar-nav.html", MENU % (not has_sections))
+    for page in pages:
+        shop.page(page, f"# {title}\n\n## A section\n")
+    entries = "\n".join([*pages, "page-1", "Elsewhere <https://example.org/a/b>"])
+    shop.page("index", f"# Shop\n\n```{{toctree}}\n{entries}\n```\n")
+    drawn_pages = []
+    draw_menu = StandaloneHTMLBuilder._get_local_toctree
+
+    def noting_draw_menu(builder, page, *arguments, **options):
+        drawn_pages.append(page)
+        return draw_menu(builder, page, *arguments, **options)
+
+    monkeypatch.setattr(StandaloneHTMLBuilder, "_get_local_toctree", noting_draw_menu)
+    shop.runs(strict=True)
+    our_site = shop.site()
+    assert (len(set(drawn_pages) & set(pages)) == 1) == is_drawn_once
+    monkeypatch.setattr(sidebar, "on_page", lambda *_: None)
+    monkeypatch.setattr(sidebar, "before_theme", lambda *_: None)
+    shop.runs(strict=True)
+    assert our_site == shop.site()
+
+
+COUNTING_CONF = """
+import jinja2, pathlib
+html_theme = "sphinx_book_theme"
+templates_path = ["templates"]
+
+def setup(app):
+    app.connect("builder-inited", add_filter)
+
+def add_filter(app):
+    jinja = app.builder.templates.environment
+    jinja.filters["read"] = lambda name: pathlib.Path(app.srcdir, name).read_text()
+    jinja.bytecode_cache = None  # the tests share another cache
+    compile_template = jinja.compile
+    jinja.compile = lambda source, name, *more: print("compiled", name) or compile_template(source, name, *more)
+"""
+
+
+def test_second_build_compiles_only_the_authors_own_templates(tmp_path: Path) -> None:
+    course = Course(tmp_path)
+    course.configure(COUNTING_CONF)
+    course.write("templates/layout.html", '{% extends "!layout.html" %}{% block footer %}{{ "term" | read }}{% endblock %}')
+    course.write("term", "Spring term")
+    course.page("index", "# A tpyo")
+    course.toc()
+    assert len(re.findall("compiled (.*html)", course.build().text)) > 10
+    course.write("term", "Autumn term")
+    course.page("index", "# No typo")
+    assert re.findall("compiled (.*html)", course.build().text) == ["layout.html"]
+    assert "Autumn term" in course.html("index")
+
+
+LOGBOOK = """
+import gc
+logbook = open("logbook", "w")
+
+def setup(app):
+    app.connect("build-finished", lambda *_: logbook.write(f"{gc.isenabled()} {gc.get_freeze_count() > 0}"))
+"""
+
+
+def test_command_freezes_its_imports_and_still_closes_the_authors_open_file(tmp_path: Path) -> None:
+    course = Course(tmp_path)
+    course.configure('extensions.append("logging_extension")')
+    course.write("logging_extension.py", LOGBOOK)
+    course.page("index", "# A course")
+    course.toc()
+    subprocess.run([sys.executable, "-m", "bookstitch", "build"], cwd=tmp_path, check=True)
+    assert (tmp_path / "logbook").read_text() == "True True"
 
 
 FAULTY_EXTENSION = """
