@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
+from queue import Empty
 
 import pytest
 from bookmaker import code
 from bookstitch.kernels.output_limit import LimitedClient
+from jupyter_client.channels import AsyncZMQSocketChannel
 from lessons import Lessons
+from sphinxbook import new_project
 
 pytestmark = pytest.mark.slow
 
@@ -101,3 +104,23 @@ def test_cell_that_loses_nothing_gets_no_note(course: Lessons, capsys: pytest.Ca
     course.chapter("queue", *cells)
     course.execute()
     assert capsys.readouterr().err.splitlines()[1:] == []
+
+
+def test_first_cell_waits_for_no_silence_and_later_messages_are_awaited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    timeouts_in_vain = []
+    get_message = AsyncZMQSocketChannel.get_msg
+
+    async def noting_get_message(channel, timeout=None):
+        try:
+            return await get_message(channel, timeout)
+        except Empty:
+            if getattr(channel, "is_connected", False):
+                timeouts_in_vain.append(timeout)
+            raise
+
+    monkeypatch.setattr(AsyncZMQSocketChannel, "get_msg", noting_get_message)
+    project = new_project(tmp_path)
+    project.notebook("01-a", code("import time; time.sleep(0.1); print('late')"))
+    assert project.executed() == (1, "late\n")
+    assert timeouts_in_vain.count(0) == 1
+    assert 0.2 not in timeouts_in_vain
