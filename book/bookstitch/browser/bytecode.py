@@ -17,7 +17,6 @@ import marshal
 import sys
 import zipfile
 from collections.abc import Callable, Iterable, Iterator
-from importlib import _bootstrap_external
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -27,6 +26,7 @@ CODECS = ("encodings.utf_8", "encodings.ascii", "encodings.latin_1", "encodings.
 LEFT_OUT = {"_pyrepl", "doctest", "email", "ftplib", "http", "mimetypes", "multiprocessing", "pdb", "pydoc"}
 LEFT_OUT |= {"socketserver", "tarfile", "unittest", "webbrowser", "wsgiref", "xmlrpc"}
 HAVE_DOCSTRINGS = (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
+UNCHECKED_PYC_HEADER = importlib.util.MAGIC_NUMBER + (1).to_bytes(4, "little") + bytes(8)  # PEP 552: flags, and an unused hash
 MEMO = "bytecode"
 """A file in the target folder, which caches the last run's results for each source file."""
 
@@ -95,7 +95,7 @@ def compile_module(source: bytes, path: str, is_own_code: bool) -> tuple[list[st
     if is_own_code:  # it keeps its assertions, and Python's own option strips both or neither
         strip_docstrings(tree)
     code = compile(tree, path, "exec", dont_inherit=True, optimize=0 if is_own_code else 2)
-    return imported_names, bytes(_bootstrap_external._code_to_hash_pyc(code, bytes(8), False))  # type: ignore[attr-defined]
+    return imported_names, UNCHECKED_PYC_HEADER + marshal.dumps(code)
 
 
 def strip_docstrings(node: ast.AST) -> None:
