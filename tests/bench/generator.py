@@ -1,9 +1,12 @@
-"""The book generator beside Jupyter Book 1 and Quarto: `nox -s bench -- generator`.
+"""The book generator beside Jupyter Book 1, Quarto and mystmd: `nox -s bench -- generator`.
 
 Each builds the same made-up courses four times: cold, unchanged, after an edit to the code of one notebook, and after a week is
 added. Each has its cache turned on, and a build counts only if the site shows what every notebook printed. The tiny courses give
-the generators' own costs, and the course on rivers is like a real one. Quarto takes part if it is on the PATH, and only in courses
-of up to 20 notebooks. With `--page`, each row that was measured replaces its row on the page of benchmarks.
+the generators' own costs, and the course on rivers is like a real one. With `--page`, each row that was measured replaces its row on the
+page of benchmarks.
+
+Quarto and mystmd take part if they are on the PATH, and only in courses of up to 20 notebooks. mystmd would have to download its
+theme, so it writes each page as JSON, and no HTML. It runs notebooks in Jupyter's server, which by default does not start as root.
 """
 
 from __future__ import annotations
@@ -30,9 +33,11 @@ from bench.courses import Course, RiverCourse, TinyCourse
 
 BOOK = Path(__file__).resolve().parents[2] / "book"
 PAGES = (BOOK / "measures/generator.md", BOOK / "chapters/measures.md")  # `bench.page` copies the first into the second
-TITLES = {"bookstitch": "bookstitch", "jupyter-book": "Jupyter Book", "quarto": "Quarto"}
-QUARTO_NOTEBOOKS_MAX = 20
+TITLES = {"bookstitch": "bookstitch", "jupyter-book": "Jupyter Book", "quarto": "Quarto", "mystmd": "mystmd, without HTML"}
+PROGRAMS = {"quarto": ("quarto", "conda-forge"), "mystmd": ("myst", "npm")}  # each one's command, and where to get it
+PROGRAMS_NOTEBOOKS_MAX = 20
 BUILD_SECONDS_MAX = 3600
+LEFTOVER_SECONDS_MAX = 5
 SAMPLE_SECONDS = 0.25
 
 
@@ -66,11 +71,27 @@ def set_up_quarto(root: Path) -> list[str]:
     return ["quarto", "render"]
 
 
+def set_up_mystmd(root: Path) -> list[str]:
+    pages = ["index.md", *sorted(path.relative_to(root).as_posix() for path in root.glob("week*/*.ipynb"))]
+    project = {"toc": [{"file": page} for page in pages]}
+    (root / "myst.yml").write_text(json.dumps({"version": 1, "project": project, "site": {"template": "theme"}}))
+    (root / "theme").mkdir(exist_ok=True)
+    (root / "theme/template.yml").write_text("jtex: v1\ntitle: No theme\n")
+    return ["myst", "build", "--execute", "--site"]
+
+
 GENERATORS: dict[str, Callable[[Path], list[str]]] = {  # each lists a course's pages, and returns the command to build it
     "bookstitch": set_up_bookstitch,
     "jupyter-book": set_up_jupyter_book,
     "quarto": set_up_quarto,
+    "mystmd": set_up_mystmd,
 }
+
+
+def built_page(generator: str, root: Path, lesson: Path) -> Path:
+    if generator == "mystmd":
+        return root / "_build/site/content" / f"{lesson.stem}.json"
+    return root / "_build/html" / lesson.with_suffix(".html")
 
 
 def children_cpu_s() -> float:
@@ -87,8 +108,24 @@ def resident_bytes(pid: int) -> int:
     return total
 
 
+def end_leftovers(process_group: int) -> float:
+    """End the processes that a build has left, such as mystmd's Jupyter server. Returns their CPU seconds, with their kernels'."""
+    leftovers = []
+    cpu_s = 0.0
+    for process in psutil.process_iter():
+        with suppress(psutil.Error, ProcessLookupError):
+            if os.getpgid(process.pid) == process_group:
+                times = process.cpu_times()
+                cpu_s += times.user + times.system + times.children_user + times.children_system
+                process.terminate()
+                leftovers.append(process)
+    psutil.wait_procs(leftovers, timeout=LEFTOVER_SECONDS_MAX)
+    return cpu_s
+
+
 def measure(command: list[str], root: Path) -> Cost:
-    environment = {**os.environ, "QUARTO_PYTHON": sys.executable}
+    path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])  # mystmd starts the first Python that it finds
+    environment = {**os.environ, "QUARTO_PYTHON": sys.executable, "PATH": path}
     start = time.monotonic()
     start_cpu_s = children_cpu_s()
     peak_bytes = 0
@@ -102,10 +139,13 @@ def measure(command: list[str], root: Path) -> Cost:
         finally:
             if build.poll() is None:
                 os.killpg(build.pid, signal.SIGKILL)
+            wall_s = time.monotonic() - start
+            leftover_cpu_s = end_leftovers(build.pid)
         if build.wait():
             log.seek(0)
             raise RuntimeError(f"{' '.join(command)} failed:\n{log.read()[-2000:]}")
-    return Cost(time.monotonic() - start, children_cpu_s() - start_cpu_s, peak_bytes / 1e6, os.getloadavg()[0])
+    cpu_s = children_cpu_s() - start_cpu_s + leftover_cpu_s
+    return Cost(wall_s, cpu_s, peak_bytes / 1e6, os.getloadavg()[0])
 
 
 def builds(generator: str, course: Course) -> Iterator[tuple[str, Cost]]:
@@ -120,14 +160,14 @@ def builds(generator: str, course: Course) -> Iterator[tuple[str, Cost]]:
                 command = GENERATORS[generator](root)
             cost = measure(command, root)
             for path, number in course.numbers.items():
-                if f"result-{number}-end" not in (root / "_build/html" / path.with_suffix(".html")).read_text("utf8"):
+                if f"result-{number}-end" not in built_page(generator, root, path).read_text("utf8"):
                     raise RuntimeError(f"{generator}, {name}: the site lacks the output of {path}")
             yield name, cost
 
 
 def rewrite_row(course: Course, generator: str, costs: list[Cost]) -> None:
     start = f"| {course.title} | {TITLES[generator]} |"
-    times = " | ".join(f"{cost.cpu_s:.1f} ({cost.wall_s:.0f})" for cost in costs)
+    times = " | ".join(f"{cost.cpu_s:.1f} ({cost.wall_s:.1f})" for cost in costs)
     row = f"{start} {times} | {costs[0].memory_mb:.0f} | {max(cost.load for cost in costs):.1f} |"
     for page in PAGES:
         lines = [row if line.startswith(start) else line for line in page.read_text("utf8").splitlines()]
@@ -149,9 +189,10 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
 
 def main(arguments: Sequence[str]) -> int:
     options = parse_options(arguments)
-    if "quarto" in options.peers and not shutil.which("quarto"):
-        print("quarto is left out: it is not on the PATH (conda-forge has it)")
-        options.peers.remove("quarto")
+    for generator, (program, source) in PROGRAMS.items():
+        if generator in options.peers and not shutil.which(program):
+            print(f"{generator} is left out: `{program}` is not on the PATH ({source} has it)")
+            options.peers.remove(generator)
     options.out.parent.mkdir(parents=True, exist_ok=True)
     machine = {"python": platform.python_version(), "system": platform.system(), "processors": os.cpu_count()}
     for generator in options.peers:
@@ -164,7 +205,7 @@ def main(arguments: Sequence[str]) -> int:
     print(f"{'course':12}{'generator':14}{'build':10}", *(f"{field:>10}" for field in Cost._fields))
     for course in courses:
         for generator in options.peers:
-            if generator == "quarto" and course.size > QUARTO_NOTEBOOKS_MAX:
+            if generator in PROGRAMS and course.size > PROGRAMS_NOTEBOOKS_MAX:
                 continue
             costs = []
             for name, cost in builds(generator, course):
