@@ -2,8 +2,8 @@
 
 Each builds the same made-up courses four times: cold, unchanged, after an edit to the code of one notebook, and after a week is
 added. Each has its cache turned on, and a build counts only if the site shows what every notebook printed. The tiny courses give
-the generators' own costs, and the course on rivers is like a real one. With `--page`, each row that was measured replaces its row on the
-page of benchmarks.
+the generators' own costs, and the course on rivers is like a real one. With `--page`, each row that was measured replaces its row
+on the page of benchmarks.
 
 Quarto and mystmd take part if they are on the PATH, and only in courses of up to 20 notebooks. mystmd would have to download its
 theme, so it writes each page as JSON, and no HTML. It runs notebooks in Jupyter's server, which by default does not start as root.
