@@ -62,6 +62,26 @@ def test_the_full_gate_has_every_part_but_the_short_one():
     assert set(parts_of_full.split()) == parts_with_jobs - {"short"}
 
 
+def read_workflow(name):
+    yaml = pytest.importorskip("yaml", reason="the extra `test` is not installed")
+    # The other loaders read the key `on` as True.
+    return yaml.load((ROOT / ".github" / "workflows" / name).read_text("utf8"), yaml.BaseLoader)
+
+
+def test_the_workflow_of_pull_requests_has_no_schedule():
+    """GitHub disables a workflow that has a schedule after 60 days without activity."""
+    events = read_workflow("tests.yml")["on"]
+    assert "pull_request" in events
+    assert "schedule" not in events
+
+
+def test_the_weekly_workflow_calls_the_tests_on_a_schedule():
+    weekly = read_workflow("weekly.yml")
+    assert list(weekly["on"]) == ["schedule"]  # tests.yml picks the full gate and the newest packages by this event
+    assert weekly["jobs"]["tests"]["uses"] == "./.github/workflows/tests.yml"
+    assert "workflow_call" in read_workflow("tests.yml")["on"]
+
+
 def matches_a_test(name):
     """Whether a folder or a file has a test, or the one named. Only pytest can check a test's parameters, when it collects them."""
     path, _, test = name.partition("::")
