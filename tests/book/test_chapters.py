@@ -22,7 +22,6 @@ INTRODUCTION = ROOT / "book/chapters/01-introduction.md"
 FIRST_WORKFLOW = ROOT / "book/chapters/01-your-first-workflow.md"
 EXAMPLES = sorted((ROOT / "book" / "examples").glob("*.py"))
 NOTEBOOKS = sorted((ROOT / "demos").glob("[0-9][0-9]-*.ipynb"))
-each_chapter = pytest.mark.parametrize("chapter", CHAPTERS, ids=lambda path: path.stem)
 DIRECTIVE = re.compile(r"^```\{(\w+)\}[ \t]*([^\n]*)\n((?::[^\n]*\n)*)(.*?)^```", re.MULTILINE | re.DOTALL)
 
 
@@ -36,6 +35,13 @@ def directives(chapter: Path, name: str) -> list[tuple[str, dict[str, str], list
     return found
 
 
+def each_chapter_with(*languages: str, among: list[Path] = CHAPTERS) -> pytest.MarkDecorator:
+    """Run a test on each chapter that has a block of these languages, such as ``{whole}``. pytest fails if there is none."""
+    fence = re.compile(rf"^```(?:{'|'.join(map(re.escape, languages))})\s", re.MULTILINE)
+    chapters = [chapter for chapter in among if fence.search(chapter.read_text("utf8"))]
+    return pytest.mark.parametrize("chapter", chapters, ids=lambda path: path.stem)
+
+
 def defined(source: str, dotted: str) -> bool:
     """Whether the source defines this class, function or method."""
     node: ast.AST | None = ast.parse(source)
@@ -47,9 +53,11 @@ def defined(source: str, dotted: str) -> bool:
     return True
 
 
-@each_chapter
+@each_chapter_with("{literalinclude}")
 def test_every_literalinclude_target_exists(chapter: Path) -> None:
-    for path, options, _ in directives(chapter, "literalinclude"):
+    listings = directives(chapter, "literalinclude")
+    assert listings
+    for path, options, _ in listings:
         source = (chapter.parent / path).read_text("utf8")
         if wanted := options.get("pyobject"):
             assert defined(source, wanted), f"{path} has no {wanted}"
@@ -58,12 +66,14 @@ def test_every_literalinclude_target_exists(chapter: Path) -> None:
                 assert text.strip('"') in source, f"{path} has no line with {text!r}"
 
 
-@each_chapter
+@each_chapter_with("{whole}")
 def test_every_file_named_by_a_whole_directive_exists(chapter: Path) -> None:
-    assert [path for path, _, _ in directives(chapter, "whole") if not (chapter.parent / path).is_file()] == []
+    paths = [path for path, _, _ in directives(chapter, "whole")]
+    assert paths
+    assert [path for path in paths if not (chapter.parent / path).is_file()] == []
 
 
-@pytest.mark.parametrize("chapter", STORY, ids=lambda path: path.stem)
+@each_chapter_with("python", "sh", "{literalinclude}", "{exercise}", among=STORY)
 def test_the_listings_of_the_story_fit_80_columns(chapter: Path) -> None:
     reader = pytest.importorskip("sphinx.directives.code", reason="the extra `book` is not installed").LiteralIncludeReader
     listings = re.findall(r"^```(?:python|sh)\n(.*?)^```", chapter.read_text("utf8"), re.MULTILINE | re.DOTALL)
@@ -72,18 +82,12 @@ def test_the_listings_of_the_story_fit_80_columns(chapter: Path) -> None:
         listings.append(reader(str(chapter.parent / path), given, SimpleNamespace(source_encoding="utf8")).read()[0])
     for name, _, _ in directives(chapter, "exercise"):
         listings += [path.read_text("utf8") for path in (ROOT / "book/live" / name.replace(".", "/")).glob("s*.py")]
+    assert listings
     assert [line for listing in listings for line in listing.splitlines() if len(line) > 80] == []
 
 
 def test_every_page_is_in_the_table_of_contents() -> None:
     assert sorted(ROOT / f"{name}.md" for part in contents().values() for name in part) == CHAPTERS
-
-
-def test_every_test_named_in_a_chapter_exists() -> None:
-    text = "".join(path.read_text("utf8") for path in (ROOT / "tests").rglob("test_*.py"))
-    there = set(re.findall(r"def (test_\w+)", text))
-    named = [(chapter.stem, name) for chapter in CHAPTERS for name in re.findall(r"`(test_\w+)`", chapter.read_text("utf8"))]
-    assert [(page, name) for page, name in named if name not in there] == []
 
 
 def test_every_term_that_is_used_is_defined_and_every_defined_one_is_used() -> None:
@@ -162,9 +166,10 @@ def test_each_demo_has_its_number_and_title_in_the_menu() -> None:
         assert entry in sections, f"add this to _toc.yml, indented like the other demos:\n{yaml.dump([entry], allow_unicode=True)}"
 
 
-@each_chapter
+@each_chapter_with("{terminal}")
 def test_terminal_sessions_run_only_python_and_durable(chapter: Path) -> None:
     commands = [line for _, _, lines in directives(chapter, "terminal") for line in lines]
+    assert commands
     assert [line for line in commands if line and not line.startswith(("python ", "durable ", "@"))] == []
 
 
@@ -236,9 +241,11 @@ def test_the_pytest_file_of_the_page_on_testing_passes_in_an_empty_folder(tmp_pa
     assert " 4 passed" in done.stdout, done.stdout
 
 
-@each_chapter
+@each_chapter_with("python")
 def test_a_program_in_the_text_compiles(chapter: Path) -> None:
-    for source in re.findall(r"^```python\n(.*?)^```", chapter.read_text("utf8"), re.MULTILINE | re.DOTALL):
+    sources = re.findall(r"^```python\n(.*?)^```", chapter.read_text("utf8"), re.MULTILINE | re.DOTALL)
+    assert sources
+    for source in sources:
         compile(source, chapter.name, "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
 
 

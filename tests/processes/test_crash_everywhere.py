@@ -69,7 +69,7 @@ def test_crashes_resume_to_the_same_end_under_further_hash_seeds(hash_seeds: tup
 
 @SWEEP
 @pytest.mark.skipif(not OTHERS, reason="DURABLE_PYTHONS names no other Python")
-@pytest.mark.parametrize("python", OTHERS)
+@pytest.mark.parametrize("python", OTHERS or [None])  # an empty list is an error, even in a skipped test
 @pytest.mark.parametrize("forward", [True, False], ids=["resumed-there", "resumed-here"])
 def test_a_crash_on_one_python_is_resumed_on_another(python: str, forward: bool, tmp_path: Path) -> None:
     here = (sys.executable, 5)

@@ -45,7 +45,7 @@ def test_a_seed_replays_to_the_byte_under_another_hash_seed(here: tuple[str, str
 
 
 @pytest.mark.skipif(not OTHERS, reason="DURABLE_PYTHONS names no other Python")
-@pytest.mark.parametrize("python", OTHERS)
+@pytest.mark.parametrize("python", OTHERS or [None])  # an empty list is an error, even in a skipped test
 def test_the_cores_replay_to_the_byte_on_another_python(python: str) -> None:
     probe = subprocess.run([python, "-c", "import msgspec"], capture_output=True, timeout=60, check=False)
     if probe.returncode:
