@@ -20,12 +20,12 @@ def short(name: str) -> str:
     return Path(name).name
 
 
-@pytest.mark.parametrize("name", TASKS, ids=short)
+@pytest.mark.parametrize("name", [name for name in TASKS if "{code-cell}" not in PAGES[name]], ids=short)
 def test_a_page_has_a_whole_program_and_runs_it(name: str) -> None:
+    """A notebook is left out, since it is its own program."""
     text = PAGES[name]
-    if "{code-cell}" not in text:  # a notebook is its own program
-        assert "```{whole}" in text
-        assert "```{terminal}" in text or "```console" in text
+    assert "```{whole}" in text
+    assert "```{terminal}" in text or "```console" in text
 
 
 def test_the_first_page_leads_to_every_page_in_order() -> None:
@@ -36,9 +36,11 @@ def test_the_first_page_leads_to_every_page_in_order() -> None:
 def test_every_listing_of_the_book_links_to_its_file() -> None:
     """An excerpt doesn't run by itself, and a forge shows an empty box in place of any listing."""
     listing = re.compile(r"^(.*)\n```\{(?:whole|literalinclude)\} (.*)", re.MULTILINE)
-    for page in (REPOSITORY / "book/chapters").rglob("*.md"):
-        for line_above, path in listing.findall(page.read_text("utf8")):
-            assert line_above == f"Source: [{Path(path).name}]({path})", page
+    pages = (REPOSITORY / "book/chapters").rglob("*.md")
+    listings = [(page, *found) for page in pages for found in listing.findall(page.read_text("utf8"))]
+    assert listings
+    for page, line_above, path in listings:
+        assert line_above == f"Source: [{Path(path).name}]({path})", page
 
 
 def test_a_runtime_is_called_runtime() -> None:

@@ -46,9 +46,10 @@ def test_links_and_pictures_work_on_a_forge(path):
         assert not section or on_a_forge(target).find(id=section), element
 
 
-@each_page
-def test_commands_fit_the_page(path):
-    lines = [line for block in on_a_forge(path).select(".language-sh") for line in block.get_text().splitlines()]
+def test_commands_fit_the_page():
+    blocks = [block for path in (ENTRANCE, *MANUAL_PAGES) for block in on_a_forge(path).select(".language-sh")]
+    lines = [line for block in blocks for line in block.get_text().splitlines()]
+    assert lines
     assert [line for line in lines if len(line) > 100] == []
 
 

@@ -44,7 +44,9 @@ def test_a_page_s_program_prints_what_the_page_shows(name: str, db: Schema, tmp_
     for path in re.findall(r"^```\{whole\} (.*)", page, re.MULTILINE):
         shutil.copy(CHAPTERS / path, tmp_path)
     session = re.findall(r"```console\n(.*?)```", page, re.DOTALL)[0]
-    for line, shown in re.findall(r"^\$ (.*)\n([^$]*)", session, re.MULTILINE):
+    commands = re.findall(r"^\$ (.*)\n([^$]*)", session, re.MULTILINE)
+    assert commands
+    for line, shown in commands:
         printed = run(line, tmp_path, shop=url)
         assert shown in (printed, "…\n")
 

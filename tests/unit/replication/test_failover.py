@@ -146,6 +146,7 @@ def test_node_returning_from_a_cut_does_not_force_a_new_epoch() -> None:
     third = cluster.core("a").replica_set(0)[2]
     cluster.cut([third], [name for name in "abc" if name != third])
     owned_elsewhere = [partition for partition, owner in cluster.owners().items() if owner != third]
+    assert owned_elsewhere
     cluster.run(60)
     cluster.cuts.clear()
     cluster.run(5)
