@@ -140,6 +140,8 @@ async def parent(ctx, how: tuple[str, bool]) -> str:
                 child.cancel("enough")
             case "cancel a task":
                 task.cancel("enough")
+            case "cancel a gather":  # with a message, only the caller's frame tells this from the author's cancel
+                asyncio.gather(child).cancel("enough")
             case "wait_for":
                 await asyncio.wait_for(child, 0.1)
             case "timeout":
@@ -156,7 +158,9 @@ async def parent(ctx, how: tuple[str, bool]) -> str:
     return "cancelled" if child.cancelled() else type(child.exception()).__name__
 
 
-@pytest.mark.parametrize("how", ["cancel", "cancel with a message", "cancel a task", "wait_for", "timeout", "first", "return"])
+@pytest.mark.parametrize(
+    "how", ["cancel", "cancel with a message", "cancel a task", "cancel a gather", "wait_for", "timeout", "first", "return"]
+)
 def test_only_its_own_cancel_stops_a_detached_child(how):
     async def work(runtime):
         await (await runtime.submit(parent, (how, True), "p")).result()
