@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import itertools
 import json
+import re
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -210,3 +212,23 @@ async def test_run_options_that_cannot_be_replayed_are_refused(given: dict[str, 
 async def test_agent_runs_normally_outside_a_workflow() -> None:
     agent = Agent(TestModel(), name="free", tools=[look_up], capabilities=[Durability()])
     assert (await agent.run("Settle order 7")).output == '{"look_up":"12 euros"}'
+
+
+def test_private_methods_that_we_override_still_exist_in_pydantic_ai() -> None:
+    """Pydantic AI may rename a private method in any release, and would then never call ours.
+
+    A private method that our module never calls on `self` can only be an override.
+    """
+    source = inspect.getsource(durable.pydantic_ai)
+    our_classes = [
+        cls for _, cls in inspect.getmembers(durable.pydantic_ai, inspect.isclass) if cls.__module__ == Durability.__module__
+    ]
+    overrides = [
+        (cls, name)
+        for cls in our_classes
+        for name, member in vars(cls).items()
+        if re.match("_[a-z]", name) and inspect.isfunction(member) and f"self.{name}(" not in source
+    ]
+    assert overrides
+    for cls, name in overrides:
+        assert hasattr(super(cls, cls), name), f"{cls.__name__}.{name} overrides nothing"
