@@ -176,6 +176,7 @@ def test_the_registry_is_read_from_the_user_s_npmrc(tmp_path: Path, monkeypatch:
     assert registry.configured_registry() == "https://mirror.example/npm/"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("mirror")
 def test_without_npm_and_registry_pip_is_asked_for_npm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(registry, "configured_registry", lambda: "")

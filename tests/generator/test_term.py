@@ -449,6 +449,7 @@ def test_init_names_the_option_for_the_language(course):
     assert 'language = "en"' in init(course)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", [["add", "week2"], ["init"]])
 @pytest.mark.parametrize(
     ("content", "cause"),

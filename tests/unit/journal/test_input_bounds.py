@@ -79,6 +79,7 @@ async def test_input_at_the_depth_limit_round_trips_and_a_deeper_one_is_refused(
                 await node.submit(passes_on, nested(too_deep, wrap))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "make",
     [

@@ -468,6 +468,7 @@ async def waiting(ctx: Context, kind: str) -> None:
             await ctx.send("w", "word", None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "event", "reason"),
     [

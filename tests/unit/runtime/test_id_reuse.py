@@ -302,6 +302,7 @@ async def careless(ctx: Context, mood: str) -> int | None:
     return None if mood == "return" else await ctx.receive("in", int)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["fail", "return", "timeout", "cancel", "terminate"])
 @pytest.mark.parametrize("keep", [None, 60])
 @in_virtual_time
