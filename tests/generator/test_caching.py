@@ -271,6 +271,10 @@ def test_second_build_compiles_only_the_authors_own_templates(tmp_path: Path) ->
     course.page("index", "# No typo")
     assert re.findall("compiled (.*html)", course.build().text) == ["layout.html"]
     assert "Autumn term" in course.html("index")
+    for compiled_template in tmp_path.glob("_build/.doctrees/.templates/*"):
+        os.truncate(compiled_template, 40)
+    course.page("index", "# After a power cut")
+    assert len(re.findall("compiled (.*html)", course.build().text)) > 10
 
 
 LOGBOOK = """
