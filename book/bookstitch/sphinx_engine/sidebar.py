@@ -2,7 +2,8 @@
 
 The book theme builds the whole list anew for every page, so a book's time grows with the square of its pages. The lists differ only
 in their relative links, and in the marks on the way to the current page. So the first list is kept without its marks, and the
-others are made by a scan of that text. If marking does not give back the theme's own list, the theme draws them all.
+others are made by a scan of that text. If marking does not give back the theme's own list, the theme draws them all. If a title has
+a picture, the theme draws one for each folder.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ def on_page(app: Sphinx, docname: str, _template: str, context: dict[str, Any], 
     draw_with_theme = context.get("generate_toctree_html")
     if not draw_with_theme or app.builder.name != "html":
         return
-    # By the theme's options. None says that marking does not give back the theme's list.
+    # By the theme's options. A value of `None` means that marking does not give back the theme's list.
     unmarked_lists: dict[str, UnmarkedList | None] = vars(app.builder).setdefault("bookstitch_lists", {})
     page_address = app.builder.get_target_uri(docname)
     page_link = LINK.format(posixpath.basename(page_address))
