@@ -197,8 +197,9 @@ def test_serve_takes_the_folder_from_an_application_and_gives_it_back(tmp_path: 
             durable.connect("orders.db", patience=0.1).start()
 
 
-def serve_greeter():
-    return child("import sys, durable.cli; sys.exit(durable.cli.main())", "serve", "orders.db", "--app", "greeter")
+def serve_greeter(setup: str = ""):
+    program = f"import sys, durable.cli.serving\n{setup}\nsys.exit(durable.cli.main())"
+    return child(program, "serve", "orders.db", "--app", "greeter")
 
 
 def limit_file_size(server: Child, size_bytes: int) -> None:
@@ -232,7 +233,7 @@ def test_lone_server_exits_after_a_full_disk_and_loses_nothing(tmp_path: Path, m
 def test_server_stays_after_a_full_disk_if_another_takes_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     Path("greeter.py").write_text(GREETER)
-    with serve_greeter() as first:
+    with serve_greeter("durable.cli.serving.FAILURE_CHECK_S = 0") as first:  # so that it checks in every phase of the hand-over
         first.line()
         with serve_greeter() as second:
             assert "guest of" in second.line()
