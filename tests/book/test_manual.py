@@ -37,7 +37,7 @@ def test_every_listing_of_the_book_links_to_its_file() -> None:
     """An excerpt doesn't run by itself, and a forge shows an empty box in place of any listing."""
     listing = re.compile(r"^(.*)\n```\{(?:whole|literalinclude)\} (.*)", re.MULTILINE)
     pages = (REPOSITORY / "book/chapters").rglob("*.md")
-    listings = [(page, *found) for page in pages for found in listing.findall(page.read_text("utf8"))]
+    listings = [(page, *match.groups()) for page in pages for match in listing.finditer(page.read_text("utf8"))]
     assert listings
     for page, line_above, path in listings:
         assert line_above == f"Source: [{Path(path).name}]({path})", page
