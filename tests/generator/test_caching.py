@@ -20,7 +20,7 @@ from support.git_command import git
 pytest.importorskip("myst_nb", reason="the extra `book` is not installed")
 
 import sphinx.builders
-from bookmaker import code, marker
+from bookmaker import code, markdown, marker, printed
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import commands, sidebar
 from coursemaker import Course
@@ -294,6 +294,33 @@ def test_command_freezes_its_imports_and_still_closes_the_authors_open_file(tmp_
     course.toc()
     subprocess.run([sys.executable, "-m", "bookstitch", "build"], cwd=tmp_path, check=True)
     assert (tmp_path / "logbook").read_text() == "True True"
+
+
+SEARCH_COUNTING_CONF = """
+import multiprocessing, sys
+
+def note_search(event, arguments):
+    if event == "open" and str(arguments[0]).endswith("entry_points.txt") and multiprocessing.parent_process():
+        print("a fork has searched", flush=True)
+
+def setup(app):
+    sys.addaudithook(note_search)
+    app.connect("source-read", lambda *_: print("in a fork:", bool(multiprocessing.parent_process()), flush=True))
+"""
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="Sphinx reads in one process here")
+def test_forks_do_not_search_for_plugins_again(tmp_path: Path) -> None:
+    course = Course(tmp_path)
+    course.configure(SEARCH_COUNTING_CONF, workers=2, saved=["*.ipynb"])
+    python = {"language_info": {"name": "python", "pygments_lexer": "ipython3"}}
+    cell = {**code("print(42)"), "outputs": [printed("42")]}
+    for number in range(1, 9):
+        course.chapter(f"lesson-{number}", markdown("# Lesson"), cell, **python)
+    course.toc("lesson-*")
+    output = course.build().text
+    assert "in a fork: True" in output
+    assert "a fork has searched" not in output
 
 
 FAULTY_EXTENSION = """
