@@ -185,6 +185,38 @@ async def test_failure_that_the_code_waits_for_is_not_logged(handle, kind, caplo
     assert await run(code, caplog) == (Status.COMPLETED, [])
 
 
+@pytest.mark.parametrize("begin", [
+    lambda ctx: ctx.call(charge, 5), lambda _ctx: asyncio.create_task(remind(5)), lambda ctx: ctx.receive("never", timeout=5),
+], ids=["call", "task", "receive"])  # fmt: skip
+@in_virtual_time
+async def test_shielded_loser_that_fails_later_and_is_awaited_is_not_logged(begin, caplog):
+    """Since Python 3.14, a cancelled shield reports such a failure to the loop."""
+
+    async def code(ctx):
+        failing = begin(ctx)
+        await ctx.first(winner=ctx.sleep(1), loser=asyncio.shield(failing))
+        with pytest.raises((ValueError, KeyError, TimeoutError)):
+            await failing
+
+    assert await run(code, caplog) == (Status.COMPLETED, [])
+
+
+@pytest.mark.parametrize(("call_count", "last_lines"), [
+    (3, []), (4, ["execution 'order' never awaited 1 more of its operations or tasks, which failed too"]),
+    (50, ["execution 'order' never awaited 47 more of its operations or tasks, which failed too"]),
+])  # fmt: skip
+@in_virtual_time
+async def test_three_failures_are_named_and_the_others_counted(call_count, last_lines, caplog):
+    async def code(ctx):
+        ctx.start(child)  # its failure has its own line, and is not counted
+        for _ in range(call_count):
+            ctx.call(charge)
+
+    _, warnings = await run(code, caplog)
+    assert all("card declined" in warning for warning in warnings[:3])
+    assert warnings[3:] == last_lines
+
+
 @in_virtual_time
 async def test_failed_child_has_only_its_own_line(caplog):
     async def code(ctx):
