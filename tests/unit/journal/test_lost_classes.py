@@ -64,6 +64,7 @@ def warnings_for(value, hint, caplog):
     ({"key_SecretWords": PRICE, "other": None}, dict, "[...]", "as dict[str, Decimal | None]"),
     ({"price": PRICE}, dict[str, Any] | None, "['price']", "declare what holds it as dict[str, Decimal]"),
     ({"4242-4242": PRICE}, dict, "[...]", "as dict[str, Decimal]"),
+    ({"anna smith": PRICE}, dict, "[...]", "as dict[str, Decimal]"),
     ([None, PRICE], list, "[1]", "as list[Decimal | None]"),
     ({PRICE}, set, "[0]", "as set[Decimal]"),
     ((PRICE, PRICE), Any, "[0]", "as tuple[Decimal, ...]"),
@@ -139,6 +140,15 @@ def test_open_field_of_a_pydantic_model_is_searched(caplog):
     assert warnings_for({"total": PRICE}, model, caplog) == []
     [warning] = warnings_for(model(total=PRICE, extra=PRICE), model, caplog)
     assert warning.startswith("load: result.extra has the class Decimal")
+
+
+@pytest.mark.parametrize("is_declared", [True, False])
+def test_search_sets_off_no_warning_of_a_deprecated_field(is_declared, caplog, recwarn):
+    pydantic = pytest.importorskip("pydantic")
+    model = pydantic.create_model("Quote", cents=(int, pydantic.Field(deprecated=True)), extra=(Any, None))
+    [warning] = warnings_for(model(cents=1, extra=PRICE), model if is_declared else dict, caplog)
+    assert warning.startswith("load: result.extra has the class Decimal")
+    assert recwarn.list == []
 
 
 @durable.function("lost-load")
