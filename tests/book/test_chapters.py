@@ -188,7 +188,7 @@ def save_programs(page: Path, folder: Path) -> None:
     ("page", "names"),
     [
         (INTRODUCTION, ["status_column.py", "bank.py", "ledger.py", "orders.py"]),
-        (FIRST_WORKFLOW, ["orders.py", "run.py"]),
+        (FIRST_WORKFLOW, ["shipping.py", "run.py"]),
     ],
     ids=["introduction", "first workflow"],
 )
@@ -196,6 +196,16 @@ def test_a_first_page_holds_the_programs_that_its_sessions_run(page: Path, names
     """A forge shows no included file, so these pages hold copies."""
     [folder] = {page.parent / options["folder"] for _, options, _ in directives(page, "terminal")}
     assert printed_programs(page) == {name: (folder / name).read_text("utf8") for name in names}
+
+
+def test_first_programs_share_no_file_and_no_store_so_that_one_folder_can_hold_them_all() -> None:
+    programs = [
+        program for page in (ROOT / "README.md", INTRODUCTION, FIRST_WORKFLOW) for program in printed_programs(page).items()
+    ]
+    file_names = [file_name for file_name, _ in programs]
+    store_names = [name for _, source in programs for name in re.findall(r'durable\.open\("(.*?)"', source)]
+    assert len(set(file_names)) == len(file_names) == 7
+    assert len(set(store_names)) == len(store_names) == 3
 
 
 @pytest.mark.slow
