@@ -13,6 +13,7 @@ from __future__ import annotations
 import copy
 import json
 import math
+import re
 import tempfile
 import threading
 import time
@@ -47,6 +48,7 @@ START_TIMEOUT_S = 300  # a kernel on two busy cores, first import of everything
 STARTS_MAX = 3  # Jupyter picks a kernel's ports before the kernel binds them, and another process may take one in between
 OUTPUT_TIMEOUT_S = 60  # from a cell's end until its last output arrives
 DEAD_KERNEL_ERROR = "DeadKernelError"
+KERNEL_GONE_OR_SILENT = re.compile("[Kk]ernel (died|didn't respond)")  # in the words of jupyter_client and `describe_failure`
 CONTINUED_STORE = (
     "continued the store {}, so it may replay an earlier run or another notebook; to start afresh, open a temporary folder"
 )
@@ -205,8 +207,9 @@ def run_cells(settings: Settings, result: Result, notebook: Any, work_folder: Pa
             return [f"{cell_name(started_cells[-1])}: {cause}"]
         if CANCELLED.is_set():
             break
-    last_console_line = last_line((work_folder / "console").read_text("utf8", "replace"))
-    return [f"the kernel did not start in {STARTS_MAX} attempts: {last_console_line or cause}"]
+    if KERNEL_GONE_OR_SILENT.search(cause):  # after an exception of ours, the console has only a banner, or the kernel's end
+        cause = last_line((work_folder / "console").read_text("utf8", "replace")) or cause
+    return [f"the kernel did not start in {STARTS_MAX} attempts: {cause}"]
 
 
 def exception_problems(notebook: Any, note: str = "") -> list[str]:
