@@ -47,6 +47,27 @@ reply = handlers["kernel_info_request"]
 handlers["kernel_info_request"] = lambda *arguments: sys.stdout.flush() or reply(*arguments)
 """
 JOB = "jobs.put_nowait(6 * 7)\nawait jobs.join()"
+FINALIZER_THAT_LOGS = """import logging
+logging.basicConfig(format="%(message)s")
+with logging.root.handlers[0].lock:  # as within any call of the log
+    get_ipython().kernel.iopub_thread.schedule(lambda: logging.warning("a session was never closed"))
+    logging.warning("row 1")
+"""
+# The thread for output stands still, as it does while the build is paused. It continues once the cell's end has been queued.
+STALL = """import sys, threading
+type(sys.stdout).flush_timeout = 0.01
+resume = threading.Event()
+get_ipython().kernel.iopub_thread.schedule(resume.wait)
+publish_status = get_ipython().kernel._publish_status
+get_ipython().kernel._publish_status = lambda *arguments: (publish_status(*arguments), resume.set())
+"""
+UNKNOWN_STREAMS = """import io, sys, unittest.mock, ipykernel.iostream
+from bookstitch.kernels import kernel_launcher
+with unittest.mock.patch.multiple(sys, stdout=io.StringIO(), stderr=io.StringIO()):
+    kernel_launcher.keep_text_of_slow_flushes()
+ipykernel.iostream.print("IOStream.flush timed out")
+ipykernel.iostream.print("another complaint")
+"""
 FLUSH_TIMEOUT_S = 10  # after which ipykernel would complain into the cell's output
 
 
@@ -73,6 +94,27 @@ def test_kernel_waits_for_a_build_that_has_fallen_behind(course: Lessons, monkey
     course.chapter("walk", code(ANIMATION))
     course.execute()
     assert course.printed("walk").split() == [str(step) for step in range(0, 4000, 100)]
+
+
+def test_log_call_ends_although_the_thread_for_output_waits_for_its_lock(course: Lessons) -> None:
+    """The garbage collector may run a finalizer on that thread."""
+    course.options = {"timeout": 120}
+    course.chapter("rows", code(FINALIZER_THAT_LOGS))
+    course.execute()
+    assert sorted(course.printed("rows").splitlines()) == ["a session was never closed", "row 1"]
+
+
+def test_flush_that_gives_up_keeps_every_line_in_its_place(course: Lessons) -> None:
+    """This fails if ipykernel drops the private names that `kernel_launcher.queue_text` uses."""
+    course.chapter("rows", code(STALL + "print(1)\ndisplay(2)\nprint(3, file=sys.stderr)\ndisplay(4)\nprint(5)"))
+    course.execute()
+    assert [output.get("text") or output.data["text/plain"] for output in course.shown("rows")] == ["1\n", "2", "3\n", "4", "5\n"]
+
+
+def test_kernel_without_those_private_names_still_runs(course: Lessons) -> None:
+    course.chapter("rows", code(UNKNOWN_STREAMS))
+    course.execute()
+    assert course.printed("rows") == "another complaint"
 
 
 def test_run_ends_although_a_thread_floods_the_build_after_the_last_cell(course: Lessons, monkeypatch: pytest.MonkeyPatch) -> None:

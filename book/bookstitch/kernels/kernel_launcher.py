@@ -19,6 +19,7 @@ from typing import Any
 EDITOR_MODULES = ("debugpy", "jedi")  # the debugger and the completer, which a kernel does without if it cannot import them
 QUESTION_SIGN = "BOOKSTITCH_QUESTION_SIGN"  # the variable that names the file which `end_at_first_input` makes
 POSIX_SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
+FLUSH_COMPLAINT = "IOStream.flush timed out"  # ipykernel prints it, and has no other hook for that event
 GENERATOR = Path(__file__).parents[1]
 
 
@@ -65,9 +66,31 @@ def end_at_first_input(kernel: Any, sign_file: Path) -> None:
 def wait_for_slow_reader(iopub_thread: Any) -> None:
     """Let the kernel wait for a build that has fallen behind. By default, ZeroMQ drops the output, and tells nobody."""
     never_drop = importlib.import_module("zmq").XPUB_NODROP
-    stream_class = importlib.import_module("ipykernel.iostream").OutStream
-    stream_class.flush_timeout = None  # or a long wait would print "IOStream.flush timed out" into the page
     iopub_thread.schedule(lambda: iopub_thread.socket.set(never_drop, 1))  # only its own thread may touch a socket
+
+
+def keep_text_of_slow_flushes() -> None:
+    """Let a flush that gives up queue its text, and not complain in the page. That text would otherwise follow its cell's end.
+
+    The flush needs its timeout: a log call flushes with its handler's lock, which a finalizer on the output's thread may wait for.
+    """
+    streams = (sys.stdout, sys.stderr)
+
+    def replace_complaint(*words: object, **options: Any) -> None:
+        if words != (FLUSH_COMPLAINT,):
+            print(*words, **options)
+            return
+        for stream in streams:
+            with if_it_fits():
+                queue_text(stream)
+
+    vars(importlib.import_module("ipykernel.iostream"))["print"] = replace_complaint
+
+
+def queue_text(stream: Any) -> None:
+    if stream._buffer_lock.acquire(timeout=1):  # the waiting finalizer may have interrupted the holder of this lock
+        stream._buffer_lock.release()
+        stream._flush()
 
 
 def finish_last_reply(control_thread: Any) -> None:
@@ -100,6 +123,7 @@ def main() -> None:
         os._exit(1)  # an ordinary exit can hang on the sockets that are open already
     with if_it_fits():
         wait_for_slow_reader(app.iopub_thread)
+        keep_text_of_slow_flushes()
     if QUESTION_SIGN in os.environ:
         end_at_first_input(app.kernel, Path(os.environ.pop(QUESTION_SIGN)))
     plots = runpy.run_path(str(GENERATOR / "kernels" / "kernel_plots.py"))
