@@ -246,7 +246,7 @@ def test_endless_printing_stops_at_the_limit_and_names_its_cell(course: Lessons)
         "from IPython.display import clear_output\nfor _ in range(3):\n    clear_output(wait=True)\n    print('x' * 600_000)"
     )
     course.chapter("lab", code(animation), code("n = 1\nwhile n: print('x' * 100)"), bookstitch={"output_limit": 1, "timeout": 30})
-    with pytest.raises(BookError, match="cell 2: printed more than 1 MB"):
+    with pytest.raises(BookError, match="cell 2: printed more than 1 MB or 25,000 lines of text, 10 MB of pictures and HTML"):
         course.execute()
 
 

@@ -59,4 +59,6 @@ class LimitedEngine(Engine):  # type: ignore[misc]
 
 def describe_limit(limit_mb: float) -> str:
     limit_chars = int(limit_mb * 1_000_000)
-    return f"{limit_mb:g} MB, {limit_chars // LINE_CHARS_MIN:,} lines or {limit_chars // OUTPUT_CHARS_MIN:,} pieces of output"
+    text_limit = f"{limit_mb:g} MB or {limit_chars // LINE_CHARS_MIN:,} lines of text"
+    rich_limit = f"{limit_mb * RICH_OUTPUT_FACTOR:g} MB of pictures and HTML"
+    return f"{text_limit}, {rich_limit}, or {limit_chars // OUTPUT_CHARS_MIN:,} pieces of output"
