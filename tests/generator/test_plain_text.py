@@ -55,6 +55,15 @@ def test_tag_in_a_title_is_text_in_every_page(tmp_path: Path, theme: str) -> Non
     assert "&amp;lt;" not in course.html("tags")
 
 
+def test_authors_template_that_escapes_the_title_shows_it_once_escaped(tmp_path: Path) -> None:
+    course = Course(tmp_path)
+    course.configure("html_theme = 'sphinx_book_theme'\ntemplates_path = ['_templates']", run=False)
+    course.write("_templates/page.html", "{{ pagetitle|e }}, {{ pagetitle }}")
+    course.page("index", "# Q&A on `<b>`")
+    course.build("-W")
+    assert course.html("index") == "Q&amp;A on &lt;b&gt;, Q&amp;A on &lt;b&gt;"
+
+
 def test_fence_without_a_language_has_no_error_colours_and_python_keeps_its_own(tmp_path: Path) -> None:
     course = Course(tmp_path)
     course.configure(run=False)

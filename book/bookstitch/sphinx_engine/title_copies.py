@@ -20,6 +20,15 @@ LINK_TAG_OR_ID = re.compile(r"""</?a\b[^<>]*>|\sid\s*=\s*(?:"[^"]*"|'[^']*'|[^\s
 SEARCH_TAKES_HTML = sphinx.version_info < (9,)  # later versions escape a result's title themselves
 
 
+class EscapedText(str):
+    """Text that Jinja's filter `e`, in an author's template, does not escape a second time."""
+
+    __slots__ = ()
+
+    def __html__(self) -> str:
+        return str(self)
+
+
 def drop_anchors(app: Any, doctree: nodes.document) -> None:
     """A browser goes to the first element with an id, and the menus precede the article. A link cannot hold another link either."""
     env = app.env
@@ -54,7 +63,7 @@ def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _do
 def escape_printed_title(app: Any, docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
     """The book theme writes a title's text as HTML, into a box that only print shows. A `<table>` there would swallow the page."""
     if "pagetitle" in context and docname in app.env.titles:
-        context["pagetitle"] = html.escape(clean_astext(app.env.titles[docname]))
+        context["pagetitle"] = EscapedText(html.escape(clean_astext(app.env.titles[docname])))
 
 
 def escape_header_links(app: Any, _docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
