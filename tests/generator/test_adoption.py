@@ -408,3 +408,20 @@ def test_site_has_exactly_the_listed_pages_whatever_their_names(course: Course) 
     assert re.findall(r'href="([^"]*)"><span[^>]*>it<', course.html("README")) == ["C%23.html", "index-page.html#lesson"]
     assert not list(course.root.glob("_build/html/**/exam*"))
     assert "exam [draft].ipynb is not in _toc.yml" in built.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_jupyter_book", [True, False])
+def test_table_of_contents_in_the_old_format_names_a_command_that_converts_it(tmp_path: Path, is_jupyter_book: bool) -> None:
+    course = Course(tmp_path)
+    course.add("intro.md", "lesson.ipynb", text="# A lesson")
+    course.write("_toc.yml", "- file: intro\n- file: lesson\n")
+    if is_jupyter_book:
+        course.write("_config.yml", "title: Lessons\n")
+    assert toc_file.OLD_FORMAT in course.run("bookstitch.__main__", "init").text
+    refusal = course.run("bookstitch.__main__", "build")
+    assert refusal.status == 1
+    program = "jupyter-book" if is_jupyter_book else "sphinx-etoc"
+    [arguments] = re.findall(f"`{program} (.*?)`", refusal.text)
+    course.run("jupyter_book.cli.main" if is_jupyter_book else "sphinx_external_toc.cli", *arguments.split())
+    assert course.run("bookstitch.__main__", "build", "-W").status == 0
