@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -35,13 +36,25 @@ print(database.execute("select count(*) from orders").fetchone()[0])
 database.execute("insert into orders values (1)");
 """
 SQLITE_WITH_LOG = SQLITE.replace("database.execute(", "database.execute('pragma journal_mode = wal')\ndatabase.execute(", 1)
+SHELF = "import shelve\nwith shelve.open('orders') as orders:\n    print(len(orders))\n    orders[str(len(orders))] = 1"
+# Debian's Python keeps a shelf with this engine, which writes `orders.db` unseen. Another build of that version can borrow it.
+WITH_NDBM = """import dbm, sys
+sys.path.append("/usr/lib/python%d.%d/lib-dynload" % sys.version_info[:2])
+import dbm.ndbm
+dbm._names.sort(key=lambda name: name != "dbm.ndbm")
+"""
 PROGRAMS = {
     "rocksdb": DURABLE,
     "leveldb": DURABLE.replace('"orders.db"', '"leveldb:orders.db"'),
     "sqlite": SQLITE,
     "sqlite with a log": SQLITE_WITH_LOG,
-    "shelve": "import shelve\nwith shelve.open('orders') as orders:\n    print(len(orders))\n    orders[str(len(orders))] = 1",
+    "shelve": SHELF,
+    "shelve with ndbm": WITH_NDBM + SHELF,
 }
+READ_ONLY = """from rocksdict import AccessType, Options, Rdict
+print(len(list(Rdict("orders.db", Options(raw_mode=True), access_type=AccessType.read_only()).keys())))
+"""
+AS_ON_WINDOWS = "import os\nos.utime('orders.db/' + 'LOCK')"  # there, RocksDB makes this file anew at each opening
 DELETE = "import shutil\nshutil.rmtree('orders.db', ignore_errors=True)"
 
 
@@ -54,6 +67,8 @@ def course(tmp_path: Path) -> Lessons:
 def program(request: pytest.FixtureRequest) -> str:
     if request.param == "leveldb":
         pytest.importorskip("plyvel")
+    if "ndbm" in request.param and subprocess.run([sys.executable, "-c", WITH_NDBM], check=False).returncode:
+        pytest.skip("this Python has no dbm.ndbm")
     return PROGRAMS[request.param]
 
 
@@ -64,6 +79,58 @@ def run_as_author(folder: Path, program: str) -> str:
 def printed_by_all(course: Lessons) -> list[str]:
     notebooks = [with_outputs(course.settings, result) for result in course.results().values()]
     return [output.text.strip() for notebook in notebooks for cell in notebook.cells for output in cell.outputs]
+
+
+def zipped_folders(course: Lessons) -> set[str]:
+    names = Archive(course.settings, course.results().values()).source_by_name
+    return {name.parent.as_posix() for name in names if name.suffix != ".ipynb"}
+
+
+def in_demos(program: str) -> str:
+    return program.replace("orders.db", "demos/orders.db")
+
+
+@pytest.mark.parametrize("kind", ["demo", "chapter"])
+def test_lone_notebook_with_a_database_runs_once(course: Lessons, program: str, kind: str) -> None:
+    write_notebook = course.notebook if kind == "demo" else course.chapter
+    write_notebook("01-shop", code(program))
+    course.execute()
+    assert printed_by_all(course) == ["0"]
+    assert course.execute() == []
+
+
+@pytest.mark.parametrize("program", ["rocksdb", "leveldb"], indirect=True)
+def test_chapter_that_opens_a_demos_store_reruns_neither(course: Lessons, program: str) -> None:
+    course.notebook("01-shop", code(program))
+    course.chapter("look", code(in_demos(program)))
+    course.execute()
+    assert course.execute() == []
+    course.chapter("look", code(in_demos(program)), code("edited = True"))
+    assert course.execute(only=["look.ipynb"]) == ["look.ipynb"]
+    assert course.execute() == []
+    assert printed_by_all(course) == ["0", "2"]
+
+
+def test_demo_and_chapter_that_continue_the_authors_store_settle(course: Lessons) -> None:
+    course.notebook("01-shop", code(DURABLE))
+    course.chapter("look", code(in_demos(DURABLE)))
+    run_as_author(course.root / "demos", DURABLE)
+    course.execute()
+    assert course.execute() == []
+    course.chapter("look", code(in_demos(DURABLE)), code("edited = True"))
+    assert course.execute() == ["look.ipynb"]
+    assert course.execute() == [1, "look.ipynb"]  # the demo may be there to show what the chapter has stored
+    assert course.execute() == []
+
+
+def test_demo_that_only_reads_a_store_catches_up_with_a_chapter(course: Lessons) -> None:
+    course.notebook("01-look", code(READ_ONLY))
+    course.chapter("shop", code(in_demos(DURABLE)))
+    run_as_author(course.root / "demos", DURABLE)
+    course.execute()
+    assert course.execute() == [1]
+    assert course.execute() == []
+    assert printed_by_all(course)[0] == run_as_author(course.root / "demos", READ_ONLY)
 
 
 def test_demos_that_share_a_database_run_once_and_in_order(course: Lessons, program: str) -> None:
@@ -137,8 +204,27 @@ def test_zip_leaves_out_only_the_stores_that_builds_have_made(course: Lessons) -
     run_as_author(course.root, DURABLE)
     course.execute()
     course.execute(force=True)
-    names = Archive(course.settings, course.results().values()).source_by_name
-    assert {name.parent.as_posix() for name in names if name.suffix != ".ipynb"} == {"orders.db"}
+    assert zipped_folders(course) == {"orders.db"}
+
+
+@pytest.mark.parametrize("change", ["LOCK is rewritten", "LOCK is missing", "IDENTITY is missing"])
+def test_zip_keeps_the_authors_store_although_a_run_makes_one_of_its_first_files(course: Lessons, change: str) -> None:
+    course.notebook("01-shop", code(DURABLE), code(AS_ON_WINDOWS if "rewritten" in change else "pass"))
+    run_as_author(course.root / "demos", DURABLE)
+    if "missing" in change:
+        (course.root / "demos/orders.db" / change.split()[0]).unlink()
+    course.execute()
+    assert printed_by_all(course) == ["1"]
+    assert zipped_folders(course) == {"demos/orders.db"}
+
+
+def test_zip_keeps_a_store_that_the_author_has_put_in_the_place_of_a_builds(course: Lessons) -> None:
+    course.chapter("shop", code(DURABLE))
+    course.execute()
+    shutil.rmtree(course.root / "orders.db")
+    run_as_author(course.root, DURABLE)
+    course.execute()
+    assert zipped_folders(course) == {"orders.db"}
 
 
 def test_authors_store_keeps_a_chapters_change_and_is_neither_copied_nor_offered(course: Lessons) -> None:

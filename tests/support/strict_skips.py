@@ -20,6 +20,7 @@ ALLOWED_REASONS = (
     "Python 3.11 has no",
     "Python 3.12",
     "a longdouble is a float",
+    "has no dbm.ndbm",
     # Another session runs the test.
     "nox -s jupyter-book-2",
     "nox -s sweep",

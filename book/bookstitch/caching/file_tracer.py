@@ -102,6 +102,8 @@ class Tracer:
             elif event in FILE_EVENTS:
                 for kind, path in file_uses(event, arguments):
                     self.note_use(kind, path)
+                if module_of(caller) == "dbm":  # it tries a shelf's possible files, and then native code opens the right one
+                    self.note_use(MODIFY, arguments[0])
             elif not module_of(caller).startswith(IMPORTERS):
                 self.note_use(LIST, arguments[0] or os.curdir)
         except Exception:  # for example, not a usable path; an error here would fail the author's program

@@ -25,7 +25,7 @@ from bookstitch.files import write_atomically
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Key
 from bookstitch.notebooks.results import Result
-from bookstitch.writes import products
+from bookstitch.writes import products, stores
 from bookstitch.writes.run_record import OVERWRITES, WRITTEN
 from bookstitch.writes.writing_code import database_names, may_write
 
@@ -125,6 +125,17 @@ def refresh_records(
         for name in record.get(OVERWRITES, ()):
             sources_by_name[name] |= fingerprints | new_fingerprints
             sources_by_name[name][settings.name(result.demo.path)] = fingerprint(settings, result.demo.path)
+
+
+def own_stores(settings: Settings, written_files: Mapping[Key, set[Path]]) -> dict[Key | None, set[Path]]:
+    """Return, by notebook, the folders of the stores that it has made, or has just opened for writing."""
+    folders_by_key: dict[Key | None, set[Path]] = defaultdict(set)
+    for key, paths in written_files.items():
+        folders_by_key[key].update(path.parent for path in paths if path.name == stores.CURRENT)
+    for path, product in products.load(settings).items():
+        if path.name in stores.FIRST_FILES:
+            folders_by_key[product.notebook].add(path.parent)
+    return folders_by_key
 
 
 def outdate_readers(

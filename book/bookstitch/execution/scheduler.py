@@ -129,8 +129,9 @@ def execute(
         originals.recover(settings)
         execution = Execution(settings, force=force, only=only, on_start=on_start, on_end=on_end)
         execution.waiting_keys.update(result.demo.key for result in results if execution.why_due(result))
-        execution.run_demos([result for result in results if not result.demo.is_chapter])
-        execution.run_chapters([result for result in results if result.demo.is_chapter])
+        demos = [result for result in results if not result.demo.is_chapter]
+        execution.run_demos(demos)
+        execution.run_chapters([result for result in results if result.demo.is_chapter], demos)
         execution.keep_current_despite_writes(results)
         if execution.problems_by_key:
             raise BookError(sorted(problem for problems in execution.problems_by_key.values() for problem in problems))
@@ -249,6 +250,7 @@ class Execution:
         self.may_have_written_files = False  # whether a notebook that may write files has run
         self.run_counts: Counter[Key] = Counter()
         self.seconds_by_key: dict[Key, float] = {}  # of each notebook's last run
+        self.written_files_by_key: dict[Key, set[Path]] = {}  # by each notebook's last run
         self.problems_by_key: dict[Key, list[str]] = {}  # of the notebooks that stop the build
 
     def is_selected(self, result: Result) -> bool:
@@ -299,10 +301,24 @@ class Execution:
             ordering.refresh_records(self.settings, list(filter(self.is_selected, ordered_demos)), written_files, ())
             self.keep_current_despite_writes(demos)
 
-    def run_chapters(self, chapters: list[Result]) -> None:
+    @contextlib.contextmanager
+    def ignoring_writes_to_own_stores(self, demos: list[Result]) -> Iterator[None]:
+        """Keep the demos current, although the chapters in this block open their stores. Each would rerun the other for ever.
+
+        This holds only for a demo's `ordering.own_stores`. Any other reader runs again, to show what a chapter has stored.
+        """
+        folders_by_key = ordering.own_stores(self.settings, self.written_files_by_key)
+        owners = [result for result in demos if folders_by_key.get(result.demo.key) and not is_due(self.settings, result)]
+        yield
+        written_files = set().union(*self.originals.unedited_files_by_notebook().values())
+        for result in owners:
+            store_files = {path for path in written_files if path.parent in folders_by_key[result.demo.key]}
+            ordering.refresh_records(self.settings, [result], {result.demo.key: store_files}, ())
+
+    def run_chapters(self, chapters: list[Result], demos: list[Result]) -> None:
         if not self.due_runs(chapters):
             return
-        with self.originals:
+        with self.ignoring_writes_to_own_stores(demos), self.originals:
             self.run_in_order(chapters)
             written_files = self.originals.unedited_files_by_notebook()
         current_chapters = [result for result in chapters if self.is_selected(result) or self.run_counts[result.demo.key]]
@@ -349,6 +365,7 @@ class Execution:
         with reasons.noting_run(self.settings, result):
             problems, written_files = run(self.settings, result, self.originals)
         self.seconds_by_key[demo_key] = time.monotonic() - start_time
+        self.written_files_by_key[demo_key] = written_files
         with self.start_lock:
             self.on_end(result)
         self.run_counts[demo_key] += 1

@@ -78,7 +78,7 @@ def keep_text_of_slow_flushes() -> None:
 
     def replace_complaint(*words: object, **options: Any) -> None:
         if words != (FLUSH_COMPLAINT,):
-            print(*words, **options)
+            print(*words, **options)  # noqa: T201 (it is ipykernel's)
             return
         for stream in streams:
             with if_it_fits():

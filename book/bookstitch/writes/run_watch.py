@@ -212,8 +212,7 @@ class RunWatch:
             if all(version_of(path) == self.earlier_versions.get(path) for path in paths):
                 continue
             self.store_files |= paths
-            lock_version = version_of(used_store / stores.LOCK)
-            if lock_version and lock_version == self.earlier_versions.get(used_store / stores.LOCK):
+            if any(version_of(path) == self.earlier_versions.get(path) for path in stores.first_files(used_store)):
                 self.continued_stores.add(used_store)
 
     def find_changes(self, compared_paths: Iterable[Path]) -> None:

@@ -16,8 +16,9 @@ from bookstitch.caching.file_tracer import version_of
 from bookstitch.caching.traces import Version
 from bookstitch.files import files
 
-LOCK = "LOCK"  # the engine makes this file with its folder, and never writes it again
-FOLDER_SIGNS = (LOCK, "CURRENT")
+FIRST_FILES = ("IDENTITY", "LOCK")  # an engine makes them with its folder
+CURRENT = "CURRENT"  # an engine replaces it whenever it opens the store for writing
+FOLDER_SIGNS = ("LOCK", CURRENT)
 LOG_SUFFIXES = ("-wal", "-journal", ".wal")
 ENGINE_SUFFIXES = (*LOG_SUFFIXES, "-shm")
 ENGINE_SUFFIX = re.compile(f"({'|'.join(map(re.escape, ENGINE_SUFFIXES))})$")
@@ -25,6 +26,14 @@ ENGINE_SUFFIX = re.compile(f"({'|'.join(map(re.escape, ENGINE_SUFFIXES))})$")
 
 def is_store_folder(folder: Path, earlier_versions: Mapping[Path, Version]) -> bool:
     return all(version_of(folder / name) or earlier_versions.get(folder / name) for name in FOLDER_SIGNS)
+
+
+def first_files(folder: Path) -> list[Path]:
+    """Return the `FIRST_FILES` that a store has. If one of them is older than a run, so is the store.
+
+    Neither is enough alone: on Windows, RocksDB rewrites LOCK. LevelDB has no IDENTITY, and RocksDB adds a missing one.
+    """
+    return [folder / name for name in FIRST_FILES if version_of(folder / name)]
 
 
 def store_of(path: Path, earlier_versions: Mapping[Path, Version]) -> Path | None:
