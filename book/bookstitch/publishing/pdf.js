@@ -1,5 +1,5 @@
 // Gets the joined document ready to print (see pdf.py). Returns null if it has formulas and no MathJax, and otherwise those that fail.
-async (pageNumbers) => {
+async ([pageNumbers, columnPx]) => {
   for (const place of document.querySelectorAll(".page-number")) place.textContent = pageNumbers[place.dataset.anchor] ?? "";
   await window.MathJax?.startup?.promise;
   const canTypeset = Boolean(window.MathJax?.typesetPromise);
@@ -18,5 +18,13 @@ async (pageNumbers) => {
     }
   }
   await document.fonts.ready;
+  // Let wide-blocks.js measure now, in the paper's column. Chromium has counted the sheets before a script can see its layout.
+  const article = document.querySelector("article") ?? document.body;
+  document.documentElement.style.width = `${columnPx}px`;
+  const paddingPx = columnPx - article.offsetWidth;   // of the body, if the book gives it any
+  dispatchEvent(new Event("beforeprint"));
+  document.documentElement.style.width = "";
+  // A book's own @page may leave a narrower column. This query changes when the paper replaces the window.
+  matchMedia(`(width: ${innerWidth}px)`).onchange = () => { window.printedColumnPx ??= article.offsetWidth + paddingPx; };
   return canTypeset || !document.querySelector(".math") ? failures : null;
 }

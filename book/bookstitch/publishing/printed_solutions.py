@@ -5,6 +5,7 @@ Each solution leaves a line that names its page, and has a heading that leads ba
 
 from __future__ import annotations
 
+import re
 from copy import copy
 from typing import TYPE_CHECKING
 
@@ -31,13 +32,22 @@ def take_solutions(article: Tag) -> list[Markup]:
     for element in article.select(f"{SOLUTION_SELECTOR}, details"):
         summary = element.select_one(":scope > summary")
         has_solution_title = summary is not None and summary.get_text().strip().casefold() in solution_titles
+        is_solution = has_solution_title or element.css.match(SOLUTION_SELECTOR) or is_solution_tab(element, solution_titles)
         is_in_article = any(parent is article for parent in element.parents)  # and not in a solution that has been taken
-        if is_in_article and (has_solution_title or element.css.match(SOLUTION_SELECTOR)):
+        if is_in_article and is_solution:
             if summary and has_solution_title:
                 summary.extract()
             printed_solutions.append(move_solution(element, f"{article['id']}solution_{len(printed_solutions) + 1}"))
     add_page_numbers_to_quiz_pointers(article)
     return printed_solutions
+
+
+def is_solution_tab(element: Tag, solution_titles: set[str]) -> bool:
+    """Whether the page hides a tab at first, and its label mentions a solution, as "Solution 2" and "Show answer" do."""
+    if not element.css.match(".printed-tab ~ .printed-tab"):
+        return False
+    label = element.select("summary")[0].get_text().casefold()
+    return any(re.search(f"(?<![a-z]){re.escape(title)}", label) for title in solution_titles)
 
 
 def move_solution(solution: Tag, anchor: str) -> Markup:

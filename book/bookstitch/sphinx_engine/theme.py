@@ -12,7 +12,7 @@ from myst_nb.sphinx_ import NbMetadataCollector
 from sphinx.application import Sphinx
 
 STATIC = Path(__file__).parents[1] / "static"
-THEME_SCRIPT = STATIC / "book-theme.js"
+THEME_SCRIPTS = (STATIC / "book-theme.js", STATIC / "wide-blocks.js")
 WIDGETS_SCRIPT = STATIC / "widgets.js"
 
 
@@ -30,7 +30,8 @@ def on_builder(app: Sphinx) -> None:
     """Leave out the bar that the parent theme would add above each page. It only repeats the search field."""
     if is_book_theme(app):
         app.builder.theme_options.setdefault("navbar_persistent", [])  # type: ignore[attr-defined]
-        app.add_js_file(THEME_SCRIPT.name)
+        for script in THEME_SCRIPTS:
+            app.add_js_file(script.name)
 
 
 def on_page(app: Sphinx, docname: str, _template: str, _context: dict[str, Any], _doctree: Any) -> None:
@@ -40,7 +41,7 @@ def on_page(app: Sphinx, docname: str, _template: str, _context: dict[str, Any],
 
 def scripts(app: Sphinx) -> list[Path]:
     """Return the scripts that the site's pages load."""
-    paths = [THEME_SCRIPT] if is_book_theme(app) else []
+    paths = list(THEME_SCRIPTS) if is_book_theme(app) else []
     if any(has_widgets(app, docname) for docname in app.env.found_docs):
         paths.append(WIDGETS_SCRIPT)
     return paths
