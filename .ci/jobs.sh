@@ -40,7 +40,7 @@ build_with_newest() { # install a distribution with no lock, as into a user's ow
 library_with_newest() {
     build_with_newest '.[cli,book]'
     ../env/bin/durable --help
-    ../env/bin/python tests/released/v9/check.py # finishes the workflows of a killed program
+    ../env/bin/python tests/released/v10/check.py # finishes the workflows of a killed program
 }
 
 job() { # run a command, and show its output in one piece; that of a failure is kept for the end

@@ -21,7 +21,7 @@ BEFORE_ENCODING_2 = "a46d8201"
 """The commit of the last release without encoding 2."""
 RELEASE_0_3 = "5b87bc34"
 """The commit of the first release with encoding 2."""
-LATEST = "1c538638"
+LATEST = "e6f0d536"
 """The commit of the newest release in ``tests/released``."""
 
 
