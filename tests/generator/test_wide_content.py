@@ -23,6 +23,7 @@ from durable import notebook
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
 LESSONS = ("week1/frames", "week1/formulas", "week2/tabs", "week2/sizes")
+TEXT_POINTS = 12.5 * 0.75
 GREEN = [0, 1, 0]
 RED = [1, 0, 0]
 ADDRESS = "https://example.org/data?query=" + "station%3DA1%26" * 12
@@ -52,6 +53,13 @@ def shaded(colour):
     return output(f'<style type="text/css">#T_scores_row0_col0 {{ background-color: {colour}; }}</style>{table}')
 
 
+def scrolling(word):
+    rows = "".join(f"<tr><td>{cell}</td></tr>" for cell in columns(word, 60))
+    return output(
+        f'<style>#T_{word} {{ display: block; max-height: 99px; overflow: auto; }}</style><table id="T_{word}">{rows}</table>'
+    )
+
+
 def tabs(text_by_label):
     items = "".join(f":::{{tab-item}} {label}\n{text}\n:::\n" for label, text in text_by_label.items())
     return markdown(f"::::{{tab-set}}\n{items}::::")
@@ -67,11 +75,13 @@ def write_lessons(course):
         markdown(html_table(columns("raw", 12), 'id="wide"')),
         markdown(f"::::{{grid}} 1 1 2 2\n:::{{grid-item-card}}\n{markdown_table('carded')}\n:::\n::::"),
         shaded("#00ff00"),
-        output('<iframe src="map.html?zoom=2" width="1200" height="60"></iframe>'),
+        scrolling("row"),
+        output('<style>#more { display: none; }</style><div id="more">revealed</div>'),
+        output('<iframe src="map.html?zoom=2" width="1200" height="300"></iframe>'),
         markdown('<object data="legend.html" height="60"></object> <iframe src=""></iframe> <iframe src="./"></iframe>'),
         tabs({"Linux": "almond", "Windows": "birch"}),
     )
-    course.write("week1/map.html", '<p style="text-align: right">eastcoast')
+    course.write("week1/map.html", '<p style="margin: 250px 0 0 1050px">eastcoast')
     course.write("week1/legend.html", "contours")
     course.chapter(
         "week1/formulas",
@@ -83,8 +93,9 @@ def write_lessons(course):
         "week2/tabs",
         markdown("# Tabs"),
         tabs({"Exercise": "cedar", "Table": markdown_table("tabbed"), "Solution": "damson", "Show answer 2": "elder"}),
-        tabs({"Exact solution": "fir", "Resolution": "ginkgo"}),
-        output(notebook.tabs({"Ada <1>": notebook.table([{"tree": "hazel"}]), "Bob": notebook.table([{"tree": "ivy"}])}).html),
+        tabs({"Hint": ":class-content: only-on-screen\nunprinted", "Solution 3": "juniper"}),
+        tabs({"Reveal": ":class-label: solution\nkauri", "Exact solution": ":selected:\nfir", "Resolution": "ginkgo"}),
+        output(notebook.tabs({"Ada <1>": notebook.table([{"tree": "hazel"}]), "Answer": notebook.table([{"tree": "ivy"}])}).html),
         shaded("#ff0000"),
     )
     course.chapter(
@@ -93,7 +104,10 @@ def write_lessons(course):
         markdown(html_table(["stretched", "1"], 'style="width: 100%"')),
         markdown(html_table(["measured", "end"], 'style="width: 1200px"')),
         markdown(f"| Data | Source |\n|---|---|\n| linked | <{ADDRESS}> |"),
+        markdown(f'<div style="width: 99px">{html_table(["boxed", *columns("box", 3)])}</div>'),
+        output(html_table(["percentage"], 'style="min-width: 110%"')),
         markdown(html_table(["crowded", *range(100, 118)])),
+        output('<table id="board"><tr><td style="width: 8px; height: 8px"></td></tr></table>'),
         output(f'<table id="output">{TWO_NUMBERS}</table>'),
         markdown(f'<table id="prose">{TWO_NUMBERS}</table>\n\n<table id="classed" class="results">{TWO_NUMBERS}</table>'),
         markdown(f'<table id="attribute" cellpadding="2">{TWO_NUMBERS}</table>'),
@@ -107,11 +121,12 @@ def course(tmp_path_factory):
     new_course.page("README", "# Tides")
     write_lessons(new_course)
     new_course.page("narrow", f"# Narrow\n\n<style>@page {{ margin: 50mm; }}</style>\n\n{markdown_table('narrow')}")
+    new_course.page("broad", f"# Broad\n\n<style>@page {{ size: A3 landscape; }}</style>\n\nordinary\n\n{markdown_table('broad')}")
     adopt(new_course.root, run=False)
-    handouts = {"sheet.pdf": list(LESSONS), "narrow.pdf": ["narrow"]}
+    handouts = {"sheet.pdf": list(LESSONS), "narrow.pdf": ["narrow"], "broad.pdf": ["broad"]}
     new_course.append("conf.py", f"extensions += ['sphinx_design']\nbookstitch_handouts = {handouts}")
     new_course.build("-W")
-    # The narrow page's style would reach every sheet of the whole book.
+    # The styles of those two pages would reach every sheet of the whole book.
     pages = [pdf.Page(name, name, "", 1) for name in LESSONS]
     site = new_course.root / "_build/html"
     (site / "book.pdf").write_bytes(pdf.print_pages(site, pdf.Cover("Tides", "", ""), pages))
@@ -150,10 +165,11 @@ def test_pdf_has_every_word_of_each_page(course, lesson):
 
 def test_handout_has_every_word_and_only_the_solutions_at_its_back(course):
     moved_words = {word for lesson in LESSONS for word in missing_words(course, "sheet.pdf", lesson)}
-    assert moved_words == {"damson", "Show", "answer", "elder"}
+    solutions = {"damson", "elder", "ivy", "juniper", "kauri"}
+    assert moved_words - {"Answer", "Reveal", "Show", "answer", "tree", "2", "3"} == solutions
     back_matter = printed_text(course, "sheet.pdf", pdf.SOLUTIONS)
-    assert "damson" in back_matter
-    assert "Showanswer2elder" in back_matter
+    assert {word for word in solutions if word in back_matter} == solutions
+    assert "Showanswer2" in back_matter
 
 
 def test_table_fits_between_the_books_own_margins(course):
@@ -178,17 +194,24 @@ def test_styled_table_has_its_own_lessons_colour(course, lesson, colour):
     assert [candidate for candidate in (GREEN, RED) if candidate in fills] == [colour]
 
 
-@pytest.mark.parametrize("word", ["stretched", "measured", "linked", "crowded"])
-def test_table_that_can_fit_keeps_the_size_of_its_type(course, word):
+def type_sizes(course, file_name, page_name):
     points_by_word = {}
 
     def note_size(text, matrix, text_matrix, _font, size):
         points_by_word.update(dict.fromkeys(text.split(), abs(size * matrix[0] * text_matrix[0])))
 
-    for sheet in sheets_of(course, "book.pdf", "week2/sizes"):
+    for sheet in sheets_of(course, file_name, page_name):
         sheet.extract_text(visitor_text=note_size)
-    assert points_by_word[word] == pytest.approx(points_by_word["ordinary"])
-    assert points_by_word[word] == pytest.approx(12.5 * 0.75, abs=0.1)  # or Chromium has shrunk the whole book to fit
+    return points_by_word
+
+
+@pytest.mark.parametrize("word", ["ordinary", "stretched", "measured", "linked", "boxed", "percentage", "crowded"])
+def test_table_that_can_fit_keeps_the_size_of_its_type(course, word):
+    assert type_sizes(course, "book.pdf", "week2/sizes")[word] == pytest.approx(TEXT_POINTS, abs=0.1)
+
+
+def test_table_that_fits_the_books_own_paper_keeps_its_size(course):
+    assert type_sizes(course, "broad.pdf", "broad")["broad_number_8_"] == pytest.approx(TEXT_POINTS, abs=0.1)
 
 
 @pytest.fixture(scope="module")
@@ -199,7 +222,7 @@ def page(course):
 
 @pytest.mark.parametrize(
     ("table_id", "padding"),
-    [("output", "9.6px"), ("prose", "9.6px"), ("classed", "9.6px"), ("attribute", "2px"), ("styled", "2px")],
+    [("output", "9.6px"), ("prose", "9.6px"), ("classed", "9.6px"), ("attribute", "2px"), ("styled", "2px"), ("board", "1px")],
 )
 def test_numbers_stand_apart_unless_the_author_says_otherwise(page, table_id, padding):
     page.goto("week2/sizes.html")
@@ -215,3 +238,5 @@ def test_table_in_prose_scrolls_once_the_column_is_too_narrow(page):
     page.set_viewport_size({"width": 200, "height": 800})
     expect(page.locator("#prose")).to_have_css("overflow-x", "auto")
     expect(page.locator("#prose")).to_have_attribute("tabindex", "0")
+    page.set_viewport_size({"width": 1280, "height": 800})
+    expect(page.locator("#prose")).to_have_css("display", "table")

@@ -18,13 +18,19 @@ async ([pageNumbers, columnPx]) => {
     }
   }
   await document.fonts.ready;
-  // Let wide-blocks.js measure now, in the paper's column. Chromium has counted the sheets before a script can see its layout.
+
+  // Chromium counts the sheets before a script can see their layout. So wide-blocks.js measures in a document of the column's width.
   const article = document.querySelector("article") ?? document.body;
   document.documentElement.style.width = `${columnPx}px`;
   const paddingPx = columnPx - article.offsetWidth;   // of the body, if the book gives it any
-  dispatchEvent(new Event("beforeprint"));
-  document.documentElement.style.width = "";
-  // A book's own @page may leave a narrower column. This query changes when the paper replaces the window.
+  addEventListener("beforeprint", () => {   // after that script's listener
+    const scrollsDown = (box) => box.scrollHeight > box.clientHeight + 1 && ["auto", "scroll"].includes(getComputedStyle(box).overflowY);
+    const tallBoxes = [...document.querySelectorAll("article :is(div, pre, table, tbody)")].filter(scrollsDown);
+    const heights = tallBoxes.map((box) => box.scrollHeight);
+    for (const [index, box] of tallBoxes.entries()) box.style.cssText += `; max-height: none; min-height: ${heights[index]}px`;
+    document.documentElement.style.width = "";
+  });
+  // This query changes when the paper replaces the window, which shows the true column.
   matchMedia(`(width: ${innerWidth}px)`).onchange = () => { window.printedColumnPx ??= article.offsetWidth + paddingPx; };
   return canTypeset || !document.querySelector(".math") ? failures : null;
 }

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from bookstitch.markup import Markup, escaped, tag
 from bookstitch.messages import translate
+from bookstitch.publishing.printed_tabs import UNCHOSEN
 
 if TYPE_CHECKING:
     from bs4 import Tag
@@ -44,10 +45,10 @@ def take_solutions(article: Tag) -> list[Markup]:
 
 def is_solution_tab(element: Tag, solution_titles: set[str]) -> bool:
     """Whether the page hides a tab at first, and its label mentions a solution, as "Solution 2" and "Show answer" do."""
-    if not element.css.match(".printed-tab ~ .printed-tab"):
+    if not element.css.match(f".{UNCHOSEN}"):
         return False
     label = element.select("summary")[0].get_text().casefold()
-    return any(re.search(f"(?<![a-z]){re.escape(title)}", label) for title in solution_titles)
+    return any(re.search(f"(?<!re){re.escape(title)}", label) for title in solution_titles)  # but not "resolution"
 
 
 def move_solution(solution: Tag, anchor: str) -> Markup:
