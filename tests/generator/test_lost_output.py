@@ -61,12 +61,11 @@ get_ipython().kernel.iopub_thread.schedule(resume.wait)
 publish_status = get_ipython().kernel._publish_status
 get_ipython().kernel._publish_status = lambda *arguments: (publish_status(*arguments), resume.set())
 """
-UNKNOWN_STREAMS = """import io, sys, unittest.mock, ipykernel.iostream
+UNKNOWN_STREAMS = """import io, sys, unittest.mock
 from bookstitch.kernels import kernel_launcher
 with unittest.mock.patch.multiple(sys, stdout=io.StringIO(), stderr=io.StringIO()):
     kernel_launcher.keep_text_of_slow_flushes()
-ipykernel.iostream.print("IOStream.flush timed out")
-ipykernel.iostream.print("another complaint")
+print(sys.stdout.flush_timeout)
 """
 FLUSH_TIMEOUT_S = 10  # after which ipykernel would complain into the cell's output
 
@@ -105,16 +104,16 @@ def test_log_call_ends_although_the_thread_for_output_waits_for_its_lock(course:
 
 
 def test_flush_that_gives_up_keeps_every_line_in_its_place(course: Lessons) -> None:
-    """This fails if ipykernel drops the private names that `kernel_launcher.queue_text` uses."""
+    """This fails if ipykernel drops the private names that `keep_text_of_slow_flushes` uses."""
     course.chapter("rows", code(STALL + "print(1)\ndisplay(2)\nprint(3, file=sys.stderr)\ndisplay(4)\nprint(5)"))
     course.execute()
     assert [output.get("text") or output.data["text/plain"] for output in course.shown("rows")] == ["1\n", "2", "3\n", "4", "5\n"]
 
 
-def test_kernel_without_those_private_names_still_runs(course: Lessons) -> None:
+def test_kernel_without_those_private_names_never_gives_a_flush_up(course: Lessons) -> None:
     course.chapter("rows", code(UNKNOWN_STREAMS))
     course.execute()
-    assert course.printed("rows") == "another complaint"
+    assert course.printed("rows") == "None"
 
 
 def test_run_ends_although_a_thread_floods_the_build_after_the_last_cell(course: Lessons, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 import sqlite3
 import subprocess
 import sys
@@ -123,6 +122,26 @@ def test_demo_and_chapter_that_continue_the_authors_store_settle(course: Lessons
     assert course.execute() == []
 
 
+def test_owner_of_a_store_still_sees_a_chapters_new_file_beside_it(course: Lessons) -> None:
+    course.write("out/.keep", "")
+    listing = "import os\nprint(len(os.listdir('../out')))"
+    course.notebook("01-shop", code(DURABLE.replace("orders.db", "../out/orders.db")), code(listing))
+    course.chapter("look", code(DURABLE.replace("orders.db", "out/orders.db")), code("open('out/report.txt', 'w').close()"))
+    course.execute()
+    assert 1 in course.execute()
+
+
+@pytest.mark.parametrize("program", ["shelve", "shelve with ndbm"], indirect=True)
+def test_chapter_that_only_reads_a_shelf_follows_the_authors_edit_during_its_run(course: Lessons, program: str) -> None:
+    reader = program.replace("'orders'", "'orders', 'r'").rpartition("\n")[0]
+    course.chapter("look", code(reader), code(PAUSE))
+    run_as_author(course.root, program)
+    with course.paused_execution():
+        run_as_author(course.root, program)
+    course.execute()
+    assert course.printed("look") == "2"
+
+
 def test_demo_that_only_reads_a_store_catches_up_with_a_chapter(course: Lessons) -> None:
     course.notebook("01-look", code(READ_ONLY))
     course.chapter("shop", code(in_demos(DURABLE)))
@@ -216,15 +235,6 @@ def test_zip_keeps_the_authors_store_although_a_run_makes_one_of_its_first_files
     course.execute()
     assert printed_by_all(course) == ["1"]
     assert zipped_folders(course) == {"demos/orders.db"}
-
-
-def test_zip_keeps_a_store_that_the_author_has_put_in_the_place_of_a_builds(course: Lessons) -> None:
-    course.chapter("shop", code(DURABLE))
-    course.execute()
-    shutil.rmtree(course.root / "orders.db")
-    run_as_author(course.root, DURABLE)
-    course.execute()
-    assert zipped_folders(course) == {"orders.db"}
 
 
 def test_authors_store_keeps_a_chapters_change_and_is_neither_copied_nor_offered(course: Lessons) -> None:

@@ -102,7 +102,7 @@ class Tracer:
             elif event in FILE_EVENTS:
                 for kind, path in file_uses(event, arguments):
                     self.note_use(kind, path)
-                if module_of(caller) == "dbm":  # it tries a shelf's possible files, and then native code opens the right one
+                if may_precede_write_to_shelf(arguments[0], caller):
                     self.note_use(MODIFY, arguments[0])
             elif not module_of(caller).startswith(IMPORTERS):
                 self.note_use(LIST, arguments[0] or os.curdir)
@@ -197,6 +197,14 @@ def note_packages(log_path: str) -> None:
 
 def module_of(frame: FrameType | None) -> str:
     return str(frame.f_globals.get("__name__")) if frame else ""
+
+
+def may_precede_write_to_shelf(path: Any, caller: FrameType | None) -> bool:
+    """`dbm.open` tries a shelf's possible files, and then lets native code write the right one, unless its flag is "r"."""
+    if caller is None or caller.f_back is None or module_of(caller) != "dbm":
+        return False
+    is_file_of_dbm_dumb = os.fsdecode(path).endswith(".dir")  # that engine is Python, so its writes are seen
+    return not is_file_of_dbm_dumb and not caller.f_back.f_locals.get("flag", "r").startswith("r")
 
 
 def names_pyarrow(code: CodeType) -> bool:

@@ -313,7 +313,8 @@ class Execution:
         written_files = set().union(*self.originals.unedited_files_by_notebook().values())
         for result in owners:
             store_files = {path for path in written_files if path.parent in folders_by_key[result.demo.key]}
-            ordering.refresh_records(self.settings, [result], {result.demo.key: store_files}, ())
+            store_paths = store_files | {path.parent for path in store_files}  # the demo may have listed the folder
+            ordering.refresh_records(self.settings, [result], {}, set(map(self.settings.name, store_paths)))
 
     def run_chapters(self, chapters: list[Result], demos: list[Result]) -> None:
         if not self.due_runs(chapters):

@@ -74,23 +74,21 @@ def keep_text_of_slow_flushes() -> None:
 
     The flush needs its timeout: a log call flushes with its handler's lock, which a finalizer on the output's thread may wait for.
     """
-    streams = (sys.stdout, sys.stderr)
+    streams: Any = (sys.stdout, sys.stderr)
+    if not all(hasattr(stream, "_buffer_lock") and hasattr(stream, "_flush") for stream in streams):  # as in ipykernel 6.9
+        importlib.import_module("ipykernel.iostream").OutStream.flush_timeout = None  # a rare hang is loud, and a lost line is not
+        return
 
     def replace_complaint(*words: object, **options: Any) -> None:
         if words != (FLUSH_COMPLAINT,):
             print(*words, **options)  # noqa: T201 (it is ipykernel's)
             return
         for stream in streams:
-            with if_it_fits():
-                queue_text(stream)
+            if stream._buffer_lock.acquire(timeout=1):  # the waiting finalizer may have interrupted the holder of this lock
+                stream._buffer_lock.release()
+                stream._flush()
 
     vars(importlib.import_module("ipykernel.iostream"))["print"] = replace_complaint
-
-
-def queue_text(stream: Any) -> None:
-    if stream._buffer_lock.acquire(timeout=1):  # the waiting finalizer may have interrupted the holder of this lock
-        stream._buffer_lock.release()
-        stream._flush()
 
 
 def finish_last_reply(control_thread: Any) -> None:

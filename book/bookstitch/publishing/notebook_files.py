@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from bookstitch import privacy
 from bookstitch.assignments.public_version import is_assignment
-from bookstitch.caching.file_tracer import version_of
 from bookstitch.config.settings import Settings, importable_from
 from bookstitch.files import PAGE_SUFFIXES, files
 from bookstitch.notebooks import named_files
@@ -41,11 +40,7 @@ def without_stores_of_builds(settings: Settings, paths: set[Path]) -> set[Path]:
     """Leave out the stores that runs have made. With one of those, a reader's first run would be a replay."""
     folders = {folder for folder in {path.parent for path in paths} if stores.is_store_folder(folder, {})}
     product_by_path = products.load(settings) if folders else {}
-
-    def is_product(path: Path) -> bool:
-        return path in product_by_path and product_by_path[path].has_version(version_of(path))
-
-    made_folders = {folder for folder in folders if all(map(is_product, stores.first_files(folder)))}
+    made_folders = {folder for folder in folders if all(path in product_by_path for path in stores.first_files(folder))}
     return {path for path in paths if path.parent not in made_folders}
 
 
