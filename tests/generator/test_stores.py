@@ -294,3 +294,14 @@ def test_notebook_that_follows_the_manual_starts_afresh_at_each_run(course: Less
     assert course.printed("shop") == "0"
     assert "continued the store" not in capsys.readouterr().err
     assert course.execute() == []
+
+
+def test_notebook_that_begins_by_emptying_its_database_and_log_starts_afresh_at_each_run(course: Lessons) -> None:
+    empty = "from pathlib import Path\nfor name in ('orders.db', 'shop.log'): Path(name).unlink(missing_ok=True)"
+    log = "with open('shop.log', 'a') as log: log.write('opened')"
+    course.chapter("shop", code(empty), code(SQLITE), code(log))
+    course.execute()
+    course.execute(force=True)
+    assert course.printed("shop") == "0"
+    assert course.read("shop.log") == "opened"
+    assert course.execute() == []
