@@ -8,11 +8,11 @@
   const ROUNDS_MAX = 4;   // borders shrink less than text, so one round may not be enough
 
   // These rules hold on paper, and while the blocks are measured. A screen then imitates the column of A4 and Letter.
+  // On paper, a zoom does not reach what is inside an iframe. A scale does, and the margins give back the room that it saves.
   const printStyle = Object.assign(document.createElement("style"), { media: "print" });
   printStyle.textContent = `
     @media screen { .bd-article { box-sizing: content-box; width: 620px; } }
     .bd-article [style*="--print-zoom"]:not(${FRAMES}) { zoom: var(--print-zoom); }
-    /* On paper, a zoom does not reach what is inside an iframe. A scale does, and the margins give back the room that it saves. */
     .bd-article [style*="--print-zoom"]:is(${FRAMES}) { scale: var(--print-zoom); transform-origin: 0 0;
       margin: 0 calc((var(--print-zoom) - 1) * var(--full-width)) calc((var(--print-zoom) - 1) * var(--full-height)) 0; }
     .bd-article table.print-tight { max-width: 100%; --bookstitch-cell-padding: 0.25em; }
