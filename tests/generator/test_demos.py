@@ -19,10 +19,12 @@ from bookstitch.execution import runner, scheduler
 from bookstitch.execution.cache_keys import common_digests, demo_digest
 from bookstitch.execution.runner import Deadline, Outcome, TimeIsUp, describe_failure
 from bookstitch.notebooks.discovery import discover
-from bookstitch.notebooks.results import Result
+from bookstitch.notebooks.results import NUMBER, Result
 from bookstitch.privacy.leaks import find_leak, notebook_leaks
 from bookstitch.problems import BookError
+from bookstitch.stitching.cell_selection import cut_cell
 from bookstitch.widgets.trees import WIDGET_STATE
+from nbformat.v4 import new_code_cell, new_output
 
 
 def write(root: Path, name: str, *sources: str, tags: tuple[str, ...] = (), **metadata: Any) -> Path:
@@ -38,6 +40,14 @@ def write(root: Path, name: str, *sources: str, tags: tuple[str, ...] = (), **me
 
 def settings(root: Path, **options: Any) -> Settings:
     return Settings.make(root, root / "_build", options)
+
+
+@pytest.mark.parametrize("number", ["1", "2", "3"])
+def test_an_excerpt_shows_the_output_with_its_number(number: str) -> None:
+    outputs = [new_output("display_data", {"text/plain": f"output {position}"}) for position in "123"]
+    cell = new_code_cell("show()", outputs=outputs, metadata={"tags": [], NUMBER: 1})
+    [output] = cut_cell([cell], {"cell": "1", "output": number}, is_executed=True).outputs
+    assert output.data["text/plain"] == f"output {number}"
 
 
 def test_notebooks_are_found_by_their_number_prefix(tmp_path: Path) -> None:

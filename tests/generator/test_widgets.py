@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from bookmaker import code, displayed, markdown, printed, ran
+from bookmaker import code, displayed, markdown, marker, printed, ran
 from bookstitch.execution import reasons
 from bookstitch.execution.runner import leak_problems
 from bookstitch.notebooks.results import with_outputs
@@ -155,6 +155,16 @@ def test_jupyters_script_gets_only_the_models_that_it_needs(tmp_path: Path) -> N
     models = json.loads(BeautifulSoup(page, "html.parser").find(type=WIDGET_STATE).string)["state"]
     assert set(models) == {"root", "link", *shown_models}
     assert [name for name in models if models[name]["state"].get("disabled")] == ["button"]
+
+
+def test_two_demos_on_one_page_both_keep_their_widgets(tmp_path: Path) -> None:
+    project = new_project(tmp_path)
+    for name in ("01-a", "02-b"):
+        view = displayed({WIDGET_VIEW: {"model_id": name}})
+        project.saved(name, ran("1", view), widgets={WIDGET_STATE: {"state": {name: model("Map", module="maps")}}})
+    project.page("index", f"# Page\n\n{marker(1)}\n{marker(2)}")
+    models = json.loads(BeautifulSoup(project.built(), "html.parser").find(type=WIDGET_STATE).string)["state"]
+    assert set(models) == {"01-a", "02-b"}
 
 
 def test_an_error_in_a_widget_stops_only_a_book_that_records_widgets(tmp_path: Path) -> None:

@@ -6,10 +6,11 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.memory_nodes import Gate, asynchronous, held, open_node, reached, turns, until
+from support.memory_nodes import PATIENCE_S, Gate, asynchronous, held, open_node, reached, turns, until
 
 from durable import Context, NodeStorage, RetryPolicy, Status, WorkflowCancelled, function, workflow
 from durable.journal.entries import CANCEL, Completion
+from durable.journal.keys import partition_of
 from durable.runtime import write_barrier
 
 
@@ -174,6 +175,32 @@ async def test_a_paused_execution_stays_paused_over_a_restart_and_keeps_what_arr
         assert await again.handle("p6").status() is Status.PAUSED
         await again.handle("p6").resume()
         assert await again.handle("p6").result() == 7
+
+
+@asynchronous
+async def test_a_paused_execution_holds_up_no_other_of_its_partition_after_a_restart() -> None:
+    gate = Gate()
+
+    @function("pause-neighbour-gate")
+    async def body() -> int:
+        return await gate.wait()
+
+    @workflow("pause-neighbour")
+    async def neighbour(ctx: Context) -> int:
+        return await ctx.call(body)
+
+    first_id, paused_id, last_id = sorted(name for name in map(str, range(1000, 3000)) if partition_of(name) == 7)[:3]
+    log = held()
+    async with await open_node(log=log) as runtime:
+        for workflow_id in (first_id, paused_id, last_id):
+            await runtime.submit(neighbour, workflow_id=workflow_id)
+        await gate.entered(3)
+        await runtime.handle(paused_id).pause()
+        store = log.survivors()
+    gate.open()
+    async with await open_node(store) as again:
+        for workflow_id in (first_id, last_id):
+            assert await again.handle(workflow_id).result(timeout=PATIENCE_S / 2)
 
 
 @asynchronous

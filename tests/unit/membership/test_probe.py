@@ -119,6 +119,14 @@ def test_without_any_ack_the_target_is_suspected_at_the_end_of_the_period() -> N
     assert status(swim, target) is SUSPECT
 
 
+def test_a_failed_probe_does_not_accuse_a_target_that_has_restarted_meanwhile() -> None:
+    swim = member("a", "b")
+    now, target, _ = next_ping(swim)
+    say(swim, now + 0.1, target, None, claim(target, boot=2), boot=2)
+    next_ping(swim)
+    assert status(swim, target) is ALIVE
+
+
 def test_a_suspect_is_not_asked_for_help() -> None:
     swim = member("a", "b", "c")
     now, target, _ = next_ping(swim)

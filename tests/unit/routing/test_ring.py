@@ -98,6 +98,14 @@ def test_a_key_on_a_position_belongs_to_that_position() -> None:
         assert ring.get_node(key) == node
 
 
+def test_a_key_beyond_the_last_position_belongs_to_the_first() -> None:
+    ring = ring_of("a", "b", virtual_nodes=1)
+    (_, first_node), (last_point, _) = ring
+    key = next(key for key in KEYS if hash_of(key) > last_point)
+    assert ring.get_node(key) == first_node
+    assert ring.get_nodes(key)[0] == first_node
+
+
 def test_two_nodes_on_one_point_are_ordered_by_name_whoever_joined_first(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
