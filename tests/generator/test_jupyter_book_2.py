@@ -121,7 +121,7 @@ def test_this_repository_stops_with_one_sentence_and_changes_no_file(tmp_path: P
     before = snapshot(tmp_path)
     stopped = book.jupyter_book(*command.split())
     assert stopped.status == 1
-    assert stopped.text.strip().endswith("build it with `pip install nox && nox -s book`.")
+    assert stopped.text.strip().endswith("build it with `python3 noxfile.py -s book`.")
     assert snapshot(tmp_path) == before
     assert "needs Jupyter Book 1" in book.bookstitch("build").text
 

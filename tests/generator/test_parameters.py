@@ -12,8 +12,6 @@ from coursemaker import Course
 from sitefiles import files_with
 from sphinxbook import new_project
 
-pytestmark = pytest.mark.slow
-
 INJECTED = ".tag_injected-parameters"
 
 
@@ -54,6 +52,7 @@ def add_chapters(course, cells_by_name):
     course.toc(*cells_by_name)
 
 
+@pytest.mark.slow
 def test_a_removed_parameter_reaches_the_code_and_the_downloads_but_no_page_or_search(course):
     add_chapters(course, REMOVED)
     course.notebook("01-a", markdown("# A"), defaults("remove-cell"), code("print(len(account))"))
@@ -64,6 +63,7 @@ def test_a_removed_parameter_reaches_the_code_and_the_downloads_but_no_page_or_s
     assert {name.split("/")[0] for name in files_with(course.root, "zebra")} == {"_downloads", "_sources"}
 
 
+@pytest.mark.slow
 def test_a_folded_parameter_is_folded_and_a_visible_one_is_visible(course):
     add_chapters(course, FOLDED | {"visible": [defaults("remove-output")]})
     course.build("-W")
@@ -71,6 +71,7 @@ def test_a_folded_parameter_is_folded_and_a_visible_one_is_visible(course):
     assert course.texts("visible", f"{INJECTED} > .cell_input") == ['# Parameters\naccount = "zebra"']
 
 
+@pytest.mark.slow
 def test_a_parameter_that_the_slides_skip_is_on_no_slide(course):
     slide = markdown("Words.") | {"metadata": {"slideshow": {"slide_type": "slide"}}}
     add_chapters(course, {"talk": [slide, defaults(slideshow={"slide_type": "skip"}), slide]})
@@ -79,6 +80,7 @@ def test_a_parameter_that_the_slides_skip_is_on_no_slide(course):
     assert "data-slide" not in cell_start.attrs
 
 
+@pytest.mark.slow
 def test_a_notebook_runs_again_when_a_tuple_becomes_a_list(tmp_path):
     book = new_project(tmp_path)
     book.notebook("01-a", code("print(repr(sizes))"))
@@ -90,13 +92,11 @@ def hash_of(folder, value):
     return digest(Settings.make(folder, folder, {"parameters": {"sizes": value}}).parameters)
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(("old", "new"), [([(1,)], [[1]]), ({"a": (1,)}, {"a": [1]}), (namedtuple("Size", "x")(1), (1,))])
 def test_values_that_arrive_differently_have_different_hashes(tmp_path, old, new):
     assert hash_of(tmp_path, old) != hash_of(tmp_path, new)
 
 
-@pytest.mark.quick
 def test_a_value_without_a_tuple_keeps_the_hash_of_committed_results(tmp_path):
     value = [1, 1.0, True, None, "é", {10: [], 9: {}}, tmp_path]
     assert hash_of(tmp_path, value) == digest({"sizes": value})

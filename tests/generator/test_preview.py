@@ -18,8 +18,6 @@ from coursemaker import Course
 from sitefiles import files_with
 from support.ports import free_port
 
-pytestmark = pytest.mark.slow
-
 WAIT_FOR_GO = "import os, time\nwhile not os.path.exists(os.environ['GO']): time.sleep(0.05)\n"
 PATIENCE_S = 180
 
@@ -61,6 +59,7 @@ def serving(course):
             process.communicate()
 
 
+@pytest.mark.slow
 def test_prose_is_shown_while_a_demo_runs_and_new_code_ends_the_run(course):
     course.notebook("01-fit", ran(WAIT_FOR_GO, printed("savedtext")))
     course.page("fit", f"# Fit\n\n{marker(1)}")
@@ -76,6 +75,7 @@ def test_prose_is_shown_while_a_demo_runs_and_new_code_ends_the_run(course):
         wait_for(preview.STATUS, json.dumps({"problems": "", "activity": ""})[1:])
 
 
+@pytest.mark.slow
 def test_a_file_that_a_chapter_overwrites_for_a_while_does_not_stay_in_a_page(course, tmp_path):
     course.write("notes.txt", "originaltext")
     course.chapter("fit", code("with open('notes.txt', 'w') as f: f.write('over' + 'written')"), code(WAIT_FOR_GO + "6 * 7007"))
@@ -90,6 +90,7 @@ def test_a_file_that_a_chapter_overwrites_for_a_while_does_not_stay_in_a_page(co
     assert files_with(course.root, "overwritten") == []
 
 
+@pytest.mark.slow
 def test_a_preview_that_is_stopped_early_leaves_the_site_and_the_authors_files_as_they_were(course):
     course.write("notes.txt", "original")
     course.chapter("fit", code("6 * 7"))
@@ -102,6 +103,7 @@ def test_a_preview_that_is_stopped_early_leaves_the_site_and_the_authors_files_a
     assert (course.root / "notes.txt").read_text() == "original"
 
 
+@pytest.mark.slow
 def test_a_build_waits_while_the_preview_writes_the_site(course, tmp_path):
     stalling = f"import os; open(os.environ['GO'] + '-awaited', 'w').close()\n{WAIT_FOR_GO}"
     course.configure(f"def setup(app): app.connect('html-page-context', lambda *_: exec({stalling!r}))")
@@ -116,6 +118,7 @@ def test_a_build_waits_while_the_preview_writes_the_site(course, tmp_path):
     assert build.returncode == 0
 
 
+@pytest.mark.slow
 def test_a_draft_survives_a_run_that_deletes_its_result(course):
     deleting = "lambda *_: [path.unlink() for path in Path(app.srcdir).glob('_build/.bookstitch/results/*/demo*.json')]"
     course.configure(f"from pathlib import Path\ndef setup(app): app.connect('env-before-read-docs', {deleting})")
@@ -126,6 +129,7 @@ def test_a_draft_survives_a_run_that_deletes_its_result(course):
         wait_for("done.html", "42042")
 
 
+@pytest.mark.slow
 def test_the_preview_takes_the_first_free_one_of_its_usual_ports(course, monkeypatch):
     book_preview = preview.Preview(course.root, verbose=False)
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -135,7 +139,6 @@ def test_the_preview_takes_the_first_free_one_of_its_usual_ports(course, monkeyp
             assert server.server_port == usual_ports[1]
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     ("host", "is_told"),
     [("127.0.0.1:8765", True), ("localhost", True), ("[::1]:80", True), ("elsewhere.test:8765", False), ("localhost.test", False)],
@@ -152,7 +155,6 @@ def test_the_preview_tells_its_faults_only_to_the_loopback_names(course, host, i
     assert ("42" in problems) == is_told
 
 
-@pytest.mark.quick
 def test_the_preview_does_not_wait_for_the_name_of_the_machine(course, monkeypatch):
     monkeypatch.setattr(socket, "getfqdn", pytest.fail)
     with preview.listen(preview.Preview(course.root, verbose=False), 0) as server:

@@ -22,6 +22,7 @@ ALLOWED_REASONS = (
     "a longdouble is a float",
     "has no dbm.ndbm",
     # Another session runs the test.
+    "nox -s installs",
     "nox -s jupyter-book-2",
     "nox -s sweep",
     ".pdf; nox -s publish",

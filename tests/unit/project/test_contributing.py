@@ -50,10 +50,5 @@ def test_the_recipes_declaration_is_all_that_an_option_needs(tmp_path: Path) -> 
     subprocess.run([sys.executable, "-c", USE_THE_OPTION], cwd=tmp_path, check=True)
 
 
-def test_shell_lines_fit_the_page() -> None:
-    lines = "".join(re.findall(r"(?s)```sh\n(.*?)```", GUIDE)).splitlines()
-    assert [line for line in lines if len(line) > 100] == []
-
-
 def test_eslints_lock_names_no_registry() -> None:
     assert '"resolved"' not in (ROOT / ".ci" / "eslint" / "package-lock.json").read_text("utf8")

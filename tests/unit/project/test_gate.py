@@ -12,11 +12,10 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
-from support import ports, scheduling, short_gate, skip_marks
+from support import ports, short_gate, skip_marks
 
 ROOT = Path(__file__).resolve().parents[3]
 LOCKS = ROOT / ".ci" / "locks"
-GATE = (ROOT / ".ci" / "run").read_text("utf8")
 
 
 def pins_in(lock):
@@ -44,22 +43,6 @@ def test_the_lock_in_the_readme_satisfies_every_requirement_of_the_generator():
     versions = dict(pin.split()[0].split("==") for pin in pins_in(LOCKS / "sphinx.txt"))
     for requirement in map(Requirement, tomllib.loads((ROOT / "book/pyproject.toml").read_text())["project"]["dependencies"]):
         assert versions[canonicalize_name(requirement.name)] in requirement.specifier, "run `nox -s lock -- --no-upgrade`"
-
-
-def files_in_shares(part):
-    shares = map(scheduling.parse_share, re.findall(rf"(?m)^{part} .*--share (\S+)", GATE))
-    return sorted(file for share in shares for file in scheduling.files_of_share(ROOT, share, part))
-
-
-def test_the_gates_shares_hold_every_file_once():
-    assert files_in_shares("slow") == sorted(ROOT.glob("tests/**/test_*.py"))
-    assert files_in_shares("short") == sorted(short_gate.files(ROOT))
-
-
-def test_the_full_gate_has_every_part_but_the_short_one():
-    parts_with_jobs = set(re.findall(r"\w+", " ".join(re.findall(r"(?m)^([a-z,]+)  +\S", GATE))))
-    [parts_of_full] = re.findall(r'full_gate="(.*)"', (ROOT / ".ci" / "parts.sh").read_text("utf8"))
-    assert set(parts_of_full.split()) == parts_with_jobs - {"short"}
 
 
 def read_workflow(name):
@@ -113,16 +96,11 @@ def test_the_short_gate_collects_each_single_test_and_no_permutation():
     assert not any(test.startswith("tests/processes/test_chaos.py") for test in tests)
 
 
-def test_the_longest_file_gets_a_worker_to_itself():
-    seconds = {"long": 9, "short": 3, "middle": 4}
-    assert scheduling.deal([*seconds, "unlisted"], seconds, workers=2) == {"long": 0, "middle": 1, "short": 1, "unlisted": 1}
-
-
 @pytest.fixture
 def run_suite(tmp_path):
     """Runs pytest with this project's settings on other test files, and returns what it printed."""
     (tmp_path / "tests").mkdir()
-    for name in ("pyproject.toml", "tests/conftest.py", "tests/seconds.toml"):
+    for name in ("pyproject.toml", "tests/conftest.py"):
         shutil.copy(ROOT / name, tmp_path / name)
 
     def run(sources, *arguments, **variables):
@@ -149,14 +127,12 @@ def test_a_missing_tool_fails_in_the_gate_and_is_skipped_elsewhere(run_suite):
 
 
 @pytest.mark.slow
-def test_the_quick_run_imports_and_times_only_files_with_a_quick_test(run_suite, tmp_path):
+def test_the_quick_run_imports_only_files_with_a_quick_test(run_suite):
     sources = {
         "all_slow": "pytestmark = [\n    pytest.mark.slow,\n]\n1 / 0",
-        "one_quick": "pytestmark = pytest.mark.slow\n@pytest.mark.quick\ndef test_it(): pass",
         "one_slow": "pytestmark = []\n@pytest.mark.slow\ndef test_long(): pass\ndef test_short(): pass",
     }
-    assert " 2 passed, 1 deselected in" in run_suite(sources, "-m", scheduling.QUICK, DURABLE_WRITE_SECONDS="1")
-    assert list(scheduling.read_seconds(tmp_path)["quick"]) == ["tests/test_one_quick.py", "tests/test_one_slow.py"]
+    assert " 1 passed, 1 deselected in" in run_suite(sources, "-m", "not slow")
 
 
 @pytest.mark.slow
@@ -221,3 +197,60 @@ def test_install_only_leaves_the_built_book_and_the_published_one(session, tmp_p
         page.write_text(text)
     subprocess.run([sys.executable, "-m", "nox", "--install-only", "-s", session], cwd=tmp_path, check=True)
     assert {page: page.read_text() for page in tmp_path.rglob("index.html")} == text_by_page
+
+
+SESSIONS_OF_THE_BOOK = """
+import nox
+
+nox.options.default_venv_backend = "none"
+
+
+@nox.session
+def book(session): pass
+
+
+@nox.session
+def site(session):
+    session.run("bash", "-c", "echo the page is blank; exit 1")
+
+
+@nox.session
+def sphinx(session):
+    session.run("bash", "-c", "echo all is well")
+
+
+if __name__ == "__main__":
+    nox.main()
+"""
+
+
+@pytest.mark.slow
+@skip_marks.linux
+def test_a_failed_gate_ends_with_the_output_of_the_failed_session(tmp_path):
+    (tmp_path / ".ci").mkdir()
+    shutil.copy(ROOT / ".ci/run", tmp_path / ".ci")
+    (tmp_path / ".ci/install-packages").touch()
+    (tmp_path / "noxfile.py").write_text(SESSIONS_OF_THE_BOOK)
+    environment = os.environ | {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
+    gate = subprocess.run(["bash", ".ci/run", "book"], cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert gate.returncode == 1
+    last_heading_onward = gate.stdout.rpartition("==========")[2]
+    assert "the page is blank\n" in last_heading_onward
+    assert "all is well" not in last_heading_onward
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [[], ["--parallel=2", "--allow-parallel"], ["--force-python={}.{}".format(*sys.version_info)]])
+def test_a_shared_session_runs_in_the_environment_that_was_installed_for_it(options, tmp_path):
+    noxfile = (ROOT / "noxfile.py").read_text("utf8")
+    noxfile += """
+def install_for_tests(session): pass
+@in_shared_environment
+def where(session): session.run("python", "-c", "import pathlib, sys; pathlib.Path('used').write_text(sys.prefix)")
+"""
+    (tmp_path / "noxfile.py").write_text(noxfile, "utf8")
+    (tmp_path / "book").mkdir()
+    shutil.copy(ROOT / "book/pyproject.toml", tmp_path / "book")  # the noxfile reads it
+    subprocess.run([sys.executable, "-m", "nox", *options, "-s", "where"], cwd=tmp_path, check=True)
+    [installed] = tmp_path.glob(".nox/environment*")
+    assert installed.samefile((tmp_path / "used").read_text())

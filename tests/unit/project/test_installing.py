@@ -1,0 +1,118 @@
+"""The ways in which users install the project work in a new copy of it. They need the network, so `nox -s installs` runs them."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support import skip_marks
+from support.git_command import git
+from support.postgres_servers import wait_for
+
+ROOT = Path(__file__).resolve().parents[3]
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(1800),  # pip downloads hundreds of packages
+    pytest.mark.skipif(not os.environ.get("DURABLE_INSTALLS"), reason="nox -s installs"),
+    skip_marks.posix,
+    skip_marks.clone,
+]
+
+
+def shell_blocks(page):
+    return re.findall(r"(?s)```sh\n(.*?)```", (ROOT / page).read_text("utf8"))
+
+
+@pytest.fixture
+def clone(tmp_path):
+    """A copy of the work tree as it is, with a folder `notebooks` beside it."""
+    clone = tmp_path / "my clone"
+    for name in git(ROOT, "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"):
+        if (ROOT / name).is_file():  # git also lists the files that were deleted
+            (clone / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, clone / name)
+    (tmp_path / "notebooks").mkdir()
+    shutil.copy(ROOT / "book/bookstitch/template/demos/01-dice.md", tmp_path / "notebooks")
+    return clone
+
+
+def run_in_one_shell(clone, *blocks):
+    script = "".join(f"{block.strip()} || exit\n" for block in blocks)  # `set -e` would overlook a failure before `&&`
+    subprocess.run(["bash", "-vc", script], cwd=clone, check=True)
+
+
+def is_in_active_environment(program):
+    return f'test "$(command -v {program})" = "$VIRTUAL_ENV/bin/{program}"'
+
+
+LIBRARY_WORKS = [is_in_active_environment("pip"), is_in_active_environment("durable"), "(cd / && durable --help)"]
+
+
+def test_the_readmes_blocks_work_one_after_another_in_one_shell(clone):
+    """A block leaves behind only its active environment, so each block follows each of the other blocks' environments."""
+    build, test, generator, library = shell_blocks("README.md")
+    nox_starts = [f"{command.strip()} --list" for command in (build, test)]  # the gate runs these two to their end
+    generator_works = [is_in_active_environment("pip"), is_in_active_environment("bookstitch")]
+    blocks = [library, *LIBRARY_WORKS, *nox_starts]
+    blocks += [generator, *generator_works, *nox_starts]
+    blocks += [library, *LIBRARY_WORKS]
+    run_in_one_shell(clone, *blocks)
+    assert (clone.parent / "notebooks/_build/html/01-dice.html").exists()
+
+
+def test_the_recipe_without_ensurepip_gives_the_library_its_own_pip(clone):
+    [recipe] = [block for block in shell_blocks("book/chapters/01-your-first-workflow.md") if "--without-pip" in block]
+    run_in_one_shell(clone, recipe, *LIBRARY_WORKS)
+
+
+def build_site_with_newest_packages(clone, distribution):
+    """Install without a lock, as into a user's own environment."""
+    install = ["python3 -m venv ../env", ". ../env/bin/activate", f"pip install -q '{distribution}'"]
+    run_in_one_shell(clone, *install, "bookstitch init --run ../notebooks", "bookstitch build -W ../notebooks")
+
+
+def test_the_generator_works_with_the_newest_packages(clone):
+    build_site_with_newest_packages(clone, "./book")
+    assert (clone.parent / "notebooks/_build/html/01-dice.html").exists()
+
+
+def test_the_library_works_with_the_newest_packages(clone):
+    build_site_with_newest_packages(clone, ".[cli,book]")
+    finish_killed_program = "python tests/released/v10/check.py"
+    run_in_one_shell(clone, ". ../env/bin/activate", *LIBRARY_WORKS, finish_killed_program)
+
+
+def start_nox(clone, *, has_pip, has_ensurepip):
+    """Run noxfile.py with a Python that has only these two modules, if any."""
+    outer = clone.parent / "outer"
+    subprocess.run([sys.executable, "-m", "venv", outer, *([] if has_pip else ["--without-pip"])], check=True)
+    if not has_ensurepip:
+        (outer / "ensurepip.py").write_text("raise SystemExit(1)")
+    command = [outer / "bin/python", clone / "noxfile.py", "-s", "serve"]
+    return subprocess.run(command, env=os.environ | {"PYTHONPATH": str(outer)}, capture_output=True, text=True)
+
+
+@pytest.mark.parametrize("has_pip", [True, False], ids=["pip", "ensurepip"])
+def test_nox_starts_with_either_pip_or_ensurepip(clone, has_pip):
+    stderr = start_nox(clone, has_pip=has_pip, has_ensurepip=not has_pip).stderr
+    assert "the book is not built yet: run `python3 noxfile.py -s book` first" in stderr
+
+
+def test_a_python_with_neither_is_told_what_to_install(clone):
+    process = start_nox(clone, has_pip=False, has_ensurepip=False)
+    assert process.returncode == 1
+    assert process.stderr.endswith("sudo apt-get install python3-venv\n")
+
+
+def test_nox_starts_after_a_first_start_that_was_killed_and_then_installs_nothing(clone):
+    command = [sys.executable, "noxfile.py", "--list"]
+    with subprocess.Popen(command, cwd=clone, start_new_session=True) as first_start:
+        wait_for((clone / ".nox/launcher/bin/pip3").exists, "the launcher to have its pip")
+        os.killpg(first_start.pid, signal.SIGKILL)
+    subprocess.run(command, cwd=clone, check=True)
+    assert "Installing" not in subprocess.run(command, cwd=clone, capture_output=True, text=True, check=True).stderr
