@@ -6,12 +6,14 @@ It needs only Python, with either ensurepip or pip.
 from __future__ import annotations
 
 import os
+import platform
 import signal
 import subprocess
 import sys
 import venv
 from pathlib import Path
 
+OLDEST_PYTHON = (3, 11)
 IS_WINDOWS = sys.platform == "win32"
 ROOT = Path(__file__).resolve().parents[1]
 LOCK = ROOT / ".ci" / "locks" / "main.txt"
@@ -45,12 +47,12 @@ def install_nox() -> None:
     except OSError as error:
         sys.exit(f"{error}\nRun this in a copy of the project that you may write to, without the folder .nox.")
     if subprocess.call([*find_pip(), "install", "--quiet", "--disable-pip-version-check", "-c", str(LOCK), "nox", "uv"]):
-        sys.exit(
-            "pip could not install nox: see its message above. Run this again with Python 3.11 or later, where pip can reach PyPI."
-        )
+        sys.exit("pip could not install nox: see its message above. Run this again where pip can reach PyPI.")
 
 
 def main() -> None:
+    if sys.version_info < OLDEST_PYTHON:
+        sys.exit(f"This is Python {platform.python_version()}. Run the command again with Python 3.11 or later.")
     os.chdir(ROOT)
     receipt = f"{sys.version}\n".encode() + LOCK.read_bytes()
     is_installed = Path(PYTHON).exists() and RECEIPT.exists() and RECEIPT.read_bytes() == receipt

@@ -116,3 +116,27 @@ def test_nox_starts_after_a_first_start_that_was_killed_and_then_installs_nothin
         os.killpg(first_start.pid, signal.SIGKILL)
     subprocess.run(command, cwd=clone, check=True)
     assert "Installing" not in subprocess.run(command, cwd=clone, capture_output=True, text=True, check=True).stderr
+
+
+INSTALL_BOOK = [sys.executable, "noxfile.py", "--install-only", "-s", "book"]
+
+
+def test_an_environment_whose_first_installation_was_interrupted_is_made_again(clone):
+    """uv takes a half-copied package for a whole one."""
+    with subprocess.Popen(INSTALL_BOOK, cwd=clone, start_new_session=True, stderr=subprocess.PIPE, text=True) as first_start:
+        assert any("pip install -e" in line for line in first_start.stderr)
+        os.killpg(first_start.pid, signal.SIGKILL)
+    leftover = clone / ".nox/book/half-copied"
+    leftover.touch()
+    subprocess.run(INSTALL_BOOK, cwd=clone, check=True)
+    assert not leftover.exists()
+
+
+def test_an_environment_is_kept_until_its_folder_moves(clone):
+    subprocess.run(INSTALL_BOOK, cwd=clone, check=True)
+    (clone / ".nox/book/added").touch()
+    subprocess.run(INSTALL_BOOK, cwd=clone, check=True)
+    assert (clone / ".nox/book/added").exists()
+    moved = clone.rename(clone.with_name("moved"))
+    subprocess.run(INSTALL_BOOK, cwd=moved, check=True)
+    subprocess.run([moved / ".nox/book/bin/jupyter-book", "--version"], check=True)
