@@ -240,7 +240,11 @@ def test_a_failed_gate_ends_with_the_output_of_the_failed_session(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("options", [[], ["--parallel=2", "--allow-parallel"], ["--force-python={}.{}".format(*sys.version_info)]])
+@pytest.mark.parametrize(
+    "options",
+    [[], ["--parallel=2", "--allow-parallel"], ["--force-python={}.{}".format(*sys.version_info)], ["--force-venv-backend=venv"]],
+    ids=["plain", "parallel", "force-python", "force-venv-backend"],
+)
 def test_a_shared_session_runs_in_the_environment_that_was_installed_for_it(options, tmp_path):
     noxfile = (ROOT / "noxfile.py").read_text("utf8")
     noxfile += """
