@@ -44,7 +44,7 @@ from durable.errors import (
 )
 from durable.journal import failures, keys
 from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Mail, Status
-from durable.runtime import creation, manual_retry, message_acceptance, other_executions, purging, saga_waits
+from durable.runtime import creation, failure_log, manual_retry, message_acceptance, other_executions, purging, saga_waits
 from durable.runtime.execution import Execution
 from durable.runtime.executors.runner import CLEAN_UP_S
 from durable.runtime.mailbox import Mailbox, sender_row_key
@@ -90,6 +90,7 @@ class PostOffice:
         """For each finished run of a schedule that still has stragglers: the envelopes that report its end, by their keys."""
         self._held_saga_results: dict[str, tuple[bytes, Envelope, asyncio.TimerHandle]] = {}
         """For each child that `_hold_for_saga` keeps from reporting: the outbox key, the RESULT, and the wait's timer."""
+        self.unheard = failure_log.Unheard()
 
     # --- the sender's side
 
@@ -204,6 +205,8 @@ class PostOffice:
                 forget_row = partial(self.forget, outbox_key)
                 engine.answer(sender, Answer(sender_address.sequence_number, output_json, failure, forget_row))
                 return
+        if failure is not None:
+            self.unheard.report_refusal(sender_address, failure)
         self.forget(outbox_key)
 
     def forget(self, outbox_key: bytes) -> None:
@@ -355,8 +358,8 @@ class PostOffice:
                 envelope.module,
                 trace=envelope.trace,
             )
-            if envelope.is_saga_step:
-                start = replace(start, is_saga_step=True)
+            if envelope.is_saga_step or envelope.is_detached:
+                start = replace(start, is_saga_step=envelope.is_saga_step, is_detached=envelope.is_detached)
             execution = creation.create(engine, start, child_id, is_unused=not was_purged)
             if envelope.is_cancelled:
                 engine.answer(execution, Answer(CANCEL, on_recorded=lambda: None))
@@ -364,7 +367,7 @@ class PostOffice:
             return None
         id_taken_error = WorkflowAlreadyExists(
             f"the id {child_id!r} of the child is taken by an execution that somebody else started, or that was purged less "
-            "than an hour ago. The child was not started; nothing is lost."
+            f"than an hour ago.{failure_log.NOTHING_LOST}"
         )
         return Unwritten(failures.record(id_taken_error))
 
@@ -373,6 +376,7 @@ class PostOffice:
         assert target is not None
         parent = self._engine.find(target.workflow_id)
         if parent is None or (parent.incarnation, parent.run) != (target.incarnation, target.run):
+            self.unheard.report_result(envelope)
             return DONE
         error = None
         if envelope.name != _COMPLETED:

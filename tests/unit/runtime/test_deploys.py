@@ -193,6 +193,27 @@ async def test_a_higher_version_is_recorded_once_it_has_added_to_the_journal() -
         assert [(await each, (await each.metadata()).version) for each in (replayed, continued)] == [(1, 1), (2, 2)]
 
 
+@in_virtual_time
+async def test_the_log_says_once_that_executions_of_a_deleted_version_continue_on_a_newer_one(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(REGISTRY, "_logged_warnings", set())
+    deploy(1)
+    async with await opened(InMemoryStore.open(), park_after=0) as node:
+        kept, *moved = [await node.submit(ORDER) for _ in range(4)]
+        await asyncio.sleep(1)
+        deploy(1, 2)
+        await kept.send("go")
+        assert await kept == 1
+        assert caplog.messages == []
+        deploy(2)
+        for handle in moved:
+            await handle.send("go")
+            assert await handle == 2
+    [warning] = caplog.messages
+    assert f"version 1 of the workflow {ORDER!r} is not registered, so its executions continue on version 2" in warning
+
+
 @durable.workflow("deploys-keyed", limit=durable.Limit(at_once=1, key=lambda number: 1 // number))
 async def keyed(ctx: Context, number: int) -> None:
     await ctx.receive("go")
