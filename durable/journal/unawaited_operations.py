@@ -28,6 +28,14 @@ def timeout_timers(journal: Sequence[JournalEntry]) -> dict[int, JournalEntry]:
     }
 
 
+def detached_child_id(entry: JournalEntry) -> str | None:
+    """Return the id of the child that an entry has started with ``detached=True``. Such a child goes on without being awaited."""
+    if entry.entry_type is not EntryType.CHILD:
+        return None
+    child_id, _input, is_detached, *_ = msgspec.json.decode(entry.input_json, type=list[msgspec.Raw])
+    return msgspec.json.decode(child_id, type=str) if msgspec.json.decode(is_detached) else None
+
+
 def is_saga_timer(entry: Command | JournalEntry) -> bool:
     """Whether this is the sleep during which a saga lets a call end."""
     return entry.entry_type is EntryType.SLEEP and entry.name.startswith(SAGA_WAITS)

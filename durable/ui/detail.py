@@ -8,9 +8,11 @@ from typing import Any
 import msgspec
 from markupsafe import Markup
 
+from durable.errors import SagaRollbackFailed
 from durable.formatting import duration, wakes_at
 from durable.journal.entries import EntryType, Status, WorkflowMetadata
 from durable.journal.journal import Journal
+from durable.journal.reopening import AFTER_FAILED_ROLLBACK
 from durable.ui.formatting import badge, doing, failure, plan_of, queued, value, when
 from durable.ui.lists import label_links
 from durable.ui.markup import Visit, confirming, el, join
@@ -41,6 +43,7 @@ class ExecutionPage:
             el("div.title", el("h1", one.workflow_id), badge(one.status)),
             el("dl.facts", *(el("div", el("dt", name), el("dd", fact)) for name, fact in self._facts())),
             self._error() or self._now(),
+            el("p.warning", AFTER_FAILED_ROLLBACK) if self._steps.has_failed_rollback else None,
             el("div.actions", *(self._for_finished() if one.status.finished else self._for_open()), id="actions"),
             el("div.values", *sections),
             stream,
@@ -99,8 +102,11 @@ class ExecutionPage:
         return confirming(words, el("p", warning), self._form(verb, *fields, el("button.danger", words)), id=verb)
 
     def _for_finished(self) -> Iterator[Markup]:
-        if self._one.status is not Status.COMPLETED:
-            yield self._form("retry", el("button.main", "Retry" if self._one.status is Status.FAILED else "Continue"))
+        one = self._one
+        is_own_rollback = one.error is not None and one.error.qualname == SagaRollbackFailed.__qualname__
+        if one.status is not Status.COMPLETED and not is_own_rollback:
+            yield self._form("retry", el("button.main", "Retry" if one.status is Status.FAILED else "Continue"))
+        if one.status is not Status.COMPLETED and not self._steps.has_failed_rollback:
             warning = "Every step runs again with a new idempotency key, even those that succeeded."
             yield self._careful("restart", "Retry from the start", warning)
         yield self._careful("forget", "Delete", "This deletes the execution and its journal, and cannot be undone.")
