@@ -40,7 +40,9 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
     making.set_defaults(command=_schedule)
 
     trigger = commands.add_parser("trigger", parents=[one, as_json], help="start a run of a schedule now, and print its id")
-    trigger.add_argument("--at", type=moment_of, metavar="TIME", help="the time that the run stands for; each runs only once")
+    trigger.add_argument(
+        "--at", type=moment_of, metavar="TIME", help="the time that the run stands for; a run that is in the store is not repeated"
+    )
     trigger.set_defaults(command=_trigger)
 
     backfill = commands.add_parser("backfill", parents=[one, as_json], help="start the runs of a schedule for past times")

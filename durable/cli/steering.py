@@ -1,11 +1,10 @@
-"""The commands that start and steer executions: ``durable submit``, ``send``, ``pause``, ``resume``, ``cancel`` and ``purge``."""
+"""The commands that start and steer executions: ``durable submit``, ``send``, ``pause``, ``resume`` and ``purge``."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
 import shlex
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from durable.cli import operating
@@ -22,7 +21,6 @@ from durable.cli.store_access import (
     steer,
 )
 from durable.client.base import Client
-from durable.errors import DurableError
 from durable.journal.codec import MISSING, SUMMARIES
 from durable.workflows.registry import REGISTRY
 
@@ -47,7 +45,6 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
     submitting.add_argument("--app", metavar="MODULE", help="the workflow's module; needed if no process runs the store")
     submitting.set_defaults(command=_submit)
     for name, ask, what in (
-        ("cancel", _cancel, "ask an execution to stop"),
         ("pause", _pause, "stop running an execution's code, until it is resumed"),
         ("resume", _resume, "go on with an execution that was paused"),
         ("send", _send, "send an execution a message"),
@@ -97,21 +94,6 @@ def _submit(options: argparse.Namespace) -> int:
         put_json(result, indent=-1)
     else:
         put_lines([workflow_id])
-    return OK
-
-
-def _cancel(options: argparse.Namespace) -> int:
-    async def cancel(client: Client) -> None:
-        handle = client.handle(options.id)
-        await handle.cancel()
-        with suppress(DurableError):  # the cancel is recorded, even if the execution cannot be read now
-            if (await handle.metadata()).has_waiting_cancel:
-                complain(
-                    "the cancel waits for a process with matching code, or for the steps of a saga. To skip the clean-up, "
-                    "use `durable terminate`."
-                )
-
-    steer(options, cancel)
     return OK
 
 

@@ -11,7 +11,6 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
-from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar, Unpack, overload
 
 from msgspec.structs import replace
@@ -31,15 +30,18 @@ from durable.client.arguments import (
     checked_statuses,
     refuse_keywords,
 )
+from durable.client.bulk import Matches
+from durable.client.bulk_cancel import cancel_all, find_cancellable
+from durable.client.bulk_retry import BulkRetry
 from durable.client.desk import Desk
 from durable.client.handle import WorkflowHandle
 from durable.client.limits import LimitQueues
-from durable.client.listing import Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
+from durable.client.listing import Cancelled, Executions, Latest, Purged, Retried, Schedules, Totals, first_page, mark_of
 from durable.client.requests import Count, Declare, Export, Listing, Purge, Search, Submit, VersionsInUse, WorkersAtWork, survey
 from durable.client.submit_options import Inputs, Submission, SubmitKeywords, note_stop, portions, with_options
 from durable.client.versions import Versions, summed
 from durable.client.workers import Workers
-from durable.errors import DurableError, NotRegistered, WorkflowError
+from durable.errors import NotRegistered
 from durable.journal.codec import ANY, MISSING, ValueType, encode_value
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.journal.retry import LONGEST_DELAY_S
@@ -54,8 +56,6 @@ if TYPE_CHECKING:
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
-RETRIED_AT_ONCE = 200
-_ENDED_SCHEDULE = SCHEDULE_WORKFLOW, Status.CANCELLED
 SUBMIT_CHECKS: list[Callable[[], None]] = []
 """Run in the context of each submit, which they refuse by raising. `durable.pydantic_ai` adds one."""
 LISTED = 100
@@ -281,13 +281,20 @@ class Client:
     async def backfill(self, name: str, since: datetime, until: datetime | None = None) -> Sequence[WorkflowHandle[Any]]:
         """`trigger` a schedule for each of its past times, at most 10,000, and return the handles, oldest first.
 
-        The executions are submitted one by one, and do not wait for each other. A backfill is safe to repeat. It leaves out an
-        execution that was purged within the last hour, but runs one again that was purged before that.
+        The executions are submitted one by one, and do not wait for each other. A time whose execution is in the store does not run
+        again. **A time runs again if its execution was purged over an hour ago, or ran before ``cron`` or ``zone`` changed.** The
+        log warns of both.
 
         Args:
             name: the schedule's name.
             since: the earliest time to include.
             until: the latest time to include; by default, now.
+
+        Edge cases:
+
+        - The store remembers a purged id for a week. After that, the warning rests on a guess: it also covers a time that was only
+          missed, if that precedes every completed execution that is kept, and it overlooks what an earlier backfill has run.
+        - There is no warning while an owner of an earlier release takes part, except on PostgreSQL.
         """
         from durable.client import scheduling
 
@@ -410,51 +417,62 @@ class Client:
         until: datetime | None = None,
         from_start: bool = False,
         labels: Mapping[str, str] | None = None,
+        detached: bool = False,
     ) -> Retried:
         """Retry every execution that matches, once, oldest first. See `NodeRuntime.latest`.
 
-        One refusal does not stop the other retries: `Retried.refused` lists the refusals. If a child's parent also matches, the
-        child is retried through it. Any other child is refused, because its parent may have compensated for the failure; the
-        execution of a schedule is an exception. A schedule that was ended is refused too.
+        One refusal does not stop the other retries: `Retried.refused` lists the refusals. A child is retried through its parent, if
+        that matches too. Any other child is refused, because its parent may have compensated for the failure; the execution of a
+        schedule is an exception. A schedule that was ended is refused too.
 
         Args:
             status: only executions with this status.
             from_start: as for `WorkflowHandle.retry`.
+            detached: also retry the detached children that have outlived their parents. First make sure that no parent has stopped
+                waiting and done the work in another way, because its journal cannot tell.
+
+        Edge cases:
+
+        - Even with ``detached``, a child is refused if it failed before its parent ended, or if that parent was purged or has
+          continued as new. Retry such a child by its id.
+        - With ``from_start``, a detached child is refused if an ancestor matches too, because the ancestor starts that work anew.
         """
         if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
             raise ValueError(f"status is {status!r:.80}; only FAILED and CANCELLED executions can be retried")
-        retried = Retried()
-        parents = dict[str, str | None]()
-        ended_schedules = set[str]()
-        before = None
-        search = partial(self.latest, RETRIED_AT_ONCE, status=status, workflow=workflow, text=text, since=since, until=until)
-        while True:
-            page = await search(before=before, labels=labels)
-            parents |= {one.workflow_id: one.parent for one in page}
-            ended_schedules |= {one.workflow_id for one in page if (one.workflow, one.status) == _ENDED_SCHEDULE}
-            retried.missing |= page.missing
-            if (before := page.more) is None:
-                break
+        matches = Matches()
+        await matches.search(self, status, workflow=workflow, text=text, since=since, until=until, labels=labels)
+        return await BulkRetry(self, matches, from_start=from_start, detached=detached).run()
 
-        async def retry_one(workflow_id: str) -> None:
-            if workflow_id in ended_schedules:
-                retried.refused[workflow_id] = WorkflowError("it is a schedule that was ended. Declare it, or retry it by its id.")
-                return
-            if (parent := parents[workflow_id]) is not None and not parent.startswith(SCHEDULE_ID):
-                retried.refused[workflow_id] = WorkflowError(
-                    f"its parent {parent!r} may have dealt with the failure. Retry the parent, or retry this child by its id."
-                )
-                return
-            try:
-                await self.handle(workflow_id).retry(from_start=from_start)
-            except DurableError as error:
-                retried.refused[workflow_id] = error
+    async def cancel(
+        self,
+        *,
+        status: Status | str | None = None,
+        workflow: str | None = None,
+        text: str | None = None,
+        since: Since = None,
+        until: datetime | None = None,
+        labels: Mapping[str, str] | None = None,
+    ) -> Cancelled:
+        """Cancel every unfinished execution that matches; returns when the requests are recorded. See `NodeRuntime.latest`.
 
-        ids = [each for each, parent in reversed(parents.items()) if parent not in parents or parent in ended_schedules]
-        for first in range(0, len(ids), RETRIED_AT_ONCE):
-            await asyncio.gather(*map(retry_one, ids[first : first + RETRIED_AT_ONCE]))
-        retried.extend(workflow_id for workflow_id in ids if workflow_id not in retried.refused)
-        return retried
+        Each execution gets a `WorkflowHandle.cancel`, so it cleans up. Parents go before their children, and queued executions
+        before those at work, so that a freed permit starts no other match. A schedule is refused, and goes on starting runs.
+
+        Raises `ValueError` unless ``workflow`` or ``labels`` is given, or if a filter is an empty string.
+
+        Args:
+            status: only executions with this status; by default, the open ones and the diverged ones.
+
+        Edge cases:
+
+        - A queued execution may still start if another finishes by itself meanwhile.
+        - ``since`` and ``until`` refer to the submit. To select the days of a backfill, give a part of their ids as ``text``.
+        - Children and scheduled runs have no labels. A detached child goes on unless it matches too.
+        - If only a child matches, its parent gets `WorkflowCancelled` from it.
+        - On PostgreSQL without a worker, each id is refused with `OutcomeUnknown`, and is cancelled when a worker starts.
+        """
+        matches = await find_cancellable(self, status, workflow=workflow, text=text, since=since, until=until, labels=labels)
+        return await cancel_all(self, matches)
 
     async def purge(self, older_than: float | timedelta = 0.0, *, request_id: str | None = None) -> Purged:
         """Delete finished executions, and return (and log) their ids.

@@ -93,6 +93,17 @@ class Retried(DisplayedList, list[str]):
         """As in `Executions`."""
 
 
+class Cancelled(DisplayedList, list[str]):
+    """The result of ``runtime.cancel``: the ids of the executions that were asked to stop. Some may have finished before that."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.refused: dict[str, DurableError] = {}
+        """The error for each id that matched and was not cancelled. After an `OutcomeUnknown`, the cancel may still take effect."""
+        self.missing: dict[int, DurableError] = {}
+        """As in `Executions`."""
+
+
 class Purged(DisplayedList, list[str]):
     """The result of ``runtime.purge``: the ids of the deleted executions.
 

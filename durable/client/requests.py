@@ -25,10 +25,11 @@ from msgspec.structs import astuple, replace
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.limits import LimitReport
 from durable.client.listing import Executions, Found, Mark, Purged, Totals, merge
+from durable.client.past_runs import PastRuns
 from durable.client.versions import VersionInUse, Versions, summed
 from durable.client.workers import WorkerReport, combined
 from durable.errors import ClusterError, DurableError
-from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Status, StatusRow, WorkflowMetadata
+from durable.journal.entries import FAILURES, Attempt, Envelope, Failure, Row, Start, Status, StatusRow, WorkflowMetadata
 from durable.journal.failures import full_message
 from durable.journal.keys import PARTITIONS
 from durable.journal.values.summaries import searchable
@@ -470,6 +471,22 @@ class WorkersAtWork(Survey[WorkerReport], frozen=True, tag="workers"):
         return combined(answers, missing)
 
 
+class RunsOfSchedule(Survey[PastRuns], frozen=True, tag="past_runs"):
+    """The ids of a schedule's runs, from ``first_id`` to ``last_id``. The answer holds no inputs or results."""
+
+    name: str
+    first_id: str
+    last_id: str
+
+    def merged(self, answers: list[PastRuns], missing: Mapping[int, DurableError]) -> PastRuns:
+        return PastRuns(
+            kept=[run_id for answer in answers for run_id in answer.kept],
+            purged=[run_id for answer in answers for run_id in answer.purged],
+            first_completed=[run_id for answer in answers for run_id in answer.first_completed],
+            is_complete=not missing and all(answer.is_complete for answer in answers),
+        )
+
+
 class Purge(OfMany[list[str]], frozen=True, tag="purge"):
     """Delete executions that finished more than ``older_than_s`` ago. The answer includes what this request deleted before."""
 
@@ -506,6 +523,13 @@ async def survey(desk: Desk, request: Survey[A]) -> A:
         if not request.is_unknown_to_owner(error):
             raise
         return request.merged([], dict.fromkeys(range(PARTITIONS), error))
+
+
+async def start_of(desk: Desk, workflow_id: str) -> Start:
+    """Return the first row of an execution's current run. Unlike `Metadata`, it has the parent's address, and no result."""
+    start, *_ = await desk.ask(RowsBefore(workflow_id, 0))
+    assert isinstance(start, Start)
+    return start
 
 
 def random_key(entropy: Entropy) -> str:

@@ -1,18 +1,20 @@
 """The caller's side of schedules: lists them, and starts their runs out of turn.
 
 A run that is started here is an ordinary submit. For a time of the timetable, it has the id that the schedule itself would give it,
-so that time never runs twice, whoever starts it.
+so that time does not run again while the store has its run. `durable.client.backfill_repeats` finds the exceptions.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
 from itertools import islice, takewhile
 
 from durable.client.arguments import check_text, checked_moment
+from durable.client.backfill_repeats import find_repeats
 from durable.client.desk import Desk
 from durable.client.listing import Schedules
 from durable.client.requests import Metadata, ReplyTo, Submit
@@ -24,6 +26,7 @@ from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
 from durable.workflows.schedules import LATEST_PLAN_KEY, Bookmark, Declaration, Schedule, Timetable
 from durable.world import loop_clock_ms
 
+log = logging.getLogger("durable")
 AT_ONCE = 100
 """How many requests are under way at a time."""
 BACKFILL_MAX = 10_000
@@ -76,8 +79,20 @@ async def backfill(desk: Desk, name: str, since: datetime, until: datetime | Non
     times = list(islice(takewhile(lambda at: at * 1000 <= until_ms, plan.times.after((since_ms - 1) // 1000)), BACKFILL_MAX + 1))
     if len(times) > BACKFILL_MAX:
         raise WorkflowError(f"the schedule {name!r} has over {BACKFILL_MAX:,} times in that span. Nothing was started; split it.")
-    requests = [_run_of(plan, at) for at in times]
-    return [request.workflow_id for request in requests if await _start(desk, request)]
+    requests = {at: _run_of(plan, at) for at in times}
+    run_ids = {at: request.workflow_id for at, request in requests.items()}
+    repeats = await find_repeats(desk, plan, run_ids, since_ms // 1000, until_ms // 1000)
+    started_ids = []
+    try:
+        for request in requests.values():
+            if await _start(desk, request):
+                started_ids.append(request.workflow_id)
+    finally:  # a backfill that stops halfway leaves its runs in the store, so the next one would see no repeat
+        for reason, repeated_ids in repeats.items():
+            if ids := [run_id for run_id in started_ids if run_id in repeated_ids]:
+                log_format = "the backfill of %r may repeat work in %d of its runs, beginning with %r: %s"
+                log.warning(log_format, name, len(ids), ids[0], reason)
+    return started_ids
 
 
 async def _latest_plans(desk: Desk, executions: Sequence[WorkflowMetadata]) -> list[bytes | None]:

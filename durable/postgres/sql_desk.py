@@ -22,6 +22,7 @@ from durable.client import downgrades
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.limits import LimitReport
 from durable.client.listing import Found, Purged, Totals
+from durable.client.past_runs import PastRuns
 from durable.client.requests import (
     A,
     Change,
@@ -32,6 +33,7 @@ from durable.client.requests import (
     Purge,
     Request,
     Reserve,
+    RunsOfSchedule,
     Search,
     Submit,
     TakeCalls,
@@ -308,6 +310,11 @@ class PostgresDesk:
     async def workers(self, partitions: list[int] | None) -> WorkerReport:
         async with self._patiently():
             return await surveys.workers(self._connection, self._ask)
+
+    async def past_runs(self, *fields: Any) -> PastRuns:
+        async with self._patiently():
+            await self._own_writes()
+            return await surveys.past_runs(self._connection, RunsOfSchedule(*fields))
 
     async def rows_after(self, workflow_id: str, timeout_s: float | None, position: Position | None) -> Recorded | None:
         async def look(after: Position | None = position) -> Recorded | None:

@@ -1,4 +1,4 @@
-"""The limits and the workers of a database, for `durable.postgres.sql_desk`.
+"""The limits, the workers and the scheduled runs of a database, for `durable.postgres.sql_desk`.
 
 Limits are read from their tickets, so no worker need be running. Workers are asked through the table of requests, because their
 routed calls are only in memory. A worker that does not answer is described from its row.
@@ -12,7 +12,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from durable.client.limits import LimitReport
-from durable.client.requests import WorkersAtWork
+from durable.client.past_runs import LABEL_PATTERN, PastRuns
+from durable.client.requests import RunsOfSchedule, WorkersAtWork
 from durable.client.workers import WorkerInfo, WorkerReport, combined
 from durable.errors import DurableError
 from durable.postgres.columns import text
@@ -30,6 +31,14 @@ _WORKERS = """
     select name, (to_jsonb(w) -> 'workflows')::text, array(select partition from durable.partitions where session = w.session)
     from durable.workers w where renewed_at + lease > clock_timestamp()"""
 """It works with version 1 of the schema, which lacks the column of the workflows."""
+_IS_RUN = "substr(workflow_id, length(%(name)s) + 2) ~ %(label)s"
+_PAST_RUNS = f"""
+    select array(select workflow_id from durable.executions where workflow_id between %(first)s and %(last)s and {_IS_RUN}),
+           array(select workflow_id from durable.rows
+                 where workflow_id between %(first)s and %(last)s and get_byte(key, 2) = ascii('x') and {_IS_RUN}),
+           array(select workflow_id from durable.executions
+                 where workflow_id > %(name)s || '/' and workflow_id < %(name)s || '/~' and status = 'COMPLETED' and {_IS_RUN}
+                 order by workflow_id limit 1)"""
 
 
 async def limits(connection: ReconnectingConnection, partitions: list[int] | None, waiters: list[str] | None) -> LimitReport:
@@ -38,6 +47,12 @@ async def limits(connection: ReconnectingConnection, partitions: list[int] | Non
 
     rows = await connection.run(_TICKETS, {"prefix": LIMIT_ID, "partitions": partitions})
     return report_of(tickets_in(connection.database.cipher.open(key, value) for key, value in rows), waiters)
+
+
+async def past_runs(connection: ReconnectingConnection, request: RunsOfSchedule) -> PastRuns:
+    arguments = {"name": request.name, "first": request.first_id, "last": request.last_id, "label": f"^{LABEL_PATTERN}$"}
+    [(kept, purged, first_completed)] = await connection.run(_PAST_RUNS, arguments)
+    return PastRuns(kept, purged, first_completed)
 
 
 async def workers(connection: ReconnectingConnection, ask: Callable[[WorkersAtWork, int], Awaitable[WorkerReport]]) -> WorkerReport:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
-from itertools import chain
+from itertools import chain, takewhile
 
 import msgspec
 
 from durable.client.limits import LimitReport
-from durable.client.requests import Listing
+from durable.client.past_runs import PastRuns, time_of_run
+from durable.client.requests import Listing, RunsOfSchedule
 from durable.client.versions import VersionInUse, use_of
 from durable.client.workers import LabelQueue, WorkerInfo, WorkerReport, combined
 from durable.errors import JournalCorrupted, WorkflowNotFound
@@ -20,7 +21,7 @@ from durable.journal.entries import Command, EntryType, Status, StatusRow, Workf
 from durable.runtime import search_index
 from durable.runtime.config import worker_name
 from durable.runtime.engine import Engine
-from durable.storage.queries import NodeStorage
+from durable.storage.queries import NodeStorage, paged_keys
 from durable.storage.search_rows import SearchRows
 from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
 
@@ -156,6 +157,27 @@ def workers(engine: Engine, partitions: Collection[int]) -> WorkerReport:
     label_queues = [LabelQueue(label, [name] if label in served_labels else []) for label in known_labels]
     own_info = WorkerInfo(name, len(partitions), versions_by_workflow, served_labels, engine.late_code.missing_workflows())
     return combined([WorkerReport([own_info], [*label_queues, *engine.calls.labels(partitions)])])
+
+
+def past_runs(storage: NodeStorage, request: RunsOfSchedule, found: PastRuns, partition: int) -> Iterator[None]:
+    """Add what a partition knows of a schedule's runs. See `RunsOfSchedule`."""
+
+    def ids_in(table: bytes, first_id: str = "") -> Iterator[str]:
+        table_prefix = keys.table(partition, table)
+        prefix = table_prefix + f"{request.name}/".encode()
+        return map(keys.parse_id, paged_keys(storage, prefix, max(prefix, table_prefix + first_id.encode())))
+
+    for table, run_ids in (keys.STATUS, found.kept), (keys.TOMBSTONE, found.purged):
+        for workflow_id in takewhile(lambda each: each <= request.last_id, ids_in(table, request.first_id)):
+            if time_of_run(request.name, workflow_id) is not None:
+                run_ids.append(workflow_id)
+            yield
+    for workflow_id in ids_in(keys.STATUS):
+        is_run = time_of_run(request.name, workflow_id) is not None
+        if is_run and (status_row := storage.status(workflow_id)) is not None and status_row.status is Status.COMPLETED:
+            found.first_completed.append(workflow_id)
+            return
+        yield
 
 
 def export(storage: NodeStorage, workflow_id: str) -> str:

@@ -22,7 +22,8 @@ from msgspec.structs import replace
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.limits import LimitReport
 from durable.client.listing import Found, Mark, Totals
-from durable.client.requests import A, ClaimCall, Listing, Purge, ReportCall, Request, Search, Submit
+from durable.client.past_runs import PastRuns
+from durable.client.requests import A, ClaimCall, Listing, Purge, ReportCall, Request, RunsOfSchedule, Search, Submit
 from durable.client.versions import VersionInUse, summed
 from durable.client.workers import WorkerReport
 from durable.errors import (
@@ -513,6 +514,13 @@ class LocalDesk:
 
     async def workers(self, partitions: Sequence[int] | None) -> WorkerReport:
         return inspection.workers(self._engine, await self._wait_until_durable(partitions))
+
+    async def past_runs(self, *fields: Any) -> PastRuns:
+        request = RunsOfSchedule(*fields)
+        found = PastRuns()
+        ownerships = await self._wait_until_durable(request.partitions)
+        await self._run_per_partition(ownerships, partial(inspection.past_runs, self._engine.storage, request, found))
+        return found
 
     async def _wait_until_indexed(self, partitions: Sequence[int] | None) -> dict[int, Ownership]:
         """Like `_wait_until_durable`, and with complete tables by time."""

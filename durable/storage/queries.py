@@ -49,6 +49,8 @@ PAGE_BYTES = 1 << 20
 """A page of statuses ends early once their results take this much."""
 TOMBSTONE_MS = 3_600_000
 """How long a purged id stays taken: longer than any caller repeats a submit whose answer it did not get."""
+TOMBSTONE_LIFETIME_MS = 7 * 24 * TOMBSTONE_MS
+"""How long a tombstone lasts. It must outlast any outage, because an envelope is repeated until it is answered."""
 _OLD_CLOCK_KEY = keys.NODE + b"clock"
 _INDEXED_CLOCK_BYTES = 9
 _SEARCHABLE_CLOCK_BYTES = 10

@@ -150,6 +150,18 @@ def test_a_cluster_switches_when_its_last_voter_is_upgraded(node, tmp_path: Path
     assert "has format 2" in node(OLD, 0).hear()
 
 
+@pytest.mark.parametrize("kind", ["folder", "postgres", "cluster"])
+def test_a_backfill_and_a_cancel_of_many_work_on_owners_of_the_latest_release(start, node, tmp_path: Path, kind: str) -> None:
+    if kind == "cluster":
+        processes = [node(earlier_release.LATEST, 0), node(earlier_release.LATEST, 1), node(NEW, 2)]
+        *_, new = [process.ready() for process in processes]
+    else:
+        where = tmp_path if kind == "folder" else Schema().url
+        start(earlier_release.LATEST, "open", where).ready()
+        new = start(NEW, "connect", where).ready()
+    assert new("backfill_and_cancel", "yearly") == [20, 2]
+
+
 def work_side_by_side(previous: Process, new: Process) -> list[str]:
     """Let each release finish what the other has begun. Returns the ids of further executions, which are still open."""
     for number in range(4):

@@ -5,6 +5,7 @@ import json
 import os
 import sys
 import threading
+from datetime import UTC, datetime
 
 import msgspec
 import pydantic
@@ -141,6 +142,24 @@ async def given_back(workflow_id):
     while not (await client.handle(workflow_id).status()).finished:
         await asyncio.sleep(0.02)
     return GIVEN_BACK
+
+
+@durable.workflow("upgrade-night", limit=durable.Limit(at_once=2))
+async def night(ctx):
+    ctx.start(echo, None, detached=True)
+    await ctx.receive("never")
+
+
+async def backfill_and_cancel(name):
+    """Return how many of twenty nights end as cancelled, and how many have begun."""
+    await client.schedule(name, night, cron="0 0 1 1 *")
+    handles = await client.backfill(name, datetime(2001, 1, 1, tzinfo=UTC), datetime(2020, 1, 1, tzinfo=UTC))
+    while len(await client.list(workflow=echo.name, status="COMPLETED")) < 2:
+        await asyncio.sleep(0.02)
+    cancelled = await client.cancel(workflow=night.name)
+    await asyncio.gather(*handles, return_exceptions=True)
+    assert len(cancelled) == len(await client.list(workflow=night.name, status="CANCELLED"))
+    return len(cancelled), len(await client.list(workflow=echo.name))
 
 
 def opened(kind, where, *more):

@@ -1,0 +1,83 @@
+"""What `Client.retry` and `Client.cancel` share: finding every match, and acting on many executions in waves."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from msgspec.structs import replace
+
+from durable.errors import DurableError
+from durable.journal.entries import Status, WorkflowMetadata
+
+if TYPE_CHECKING:
+    from durable.client.base import Client
+
+T = TypeVar("T")
+R = TypeVar("R")
+AT_ONCE = 200
+"""How many requests are under way at a time, and the size of a page of the search."""
+
+
+class Matches:
+    """Every execution that a search has found."""
+
+    def __init__(self) -> None:
+        self.by_id: dict[str, WorkflowMetadata] = {}
+        """Newest first. Inputs and errors are left out, because they may be large."""
+        self.busy_ids: set[str] = set()
+        """The open executions that have an operation under way."""
+        self.missing: dict[int, DurableError] = {}
+        """As in `Executions`."""
+
+    async def search(self, client: Client, status: Status | str, **filters: Any) -> None:
+        """Add every page of `Client.latest`."""
+        before = None
+        while True:
+            page = await client.latest(AT_ONCE, status=status, before=before, **filters)
+            self.by_id |= {execution.workflow_id: replace(execution, input_json="null", error=None) for execution in page}
+            self.busy_ids |= page.doing.keys()
+            self.missing |= page.missing
+            if (before := page.more) is None:
+                return
+
+    def keep_only(self, earlier: Matches) -> None:
+        """Drop the executions that an earlier search did not find, even if they have the id of one that it did."""
+        known = {(execution.workflow_id, execution.incarnation) for execution in earlier.by_id.values()}
+        self.by_id = {each: execution for each, execution in self.by_id.items() if (each, execution.incarnation) in known}
+
+    def depth(self, workflow_id: str) -> int:
+        """Count the generations above an execution that match too."""
+        ancestor_ids = set[str]()
+        parent_id = self.by_id[workflow_id].parent
+        while parent_id in self.by_id and parent_id not in ancestor_ids:  # ids that were used again can form a circle
+            ancestor_ids.add(parent_id)
+            parent_id = self.by_id[parent_id].parent
+        return len(ancestor_ids)
+
+
+async def in_batches(ask: Callable[[T], Awaitable[R]], subjects: Sequence[T]) -> list[R]:
+    """Return the answer for each subject, with at most `AT_ONCE` questions under way."""
+    answers: list[R] = []
+    for first in range(0, len(subjects), AT_ONCE):
+        answers += await asyncio.gather(*map(ask, subjects[first : first + AT_ONCE]))
+    return answers
+
+
+async def in_waves(
+    act: Callable[[str], Awaitable[None]], ids: Iterable[str], rank: Callable[[str], Any]
+) -> dict[str, DurableError]:
+    """Act on each id, and return the refusals. Ids of equal rank form a wave, which is recorded before a higher one begins."""
+    refusals = dict[str, DurableError]()
+
+    async def attempt(workflow_id: str) -> None:
+        try:
+            await act(workflow_id)
+        except DurableError as error:
+            refusals[workflow_id] = error
+
+    for _, wave in groupby(sorted(ids, key=rank), rank):
+        await in_batches(attempt, list(wave))
+    return refusals

@@ -1,0 +1,163 @@
+"""Retries many executions, and decides what becomes of the children among them.
+
+A parent may have dealt with its child's failure, by sending an invoice when the card was declined. So a child is retried only
+through its parent, which knows. The exception is a detached child that has *outlived* its parent: the parent's finished journal has
+no answer from it. Even that parent may have stopped waiting and done the work in another way. No journal records that, so the
+operator has to vouch for it, with ``detached=True``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Set
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+from durable.client.bulk import Matches, in_batches, in_waves
+from durable.client.listing import Retried
+from durable.client.requests import JournalOf, start_of
+from durable.errors import DurableError, WorkflowError
+from durable.journal.entries import Address, Completion, EntryType, Start, Status
+from durable.journal.journal import entries
+from durable.journal.reopening import row_of_culprit
+from durable.journal.unawaited_operations import detached_child_id
+from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
+
+if TYPE_CHECKING:
+    from durable.client.base import Client
+
+_BY_ID = "retry this child by its id."
+
+
+class OutlivedParent(WorkflowError):
+    """The refusal that ``detached=True`` lifts."""
+
+
+class _Parent(NamedTuple):
+    """What a parent's journal says of its children. Each address is that of an entry which has started a child."""
+
+    can_be_retried: bool = False
+    passed_over: Set[Address] = frozenset()
+    """The detached children that a retry of the parent would not retry."""
+    outlived_by: Set[Address] = frozenset()
+    """Those of them whose end the parent never heard of."""
+
+
+class BulkRetry:
+    """One call of `Client.retry`."""
+
+    def __init__(self, client: Client, matches: Matches, *, from_start: bool, detached: bool) -> None:
+        self._client = client
+        self._matches = matches
+        self._from_start = from_start
+        self._detached = detached
+        self._parents: dict[str, _Parent] = {}
+        self._refusals: dict[str, DurableError] = {}
+
+    async def run(self) -> Retried:
+        oldest_first = list(reversed(self._matches.by_id))
+        parent_ids = sorted({parent_id for workflow_id in oldest_first if (parent_id := self._parent_id(workflow_id))})
+        self._parents = dict(zip(parent_ids, await in_batches(self._read_parent, parent_ids), strict=True))
+        verdicts = await in_batches(self._is_to_be_retried, oldest_first)
+        ids = [workflow_id for workflow_id, is_to_be_retried in zip(oldest_first, verdicts, strict=True) if is_to_be_retried]
+        retried = Retried()
+        retried.missing = self._matches.missing
+        retried.refused = self._refusals | await in_waves(self._retry, ids, self._rank)
+        retried.extend(workflow_id for workflow_id in ids if workflow_id not in retried.refused)
+        return retried
+
+    async def _retry(self, workflow_id: str) -> None:
+        if self._is_ended_schedule(workflow_id):
+            raise WorkflowError("it is a schedule that was ended. Declare it, or retry it by its id.")
+        await self._client.handle(workflow_id).retry(from_start=self._from_start)
+
+    def _rank(self, workflow_id: str) -> int:
+        """A child goes before its parent, which would otherwise get the child's old failure."""
+        return -self._matches.depth(workflow_id) if self._parent_id(workflow_id) else 0
+
+    def _parent_id(self, workflow_id: str) -> str | None:
+        """A schedule does not count as a parent, because it does not deal with the failures of its runs."""
+        parent_id = self._matches.by_id[workflow_id].parent
+        return None if parent_id is None or parent_id.startswith(SCHEDULE_ID) else parent_id
+
+    def _is_ended_schedule(self, workflow_id: str) -> bool:
+        execution = self._matches.by_id[workflow_id]
+        return execution.workflow == SCHEDULE_WORKFLOW and execution.status is Status.CANCELLED
+
+    async def _is_to_be_retried(self, workflow_id: str) -> bool:
+        """Whether a match gets a retry of its own. If not, it is either refused here, or left to its parent."""
+        parent_id = self._matches.by_id[workflow_id].parent
+        if parent_id is None:
+            return True
+        if parent_id.startswith(SCHEDULE_ID):
+            return parent_id not in self._matches.by_id or self._is_ended_schedule(parent_id)
+        try:
+            return await self._check_child(workflow_id, parent_id)
+        except DurableError as refusal:
+            self._refusals[workflow_id] = refusal
+            return False
+
+    async def _check_child(self, child_id: str, parent_id: str) -> bool:
+        """Return False for a child that is left to its parent. Raises `WorkflowError`, with advice, to refuse it."""
+        parent = self._parents[parent_id]
+        parent_matches = parent_id in self._matches.by_id
+        # The id alone does not show that this run of the parent has started the child: ids can be used again.
+        address = (await start_of(self._client._desk, child_id)).parent if parent.passed_over else None
+        if address in parent.outlived_by:
+            if self._from_start and (ancestor_id := await self._matching_ancestor(parent_id)):
+                raise WorkflowError(
+                    f"it is detached, and {ancestor_id!r} may start its work anew. If that does not happen, {_BY_ID}"
+                )
+            if self._detached:
+                return True
+            if not parent_matches:  # a retried parent hears of the failure, so the option would come too late
+                raise OutlivedParent(
+                    f"it is detached, and has outlived its parent {parent_id!r}. Unless that parent has done the work in another "
+                    "way, retry with detached=True, or --detached."
+                )
+        if address in parent.passed_over and not (parent_matches and self._from_start):
+            raise WorkflowError(
+                f"it is detached, so a retry of its parent {parent_id!r} leaves it out. Unless that parent has done the work in "
+                f"another way, {_BY_ID}"
+            )
+        if parent_matches:
+            return False
+        advice = f"Retry the parent, or {_BY_ID}" if parent.can_be_retried else f"If it has not, {_BY_ID}"
+        raise WorkflowError(f"its parent {parent_id!r} may have dealt with the failure. {advice}")
+
+    async def _matching_ancestor(self, parent_id: str) -> str | None:
+        """Return the nearest execution, from this parent upwards, that matches too."""
+        ancestor_id: str | None = parent_id
+        seen_ids = set[str]()
+        with suppress(DurableError):  # an ancestor was purged
+            while ancestor_id is not None and ancestor_id not in seen_ids and not ancestor_id.startswith(SCHEDULE_ID):
+                if ancestor_id in self._matches.by_id:
+                    return ancestor_id
+                seen_ids.add(ancestor_id)
+                address = (await start_of(self._client._desk, ancestor_id)).parent
+                ancestor_id = None if address is None else address.workflow_id
+        return None
+
+    async def _read_parent(self, parent_id: str) -> _Parent:
+        try:
+            metadata = await self._client.handle(parent_id).metadata()
+            if not metadata.status.finished:
+                return _Parent()
+            rows, _ = await self._client._desk.ask(JournalOf(parent_id))
+        except DurableError:  # it was purged, or cannot be read
+            return _Parent()
+        start = rows[0]
+        assert isinstance(start, Start)
+        culprit_row = metadata.error and row_of_culprit(rows, metadata.error)
+        culprit = rows[culprit_row] if culprit_row else None
+        culprit_number = culprit.sequence_number if isinstance(culprit, Completion) else None
+        journal = entries(rows)
+        handled_ids = {entry.name for entry in journal if entry.entry_type in (EntryType.AWAIT, EntryType.STOP) and entry.completed}
+        passed_over = set[Address]()
+        outlived_by = set[Address]()
+        for entry in journal:
+            if (child_id := detached_child_id(entry)) and entry.sequence_number != culprit_number:
+                address = Address(parent_id, start.incarnation, start.run, entry.sequence_number)
+                passed_over.add(address)
+                if not entry.completed and child_id not in handled_ids:
+                    outlived_by.add(address)
+        return _Parent(metadata.status is not Status.COMPLETED, passed_over, outlived_by)
