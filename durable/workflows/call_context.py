@@ -75,10 +75,14 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def idempotency_key(self) -> str:
-        """The same for every attempt of this call, and unique to it. Pass it to a service so that it can recognise a repeat.
+        """The same for every attempt of this call, even after a crash. Pass it to a service so that it can recognise a repeat.
 
         It holds the workflow id, a random number drawn for the execution, the run and the sequence number. An id that is used
         again, or that continues as new, therefore gets new keys.
+
+        The key does not cover repairs. A fork and a retry from the start get new keys, and so does a child or a scheduled run that
+        a restore, a failover or a backfill repeats. After a restore, other work can get an old key. For a payment, follow
+        "Charging a customer once" in the manual.
         """
         return f"{self.workflow_id}:{self._incarnation.hex()}:{self.run}:{self.sequence_number}"
 

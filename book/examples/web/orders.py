@@ -1,17 +1,18 @@
 import durable
 
-retry = durable.RetryPolicy(max_attempts=5)
+retry = durable.RetryPolicy(max_attempts=5, initial_delay=1)  # for 15 s
+for_a_day = durable.RetryPolicy(deadline=86_400)  # outlasts an outage
 
 
 @durable.function(retry=retry, timeout=30)
 async def charge(order: str) -> str:
-    # A real one sends the bank durable.current_call().idempotency_key,
-    # so that a retry doesn't charge twice.
+    # A real one asks the bank first, so that no repeat charges twice:
+    # see "Charging a customer once" in the manual.
     await durable.current_call().emit("charging")
     return f"payment-of-{order}"
 
 
-@durable.function(retry=retry)
+@durable.function(retry=for_a_day)
 async def refund(order: str) -> None:
     await durable.current_call().emit("refunding whatever was paid")
 
@@ -22,7 +23,7 @@ async def ship(order: str) -> str:
     return f"parcel-of-{order}"
 
 
-@durable.function(retry=retry)
+@durable.function(retry=for_a_day)
 async def recall(order: str) -> None:
     await durable.current_call().emit("recalling any parcel")
 

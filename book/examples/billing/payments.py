@@ -1,0 +1,28 @@
+import bank
+
+import durable
+
+for_an_hour = durable.RetryPolicy(deadline=3600, no_retry=(bank.Declined,))
+for_a_day = durable.RetryPolicy(deadline=86_400)
+
+
+@durable.function(retry=for_an_hour, timeout=30)
+async def charge(payment: str, cents: int) -> None:
+    earlier = await bank.charges_for(payment)
+    if not any(each.status == "paid" for each in earlier):
+        # Each earlier charge was declined or refunded, and has used up a key.
+        await bank.charge(payment, cents, key=f"{payment}/{len(earlier)}")
+
+
+@durable.function(retry=for_a_day, timeout=30)
+async def refund(payment: str) -> None:
+    for each in await bank.charges_for(payment):
+        if each.status == "paid":
+            await bank.refund(each.id)
+
+
+@durable.workflow
+async def order(ctx: durable.Context, number: int) -> None:
+    async with ctx.saga() as saga:
+        await saga.call(charge, f"order-{number}", 4200, undo=refund)
+        await ctx.receive("delivered", timeout=14 * 86_400)
