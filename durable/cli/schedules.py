@@ -100,7 +100,7 @@ def _backfill(options: argparse.Namespace) -> int:
     ids = [each.workflow_id for each in _steer(options, lambda client: client.backfill(options.name, options.since, options.until))]
     (put_json if options.json else put_lines)(ids)
     if not ids:
-        complain("the schedule has no time to run in that span")
+        complain("the schedule has no time to run in that span, unless its run was purged less than an hour ago")
     return OK
 
 

@@ -48,7 +48,7 @@ async def find_repeats(
         unplanned_ids = kept_ids.union(past.purged).difference(run_ids.values())
         other_ids = _overlapping(plan, unplanned_ids, new_ids, range(since_s, until_s + 1))
         if await _are_of_other_timetable(desk, other_ids, kept_ids, len(new_ids)):
-            repeats[f"{other_ids[0]!r} has run under another cron or zone"] = set(new_ids.values())
+            repeats[f"{other_ids[0]!r} has run for another time, as after a change of cron or zone"] = set(new_ids.values())
         return repeats
     except DurableError:  # a warning must not stop the work
         return {}
@@ -89,7 +89,7 @@ def _overlapping(plan: Declaration, past_ids: set[str], new_ids: Mapping[int, st
 
 async def _are_of_other_timetable(desk: Desk, other_ids: list[str], kept_ids: set[str], new_count: int) -> bool:
     """Whether an earlier timetable has started any of these runs, and not a `trigger` with a time, which repeats nothing."""
-    if len(other_ids) > max(1, new_count // 2):  # the runs of an earlier backfill look like triggered ones, but there are many
+    if len(other_ids) > max(2, new_count // 2):  # the runs of an earlier backfill look like triggered ones, but there are many
         return True
     for run_id in other_ids:
         if run_id not in kept_ids or _is_of_schedule((await start_of(desk, run_id)).parent):

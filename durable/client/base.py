@@ -30,7 +30,7 @@ from durable.client.arguments import (
     checked_statuses,
     refuse_keywords,
 )
-from durable.client.bulk import Matches
+from durable.client.bulk import AT_ONCE, Matches
 from durable.client.bulk_cancel import cancel_all, find_cancellable
 from durable.client.bulk_retry import BulkRetry
 from durable.client.desk import Desk
@@ -56,6 +56,7 @@ if TYPE_CHECKING:
 
 I = TypeVar("I")  # noqa: E741
 R = TypeVar("R")
+RETRIED_AT_ONCE = AT_ONCE  # its earlier name
 SUBMIT_CHECKS: list[Callable[[], None]] = []
 """Run in the context of each submit, which they refuse by raising. `durable.pydantic_ai` adds one."""
 LISTED = 100
@@ -294,6 +295,7 @@ class Client:
 
         - The store remembers a purged id for a week. After that, the warning rests on a guess: it also covers a time that was only
           missed, if that precedes every completed execution that is kept, and it overlooks what an earlier backfill has run.
+        - Three or more runs that `trigger` has started for other times can look like those of another ``cron``.
         - There is no warning while an owner of an earlier release takes part, except on PostgreSQL.
         """
         from durable.client import scheduling

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from durable.errors import DurableError
 from durable.journal.entries import Status, WorkflowMetadata
+from durable.journal.reopening import has_failed_rollback
 
 if TYPE_CHECKING:
     from durable.client.base import Client
@@ -29,6 +30,8 @@ class Matches:
         """Newest first. Inputs and errors are left out, because they may be large."""
         self.busy_ids: set[str] = set()
         """The open executions that have an operation under way."""
+        self.failed_rollback_ids: set[str] = set()
+        """The executions that have failed because a compensation did."""
         self.missing: dict[int, DurableError] = {}
         """As in `Executions`."""
 
@@ -38,6 +41,7 @@ class Matches:
         while True:
             page = await client.latest(AT_ONCE, status=status, before=before, **filters)
             self.by_id |= {execution.workflow_id: replace(execution, input_json="null", error=None) for execution in page}
+            self.failed_rollback_ids |= {execution.workflow_id for execution in page if has_failed_rollback([execution.error])}
             self.busy_ids |= page.doing.keys()
             self.missing |= page.missing
             if (before := page.more) is None:
@@ -58,11 +62,11 @@ class Matches:
         return len(ancestor_ids)
 
 
-async def in_batches(ask: Callable[[T], Awaitable[R]], subjects: Sequence[T]) -> list[R]:
-    """Return the answer for each subject, with at most `AT_ONCE` questions under way."""
+async def in_batches(ask: Callable[[T], Awaitable[R]], subjects: Sequence[T], size: int = AT_ONCE) -> list[R]:
+    """Return the answer for each subject, with at most ``size`` questions under way."""
     answers: list[R] = []
-    for first in range(0, len(subjects), AT_ONCE):
-        answers += await asyncio.gather(*map(ask, subjects[first : first + AT_ONCE]))
+    for first in range(0, len(subjects), size):
+        answers += await asyncio.gather(*map(ask, subjects[first : first + size]))
     return answers
 
 

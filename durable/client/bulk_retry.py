@@ -16,15 +16,17 @@ from durable.client.bulk import Matches, in_batches, in_waves
 from durable.client.listing import Retried
 from durable.client.requests import JournalOf, start_of
 from durable.errors import DurableError, WorkflowError
-from durable.journal.entries import Address, Completion, EntryType, Start, Status
+from durable.journal.entries import Address, Completion, EntryType, Row, Start, Status, WorkflowMetadata
 from durable.journal.journal import entries
-from durable.journal.reopening import row_of_culprit
+from durable.journal.reopening import AFTER_FAILED_ROLLBACK, row_of_culprit
 from durable.journal.unawaited_operations import detached_child_id
 from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
 
 if TYPE_CHECKING:
     from durable.client.base import Client
 
+READS_AT_ONCE = 8
+"""How many journals are read at a time. They may be large."""
 _BY_ID = "retry this child by its id."
 
 
@@ -35,7 +37,8 @@ class OutlivedParent(WorkflowError):
 class _Parent(NamedTuple):
     """What a parent's journal says of its children. Each address is that of an entry which has started a child."""
 
-    can_be_retried: bool = False
+    status: Status | None = None
+    """None if it was purged, or cannot be read."""
     passed_over: Set[Address] = frozenset()
     """The detached children that a retry of the parent would not retry."""
     outlived_by: Set[Address] = frozenset()
@@ -50,14 +53,19 @@ class BulkRetry:
         self._matches = matches
         self._from_start = from_start
         self._detached = detached
+        self._addresses: dict[str, Address] = {}
+        """For each child that may be detached, the entry that has started it. The parent's id alone may have been used again."""
         self._parents: dict[str, _Parent] = {}
         self._refusals: dict[str, DurableError] = {}
 
     async def run(self) -> Retried:
         oldest_first = list(reversed(self._matches.by_id))
-        parent_ids = sorted({parent_id for workflow_id in oldest_first if (parent_id := self._parent_id(workflow_id))})
-        self._parents = dict(zip(parent_ids, await in_batches(self._read_parent, parent_ids), strict=True))
-        verdicts = await in_batches(self._is_to_be_retried, oldest_first)
+        await in_batches(self._read_child, [each for each in oldest_first if self._parent_id(each)], READS_AT_ONCE)
+        parent_ids = {parent_id for workflow_id in oldest_first if (parent_id := self._parent_id(workflow_id))}
+        with_detached_ids = {address.workflow_id for address in self._addresses.values()}
+        await in_batches(self._read_journal, sorted(with_detached_ids), READS_AT_ONCE)
+        await in_batches(self._read_status, sorted(parent_ids - with_detached_ids - self._matches.by_id.keys()), READS_AT_ONCE)
+        verdicts = await in_batches(self._is_to_be_retried, oldest_first, READS_AT_ONCE)
         ids = [workflow_id for workflow_id, is_to_be_retried in zip(oldest_first, verdicts, strict=True) if is_to_be_retried]
         retried = Retried()
         retried.missing = self._matches.missing
@@ -93,15 +101,15 @@ class BulkRetry:
         try:
             return await self._check_child(workflow_id, parent_id)
         except DurableError as refusal:
-            self._refusals[workflow_id] = refusal
+            has_failed_rollback = workflow_id in self._matches.failed_rollback_ids  # then no retry can help
+            self._refusals[workflow_id] = WorkflowError(AFTER_FAILED_ROLLBACK) if has_failed_rollback else refusal
             return False
 
     async def _check_child(self, child_id: str, parent_id: str) -> bool:
         """Return False for a child that is left to its parent. Raises `WorkflowError`, with advice, to refuse it."""
-        parent = self._parents[parent_id]
+        parent = self._parents.get(parent_id, _Parent())
         parent_matches = parent_id in self._matches.by_id
-        # The id alone does not show that this run of the parent has started the child: ids can be used again.
-        address = (await start_of(self._client._desk, child_id)).parent if parent.passed_over else None
+        address = self._addresses.get(child_id)
         if address in parent.outlived_by:
             if self._from_start and (ancestor_id := await self._matching_ancestor(parent_id)):
                 raise WorkflowError(
@@ -121,7 +129,11 @@ class BulkRetry:
             )
         if parent_matches:
             return False
-        advice = f"Retry the parent, or {_BY_ID}" if parent.can_be_retried else f"If it has not, {_BY_ID}"
+        advice = f"If it has not, {_BY_ID}"
+        if parent.status in (Status.FAILED, Status.CANCELLED):
+            advice = f"Retry the parent, or {_BY_ID}"
+        elif parent.status is None:
+            advice = f"That parent was purged, or cannot be read. If the work is still to be done, {_BY_ID}"
         raise WorkflowError(f"its parent {parent_id!r} may have dealt with the failure. {advice}")
 
     async def _matching_ancestor(self, parent_id: str) -> str | None:
@@ -137,27 +149,39 @@ class BulkRetry:
                 ancestor_id = None if address is None else address.workflow_id
         return None
 
-    async def _read_parent(self, parent_id: str) -> _Parent:
-        try:
+    async def _read_child(self, child_id: str) -> None:
+        with suppress(DurableError):  # it then counts as attached, and is not retried
+            start = await start_of(self._client._desk, child_id)
+            if start.parent is not None and start.is_detached is not False:
+                self._addresses[child_id] = start.parent
+
+    async def _read_status(self, parent_id: str) -> None:
+        with suppress(DurableError):
+            self._parents[parent_id] = _Parent(await self._client.handle(parent_id).status())
+
+    async def _read_journal(self, parent_id: str) -> None:
+        with suppress(DurableError):
             metadata = await self._client.handle(parent_id).metadata()
-            if not metadata.status.finished:
-                return _Parent()
-            rows, _ = await self._client._desk.ask(JournalOf(parent_id))
-        except DurableError:  # it was purged, or cannot be read
-            return _Parent()
-        start = rows[0]
-        assert isinstance(start, Start)
-        culprit_row = metadata.error and row_of_culprit(rows, metadata.error)
-        culprit = rows[culprit_row] if culprit_row else None
-        culprit_number = culprit.sequence_number if isinstance(culprit, Completion) else None
-        journal = entries(rows)
-        handled_ids = {entry.name for entry in journal if entry.entry_type in (EntryType.AWAIT, EntryType.STOP) and entry.completed}
-        passed_over = set[Address]()
-        outlived_by = set[Address]()
-        for entry in journal:
-            if (child_id := detached_child_id(entry)) and entry.sequence_number != culprit_number:
-                address = Address(parent_id, start.incarnation, start.run, entry.sequence_number)
-                passed_over.add(address)
-                if not entry.completed and child_id not in handled_ids:
-                    outlived_by.add(address)
-        return _Parent(metadata.status is not Status.COMPLETED, passed_over, outlived_by)
+            self._parents[parent_id] = _Parent(metadata.status)
+            if metadata.status.finished:
+                rows, _ = await self._client._desk.ask(JournalOf(parent_id))
+                self._parents[parent_id] = _finished_parent(metadata, rows)
+
+
+def _finished_parent(metadata: WorkflowMetadata, rows: list[Row]) -> _Parent:
+    start = rows[0]
+    assert isinstance(start, Start)
+    culprit_row = metadata.error and row_of_culprit(rows, metadata.error)
+    culprit = rows[culprit_row] if culprit_row else None
+    culprit_number = culprit.sequence_number if isinstance(culprit, Completion) else None
+    journal = entries(rows)
+    handled_ids = {entry.name for entry in journal if entry.entry_type in (EntryType.AWAIT, EntryType.STOP) and entry.completed}
+    passed_over = set[Address]()
+    outlived_by = set[Address]()
+    for entry in journal:
+        if (child_id := detached_child_id(entry)) and entry.sequence_number != culprit_number:
+            address = Address(metadata.workflow_id, start.incarnation, start.run, entry.sequence_number)
+            passed_over.add(address)
+            if not entry.completed and child_id not in handled_ids:
+                outlived_by.add(address)
+    return _Parent(metadata.status, passed_over, outlived_by)

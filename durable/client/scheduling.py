@@ -6,15 +6,16 @@ so that time does not run again while the store has its run. `durable.client.bac
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
+from functools import partial
 from itertools import islice, takewhile
 
 from durable.client.arguments import check_text, checked_moment
 from durable.client.backfill_repeats import find_repeats
+from durable.client.bulk import in_batches
 from durable.client.desk import Desk
 from durable.client.listing import Schedules
 from durable.client.requests import Metadata, ReplyTo, Submit
@@ -96,10 +97,7 @@ async def backfill(desk: Desk, name: str, since: datetime, until: datetime | Non
 
 
 async def _latest_plans(desk: Desk, executions: Sequence[WorkflowMetadata]) -> list[bytes | None]:
-    plans: list[bytes | None] = []
-    for first in range(0, len(executions), AT_ONCE):
-        plans += await asyncio.gather(*(_latest_plan(desk, one) for one in executions[first : first + AT_ONCE]))
-    return plans
+    return await in_batches(partial(_latest_plan, desk), executions, AT_ONCE)
 
 
 async def _latest_plan(desk: Desk, one: WorkflowMetadata) -> bytes | None:

@@ -108,6 +108,7 @@ class PostOffice:
 
     def recover(self, outbox_key: bytes, envelope: Envelope) -> None:
         """Deliver an envelope that an earlier owner has left. One `FROM_OUTSIDE` must arrive before its execution runs."""
+        self.unheard.ignore(envelope)
         if envelope.kind is EnvelopeKind.TICKET:
             self._engine.limits.recover(envelope)
         elif envelope.sender.sequence_number == FROM_OUTSIDE:
@@ -358,8 +359,7 @@ class PostOffice:
                 envelope.module,
                 trace=envelope.trace,
             )
-            if envelope.is_saga_step or envelope.is_detached:
-                start = replace(start, is_saga_step=envelope.is_saga_step, is_detached=envelope.is_detached)
+            start = replace(start, is_saga_step=envelope.is_saga_step, is_detached=envelope.is_detached)
             execution = creation.create(engine, start, child_id, is_unused=not was_purged)
             if envelope.is_cancelled:
                 engine.answer(execution, Answer(CANCEL, on_recorded=lambda: None))

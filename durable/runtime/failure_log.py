@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import logging
 
-from durable.errors import WorkflowAlreadyExists
+from durable.errors import JournalCorrupted, WorkflowAlreadyExists
 from durable.journal import failures
-from durable.journal.entries import Address, Envelope, Failure, Status
+from durable.journal.entries import Address, Envelope, EnvelopeKind, Failure
 from durable.runtime.execution import Execution
+from durable.runtime.other_executions import has_waiters
 from durable.runtime.state import NodeState
+from durable.runtime.write_barrier import PartitionBatch
 from durable.workflows.registry import SCHEDULE_ID
 
 log = logging.getLogger("durable")
@@ -22,23 +24,29 @@ NOTHING_LOST = " The child was not started; nothing is lost."
 """Ends the refusal of a child's id. It is true only for a parent that hears it."""
 
 
-def has_outlived_parent(engine: NodeState, execution: Execution) -> bool:
-    """Whether this is a detached child, and this node can see that the run which started it has ended."""
+def report(engine: NodeState, execution: Execution, failure: Failure, batch: PartitionBatch) -> bool:
+    """Add the line to the batch that ends an execution. Returns whether the parent's node may still have to add an error."""
     start = execution.start
-    if start is None or start.parent is None or not start.is_detached:
-        return False
-    parent_id = start.parent.workflow_id
-    if not engine.owned.runs(parent_id) or not engine.storage.is_cached(parent_id):
-        return False
-    parent = engine.live.get(parent_id) or engine.storage.status(parent_id)
-    return (
-        parent is None or parent.status.finished or (parent.incarnation, parent.run) != (start.parent.incarnation, start.parent.run)
-    )
+    parent = start.parent if start else None
+    is_detached = start is not None and bool(start.is_detached)
+    depends_on_parent = is_detached and not (execution.may_be_awaited and has_waiters(engine, execution.workflow_id))
+    if depends_on_parent and parent is not None and _is_known_to_have_ended(engine, parent):
+        parent = None
+    batch.report(_log_failure, execution, parent, failure, execution.raised_error)
+    return depends_on_parent and parent is not None
 
 
-def log_failure(execution: Execution, failure: Failure, raised_error: BaseException | None, is_orphan: bool) -> None:
-    """Log that an execution has failed, once that is durable."""
-    parent = execution.start.parent if execution.start and not is_orphan else None
+def _is_known_to_have_ended(engine: NodeState, run: Address) -> bool:
+    if not engine.owned.runs(run.workflow_id) or not engine.storage.is_cached(run.workflow_id):
+        return False
+    try:
+        current = engine.live.get(run.workflow_id) or engine.storage.status(run.workflow_id)
+    except JournalCorrupted:  # the damage must not stop another execution
+        return False
+    return current is None or current.status.finished or (current.incarnation, current.run) != (run.incarnation, run.run)
+
+
+def _log_failure(execution: Execution, parent: Address | None, failure: Failure, raised_error: BaseException | None) -> None:
     if parent is not None and parent.workflow_id.startswith(SCHEDULE_ID):
         parent = None  # a schedule does not handle the failures of its runs
     shows_traceback = parent is None or log.isEnabledFor(logging.DEBUG)
@@ -62,8 +70,15 @@ class Unheard:
         self._reported: dict[tuple[str, bytes, int, int], None] = {}
         """The subjects of the latest lines, oldest first."""
 
+    def ignore(self, envelope: Envelope) -> None:
+        """Say nothing of an envelope that is sent again after a crash. The parent may have heard the news before it ended."""
+        if envelope.kind is EnvelopeKind.START:
+            self._is_new(envelope.sender)
+        elif envelope.is_detached:
+            self._is_new(envelope.sender, envelope.at_ms)
+
     def report_result(self, result: Envelope) -> None:
-        if result.is_detached and result.name == Status.FAILED.value and result.error and self._is_new(result.sender, result.at_ms):
+        if result.is_detached and result.error is not None and self._is_new(result.sender, result.at_ms):
             log_format = "execution %r failed after its parent %r had ended: %s"
             log.error(log_format, result.sender.workflow_id, result.receiver, failures.headline(result.error))
 

@@ -103,6 +103,11 @@ def post_outcome_to_waiters(
         batch.cut()
 
 
+def has_waiters(engine: NodeState, workflow_id: str) -> bool:
+    """Whether another execution waits for this one in ``ctx.result_of``."""
+    return engine.storage.has_any(_waiters_prefix(workflow_id))
+
+
 def _post_outcome(
     engine: NodeState,
     ended_address: Address,

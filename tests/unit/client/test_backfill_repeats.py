@@ -125,7 +125,7 @@ def test_days_that_ran_under_another_timetable_are_warned_of(warnings_of, change
         return await runtime.backfill("billing", january(2), january(until_day, 23))
 
     [warning] = warnings_of(story)
-    assert "'billing/2025-01-02T02:30+00:00' has run under another cron or zone" in warning
+    assert "'billing/2025-01-02T02:30+00:00' has run for another time" in warning
 
 
 def test_a_span_that_holds_only_the_new_time_of_a_day_is_warned_of(warnings_of):

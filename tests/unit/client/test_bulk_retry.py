@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from contextlib import asynccontextmanager, suppress
+from unittest.mock import AsyncMock
 
 import pytest
 from support.memory_nodes import in_virtual_time
@@ -11,6 +12,7 @@ import durable
 from durable import Context, Status
 from durable.formatting import outcome
 from durable.journal.unawaited_operations import entries_for_display
+from durable.testing import crash_everywhere
 
 PAID: list[str] = []
 NETWORK = {"is_up": False}
@@ -153,6 +155,48 @@ async def test_a_detached_childs_failure_is_an_error_if_no_parent_hears_of_it(ca
         [record] = caplog.records
     assert record.levelno == level
     assert ("is told" in record.getMessage()) == (level == logging.WARNING)
+
+
+@durable.workflow("bulk-declines")
+async def declines(ctx: Context) -> None:
+    await ctx.sleep(10)
+    raise LookupError("declined")
+
+
+@durable.workflow("bulk-hears")
+async def hears(ctx: Context, way: str) -> str:
+    with suppress(durable.WorkflowError):
+        if way == "after continue_as_new":
+            await ctx.result_of("child")
+        child = ctx.start(declines, workflow_id="child", detached=None if way == "detached=None" else True)
+        if way == "continues":
+            ctx.continue_as_new("after continue_as_new")
+        await child
+    with suppress(durable.WorkflowAlreadyExists):
+        await ctx.start(declines, workflow_id="child")
+    return "handled"
+
+
+@pytest.mark.parametrize("way", ["awaits", "detached=None"])
+def test_no_crash_makes_the_log_call_news_unheard_that_the_parent_has_handled(caplog, way):
+    crash_everywhere(hears, way).check()
+    assert all("is told" in message for message in caplog.messages)
+
+
+@in_virtual_time
+async def test_a_failure_that_a_later_run_waits_for_stays_a_warning(caplog):
+    async with after_an_outage(hears, "continues"):
+        assert [record.levelno for record in caplog.records] == [logging.WARNING]
+
+
+@pytest.mark.parametrize(("way", "journals_read"), [("handles an attached child", 0), ("ends first", 1)])
+@in_virtual_time
+async def test_a_parents_journal_is_read_only_for_a_detached_child(monkeypatch, way, journals_read):
+    async with after_an_outage(parent, way) as runtime:
+        journal = AsyncMock(wraps=runtime._desk.journal)
+        monkeypatch.setattr(runtime._desk, "journal", journal)
+        assert "child" in (await runtime.retry()).refused
+    assert journal.call_count == journals_read
 
 
 @in_virtual_time
