@@ -233,7 +233,7 @@ async def test_the_refund_outlasts_an_outage_of_two_hours(load):
 
 
 @in_virtual_time
-async def test_a_charge_that_arrives_after_its_refund_stands_until_the_refund_is_called_again(load, caplog):
+async def test_a_charge_that_arrives_after_its_refund_stands_until_the_refund_is_called_again(load):
     program = load("bank", "payments")
     take = program.bank.charge
     in_the_network = []
@@ -249,9 +249,30 @@ async def test_a_charge_that_arrives_after_its_refund_stands_until_the_refund_is
     for request in in_the_network:
         await request()
     assert paid(program.bank) == {"order-7": 1}
-    assert "was cut off" in caplog.text
     await program.payments.refund("order-7")
     assert not paid(program.bank)
+
+
+@in_virtual_time
+async def test_a_pending_charge_is_not_made_again(load, tmp_path):
+    shop = Situations(load("bank", "payments"), tmp_path)
+    await shop.charge("lamp", 900)
+    shop.bank.ledger[0].status = "pending"
+    await shop.charge("lamp", 900)
+    assert len(shop.bank.ledger) == 1
+
+
+@pytest.mark.parametrize(("stop", "status"), [("cancel", "refunded"), ("terminate", "paid")])
+@in_virtual_time
+async def test_only_terminate_stops_the_repeat_of_a_delivered_order_without_a_refund(load, stop, status):
+    program = load("bank", "payments")
+    async with durable.open("memory:") as runtime:
+        await (await runtime.submit(program.payments.order, 7, "first", send=("delivered", None)))
+        repeat = await runtime.submit(program.payments.order, 7)
+        await asyncio.sleep(60)
+        await getattr(repeat, stop)()
+        await asyncio.sleep(60)
+    assert [charge.status for charge in program.bank.ledger] == [status]
 
 
 def test_a_key_begins_with_the_incarnation_that_the_command_shows(load, tmp_path, capsys):

@@ -6,8 +6,8 @@ import durable
 
 
 @durable.function
-def customers() -> list[str]:
-    return ["ada", "bob"]
+def customers(day: date) -> list[str]:
+    return ["ada", "bob"]  # those who were customers on that day
 
 
 @durable.workflow(limit=durable.Limit(at_once=10))
@@ -17,9 +17,9 @@ async def collect(ctx: durable.Context, invoice: str) -> None:
 
 @durable.workflow
 async def bill(ctx: durable.Context, day: date) -> None:
-    for customer in await ctx.call(customers):
+    for customer in await ctx.call(customers, day):
         invoice = f"{customer}-{day}"
         ctx.start(collect, invoice, workflow_id=invoice, detached=True)
 
 
-durable.schedule("billing", bill, cron="30 2 * * *")
+durable.schedule("billing", bill, cron="30 2 * * *", missed="all")
