@@ -206,7 +206,7 @@ async def test_a_purge_whose_partition_is_lost_halfway_is_finished_by_the_next_o
         worker._cache.bring_keys = then_lose_the_session
         assert await client.purge() == ["done"]
     assert "as planned" in caplog.text
-    assert not db.sql("select from durable.journal")
+    assert not db.sql("select 1 from durable.journal")
 
 
 @asynchronous
@@ -257,7 +257,8 @@ def test_compact_gives_the_disk_back_once_the_workers_have_stopped(db: Schema, c
         assert main(["compact", "--store", db.url]) == 1
         assert "has workers" in capsys.readouterr().err
     before = db.one(size)
-    db.sql(f"create role {db.name} login in role pg_read_all_data")
+    db.sql(f"create role {db.name} login; grant usage on schema {db.name} to {db.name}")
+    db.sql(f"grant select on all tables in schema {db.name} to {db.name}")
     assert main(["compact", "--store", db.url.replace("app@", f"{db.name}@")]) == 1
     assert "only the owner" in capsys.readouterr().err
     assert main(["compact", "--store", db.url]) == 0

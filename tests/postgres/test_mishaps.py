@@ -91,7 +91,7 @@ async def test_a_statement_is_sent_again_whatever_error_has_ended_its_connection
     async def send(wire):
         if connection.connections == 1:  # psycopg does not count this timeout as an OperationalError
             await wire.execute("set idle_in_transaction_session_timeout = 1; begin")
-            await until(lambda: not db.sql("select from pg_stat_activity where pid = %s", wire.info.backend_pid))
+            await until(lambda: not db.sql("select 1 from pg_stat_activity where pid = %s", wire.info.backend_pid))
         return await (await wire.execute("select 7")).fetchall()
 
     assert await connection._insist(send) == [(7,)]

@@ -80,7 +80,7 @@ def test_idle_connections_are_closed_and_their_thread_ends(db: Schema, monkeypat
     others = set(threading.enumerate())
     with durable.open(db.url) as worker:
         pids = [pid for _, pid in worker.submit(paying("async", "select pg_backend_pid()"), 4).result(90)]
-        wait_for(lambda: not db.sql("select from pg_stat_activity where pid = any(%s)", pids), "the connections to close")
+        wait_for(lambda: not db.sql("select 1 from pg_stat_activity where pid = any(%s)", pids), "the connections to close")
         wait_for(lambda: "durable-pool" not in {each.name for each in set(threading.enumerate()) - others}, "the thread to end")
 
 
@@ -137,7 +137,7 @@ def test_a_body_that_rolls_back_by_itself_gets_no_result(db: Schema) -> None:
         for ending in ("rollback", "rollback and chain"):
             with pytest.raises(durable.WorkflowFailed):
                 worker.submit(paying("blocking", ending, "select 7"), 1).result(90)
-    assert db.sql("select from durable.outputs") == []
+    assert db.sql("select 1 from durable.outputs") == []
 
 
 def test_a_conflict_that_never_ends_is_logged_and_slows_down(
