@@ -144,6 +144,8 @@ class Submit(Change[None], frozen=True, tag="submit"):
     planned_version: int = 0
     """For a run of a schedule, which has no ``version``: the one that the schedule was made with. It runs if the input does not fit
     a newer one."""
+    queued_delay_ms: int = 0
+    """In a table: the delay, counted from when the row was inserted. It overrules ``at_ms``, which rests on the client's clock."""
 
     @property
     def repeat_id(self) -> str:

@@ -26,6 +26,9 @@ from durable.journal.values.bounds import is_deeper
 from durable.postgres.encryption import PLAIN, Cipher
 from durable.storage.queries import STATUS_ROW
 
+IS_UNANSWERED = "num_nulls(answer) = 1"
+"""For a request that is looked up by another column. ``answer is null`` would offer the planner the index of unanswered requests.
+Stale statistics make that index look empty, and so free to scan for every id."""
 LOAD = "select * from durable.load(%s::text[], %s)"
 EXCERPT = "select * from durable.excerpt(%s::text[], %s::bigint, %s::int)"
 TAILS = """
@@ -36,10 +39,11 @@ TAILS = """
         from durable.rows stored where workflow_id = asked and get_byte(key, 2) = ascii('r')
         order by stored.key desc limit %(most)s::int) r"""
 """The heads of some executions, with the last rows of their journals and of `keys.ATTEMPT`."""
-KEYS = """
+KEYS = f"""
     with wanted as (
         select asked from unnest(%s::text[]) as asked
-        where not exists (select from durable.requests where workflow_id = asked and workflow is not null and answer is null))
+        where (select true from durable.requests
+               where workflow_id = asked and workflow is not null and {IS_UNANSWERED} limit 1) is null)
     select found.* from wanted, lateral (
         select 'executions', to_json(e)::text from (
             select workflow_id, partition, workflow, status, created_at, updated_at, durable.base64(incarnation) as incarnation,

@@ -11,6 +11,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
+from functools import cached_property
 from typing import Any, TypeVar
 
 import psycopg
@@ -33,6 +34,10 @@ REMIND_S = 60.0
 """How often the log repeats that the database is still away."""
 TRIES = 3
 """How often the server gets a statement before a connection with a ``patience_s`` may give it up."""
+_FOR_POLL = """
+    select set_config('statement_timeout', '{timeout_ms}', true), set_config('enable_seqscan', 'off', true),
+           set_config('enable_sort', 'off', true), set_config('enable_bitmapscan', 'off', true)"""
+"""If the planner expects few rows, it would otherwise read and sort all of them to return the first page."""
 
 
 class StatementRefused(ClusterError):
@@ -79,15 +84,28 @@ class ReconnectingConnection:
         self._pause: asyncio.Event | None = None
         """Present during `paused`, and set at its end."""
         self._failing_since_s: float | None = None
+        self.failure = ""
+        """Why the latest try that has failed did so."""
+        self._deadline_s = 0.0
+        """The deadline of the try under way."""
         self._warned_s = 0.0
         self._closed = False
-        self._for_session = "; ".join(self._settings(is_local=False))
-        self._for_transaction: list[Statement] = [(setting, ()) for setting in self._settings(is_local=True)]
+
+    @cached_property
+    def _for_session(self) -> str:
+        return "; ".join(self._settings(is_local=False))
+
+    @cached_property
+    def _for_transaction(self) -> list[Statement]:
+        return [(setting, ()) for setting in self._settings(is_local=True)]
 
     def _settings(self, *, is_local: bool) -> list[str]:
         # The server ends a wait for a lock before the deadline does. Otherwise each try would leave a waiting process behind.
         values = {"lock_timeout": round(500 * self.database.deadline_s), "tcp_user_timeout": 5_000, "array_nulls": "on"}
         values["durable_library.schema"] = VERSION  # the schema refuses requests from releases that do not set it
+        if self.database.schema_version >= 3:  # from then on, every frequent statement has an index
+            values["enable_seqscan"] = "off"  # a queue's statistics are always stale
+        values["jit"] = "off"  # the planner puts a huge price on a step that is turned off, and would compile such a statement
         if not self._of_client:
             values["statement_timeout"] = 0
         calls = [f"set_config('{name}', '{value}', {is_local})" for name, value in values.items()]
@@ -132,6 +150,21 @@ class ReconnectingConnection:
             if not self.is_direct:
                 return (await pipeline.run(connection, [*self._for_transaction, (statement, arguments)]))[-1]
             return await pipeline.rows_of(await connection.execute(statement, arguments, binary=True))
+
+        return await self._insist(send)
+
+    async def poll(self, statement: str, arguments: Arguments = ()) -> list[Any]:
+        """Like `run`, for a read that a worker repeats. The server ends each try a second after this process has given it up.
+
+        During a statement, the server notices neither a cut connection nor a killed process, so slow tries would pile up there.
+        A write must not have such a timeout, because it would roll back a commit that is only slow.
+        """
+        statement = self.database.sql(statement)
+
+        async def send(connection: AsyncConnection) -> list[Any]:
+            settings = [] if self.is_direct else self._for_transaction
+            for_poll = _FOR_POLL.format(timeout_ms=round(1_000 * (self._deadline_s + 1))), ()
+            return (await pipeline.run(connection, [*settings, for_poll, (statement, arguments)]))[-1]
 
         return await self._insist(send)
 
@@ -194,6 +227,7 @@ class ReconnectingConnection:
         connection = None
         try:
             connection = await self.open()
+            self._deadline_s = deadline_s
             with deadline(connection, deadline_s):
                 answer = await send(connection)
         except psycopg.Error as error:
@@ -217,6 +251,7 @@ class ReconnectingConnection:
         now_s = monotonic_s()
         is_news = self._failing_since_s is None and self._warned_s < began_s
         self._failing_since_s = self._failing_since_s or now_s
+        self.failure = why
         if not self._closed and (is_news or now_s - self._warned_s > REMIND_S):
             self._warned_s = now_s
             log.warning("waiting for %s: %s", self.database, why)

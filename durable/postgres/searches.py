@@ -34,7 +34,8 @@ _UNBORN = """(
     select (extract(epoch from min(at)) * 1000)::bigint as created_at, 0 as updated_at, workflow_id, partition,
            min(workflow) as workflow, 'PENDING' as status
     from durable.requests r
-    where workflow is not null and answer is null and not exists (select from durable.executions where workflow_id = r.workflow_id)
+    where workflow is not null and answer is null
+      and (select true from durable.executions where workflow_id = r.workflow_id) is null
     group by workflow_id, partition) unborn"""
 """The submits that no worker has taken yet, with the columns of an execution."""
 _LABELLED = """

@@ -51,7 +51,8 @@ class Reading(NodeStorage):
                 incarnation, run = (_NOT_BORN, 0) if ended is None else (ended.incarnation, ended.run + 1)
                 status = StatusRow(asked.workflow, Status.PENDING, incarnation, run, queued.at, queued.at, "")
                 what = asked.workflow, asked.version or 1, asked.input_json
-                terms = Terms(options.labels, options.timeout_ms).counted_from(max(queued.at, asked.at_ms))
+                begins_at_ms = queued.at + asked.queued_delay_ms if asked.queued_delay_ms else max(queued.at, asked.at_ms)
+                terms = Terms(options.labels, options.timeout_ms).counted_from(begins_at_ms)
                 start = Start(*what, queued.at, PYTHON, incarnation, run, module=asked.module, encoding=ENCODING, terms=terms)
                 store.write([(key, pack(status)), (journal_prefix(workflow_id, incarnation, run) + keys.number(0), pack(start))])
 

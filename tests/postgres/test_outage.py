@@ -39,7 +39,6 @@ async def test_a_cancel_and_a_message_come_before_calls_and_later_timers(
     db: Schema, monkeypatch: pytest.MonkeyPatch, page: int
 ) -> None:
     monkeypatch.setattr(request_queue, "AT_ONCE_MAX", page)
-    monkeypatch.setattr(request_queue, "_LOOK", request_queue._LOOK.replace(f"limit {AT_ONCE_MAX}", f"limit {page}"))
     CALLED.clear()
     async with durable.open(db.url, NodeConfig(max_concurrent_workflows=1, drain=0)) as worker:
         for name in ("in time", "too late"):
