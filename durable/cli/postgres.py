@@ -20,8 +20,12 @@ T = TypeVar("T")
 CONFIG = "a durable.NodeConfig with further settings, such as observer and keep, e.g. shop:config"
 MAX_CRASHES = "fail a call that has killed the process N times in a row; at least 3 (default: never)"
 _WORKERS = """
-    select name, count(partition), extract(epoch from clock_timestamp() - renewed_at)::float
-    from durable.workers w left join durable.partitions using (session) group by w.session order by started_at"""
+    select name, (select count(*) from durable.partitions where session = w.session),
+           extract(epoch from clock_timestamp() - renewed_at)::float, to_jsonb(w) -> 'workflows',
+           renewed_at + lease > case when pg_is_in_recovery() then coalesce(pg_last_xact_replay_timestamp(), renewed_at)
+                                     else clock_timestamp() end
+    from durable.workers w order by started_at"""
+"""On a standby, a lease is measured against the last commit that has arrived. Otherwise a lag would make every worker look dead."""
 
 
 class DiscreetParser(argparse.ArgumentParser):
@@ -122,19 +126,27 @@ def _show_progress(copied: int, rows: int) -> None:
 
 
 def who(url: str) -> bool:
-    """Print the workers, and return whether there are any."""
+    """Print the workers, and return whether any is alive. Only a live worker deletes the row of a dead one."""
     with usage():
         from durable.postgres import schema
         from durable.postgres.database import Database
+        from durable.postgres.startup_checks import stall_among
 
         database = Database(url)
     schema.check(database, create=False)
     with schema.connected(database) as connection:
         workers = connection.execute(database.sql(_WORKERS)).fetchall()
-    put_lines(f"{name}: {count} partitions, last seen {ago_s:.0f} s ago" for name, count, ago_s in workers)
-    if not workers:
+    for name, count, ago_s, announced, is_alive in workers:
+        line = f"{name}: {count} partitions, last seen {ago_s:.0f} s ago"
+        if not is_alive:
+            line += "; its lease has run out"
+        elif reason := stall_among(announced or ()):
+            line += f"; stalled: {reason}"
+        put_lines([line])
+    is_served = any(is_alive for *_, is_alive in workers)
+    if not is_served:
         complain(f"nobody runs the workflows of {database}")
-    return bool(workers)
+    return is_served
 
 
 def ask(url: str, question: Callable[[Client], Awaitable[T]]) -> T:

@@ -402,7 +402,7 @@ class Client:
 
     async def workers(self) -> Workers:
         """Return the processes that run workflows or serve labels, with their versions. The result also has the queue of each
-        label in ``labels``, and in ``warnings`` each label or needed version that no worker has.
+        label in ``labels``, and in ``warnings`` each stalled worker, and each label or needed version that no worker has.
 
         Like `versions`, it reads every unfinished execution.
         """

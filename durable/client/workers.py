@@ -27,6 +27,8 @@ class WorkerInfo(msgspec.Struct, frozen=True):
     """The workflows whose code it lacks, although some of its executions need it now."""
     has_answered: bool = True
     """False for a worker that is only known from its database: it is of an earlier release, or too busy."""
+    stalled: str = ""
+    """Why a worker of a database cannot do its work, as after a change of its password. Empty if it can, however busy it is."""
 
 
 class LabelQueue(msgspec.Struct, frozen=True):
@@ -67,8 +69,12 @@ class Workers(DisplayedList, list[WorkerInfo]):
         """A `LabelQueue` for each label, by name."""
         self.missing = report.missing
         """An error for each partition that did not answer. Its owner may not be in the list."""
-        self.warnings = [*_unserved_labels(report), *_missing_code(report, in_use)]
-        """A sentence for each label that nobody serves, and for each version that is needed and that nobody has."""
+        self.warnings = [*_stalled_workers(report), *_unserved_labels(report), *_missing_code(report, in_use)]
+        """A sentence for each stalled worker, each label that nobody serves, and each needed version that nobody has."""
+
+
+def _stalled_workers(report: WorkerReport) -> Iterable[str]:
+    return (f"{each.name} is stalled: {each.stalled}" for each in report.workers if each.stalled)
 
 
 def _unserved_labels(report: WorkerReport) -> Iterable[str]:
@@ -105,7 +111,9 @@ def combined(reports: Iterable[WorkerReport], missing: Mapping[int, Any] = {}) -
         for each in report.workers:
             if (before := workers.setdefault(each.name, each)) is not each:  # a board knows less of a worker than it does itself
                 fuller = max(before, each, key=lambda one: (one.partitions, not one.has_answered))
-                workers[each.name] = replace(fuller, partitions=before.partitions + each.partitions)
+                workers[each.name] = replace(
+                    fuller, partitions=before.partitions + each.partitions, stalled=before.stalled or each.stalled
+                )
         for label in report.labels:
             labels[label.name] = _plus(labels.get(label.name, LabelQueue(label.name)), label)
     for label in labels.values():

@@ -18,7 +18,7 @@ from durable.postgres.log import PostgresLog
 from durable.postgres.reconnecting import ReconnectingConnection, StatementRefused
 from durable.postgres.request_queue import Serving
 from durable.postgres.row_cache import RowCache
-from durable.postgres.worker_session import Session
+from durable.postgres.worker_session import SKEW_MAX_S, Session
 from durable.runtime.engine import Engine
 from durable.runtime.time_slices import Slices
 
@@ -105,9 +105,19 @@ class Assignment:
                 for partition in won:
                     self._timers_until_ms[partition] = 0
                     self._engine.adopt(partition, owned[partition])
+                self._warn_if_ahead(won)
                 await self._serving.catch_up()
             finally:
                 self._engine.scheduler.end_hold()
+
+    def _warn_if_ahead(self, partitions: Collection[int]) -> None:
+        """A partition's time never goes back, so it keeps the lead of the fastest clock that has run it."""
+        leads_s = [self._engine.ownerships[partition].ahead_ms / 1000 for partition in partitions]
+        if count := sum(lead_s > SKEW_MAX_S for lead_s in leads_s):
+            log.warning(
+                "the time of %d partitions is up to %.0f s ahead of this worker's clock. Either this clock is behind, or that "
+                "of an earlier worker was ahead, and schedules and at= start early there.", count, max(leads_s),
+            )  # fmt: skip
 
     async def _release(self, session: int, count: int) -> None:
         """Choose ``count`` partitions, idle ones first, and begin no more functions in them. Release each as soon as its running

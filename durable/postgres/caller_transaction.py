@@ -33,14 +33,14 @@ from durable.client.submit_options import SubmitKeywords, with_options
 from durable.errors import MailRefused, NotAllowedHere, StoreError
 from durable.journal import keys
 from durable.journal.codec import ANY, MISSING, VALUE_BYTES_MAX, encode_value
-from durable.postgres.columns import LOAD
+from durable.postgres.columns import IS_UNANSWERED, LOAD
 from durable.postgres.database import SYNCHRONOUS, in_schema
 from durable.postgres.driver_adapters import Run, RunAsync, async_runner, demand_await, runner
 from durable.postgres.encryption import PROOFS, Cipher
 from durable.postgres.id_reservations import LOCK_ID
 from durable.postgres.query_batching import PAUSE_MAX_S, PAUSE_MIN_S
 from durable.postgres.request_queue import INSERT, QueuedRequest
-from durable.postgres.schema import check_version
+from durable.postgres.schema import STORED_VERSION, check_version
 from durable.postgres.snapshot_reads import Reading
 from durable.postgres.submit_checks import ANNOUNCED_S, CAN_READ_WORKERS, WORKERS, Workers
 from durable.workflows.workflow_definition import Workflow
@@ -63,7 +63,7 @@ _CLAIM_DURABLY = f"""
         select from durable.executions where workflow_id = %s and status is not null
         union all
         select from durable.requests where workflow_id = %s and (
-            (workflow is not null and answer is null) or (answer = '' and at > clock_timestamp() - interval '5 seconds'))),
+            (workflow is not null and {IS_UNANSWERED}) or (answer = '' and at > clock_timestamp() - interval '5 seconds'))),
     added as ({INSERT} where not exists (select from rivals) on conflict (token) do nothing returning 1)
     select count(*), exists (select from rivals), set_config('synchronous_commit', {SYNCHRONOUS}, true) from added"""
 """It waits for the end of a transaction that has inserted the same token. A row with an empty answer is a worker's reservation.
@@ -381,7 +381,7 @@ def _result(workflow_id: str, timeout: float | timedelta | None, schema: str, ke
 
 def _check(schema: str, keyring: Keyring | None) -> Script[Cipher]:
     [(exists,)] = yield "select to_regclass('durable.durable_version') is not null", []
-    [(version, proofs)] = (yield f"select version, ({PROOFS}) from durable.durable_version", []) if exists else [(0, None)]
+    [(version, proofs)] = (yield f"select {STORED_VERSION}, ({PROOFS})", []) if exists else [(0, None)]
     check_version(version, what := f"the schema {schema!r}")
     (cipher := Cipher(keyring)).fit(proofs, what)
     if cipher.wants_proof():
@@ -393,7 +393,7 @@ def _fit(request: R) -> Script[R]:
     """Return a request in a form that every worker of this schema can read."""
     if not downgrades.is_affected(request):
         return request
-    [(version,)] = yield "select version from durable.durable_version", []
+    [(version,)] = yield f"select {STORED_VERSION}", []
     return request if version >= 3 else downgrades.downgraded(request)
 
 

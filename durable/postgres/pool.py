@@ -19,7 +19,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 import psycopg
 from psycopg import errors
@@ -38,6 +38,8 @@ IDLE_S = 5.0
 """How long an unused connection stays open."""
 LIFETIME_S = 60.0
 """A busy connection is replaced at this age, so that other processes get their turn at a pooler."""
+STALLED_S = 3.0
+"""A worker is stalled once its transactions have failed to begin for this long."""
 TURN_S = 0.25
 """A transaction that has had no answer for this long may be waiting for a session of a pooler."""
 BACKEND = "pid || ' ' || extract(epoch from pg_postmaster_start_time())"
@@ -60,6 +62,14 @@ class Loan:
     """Whether the connection was closed by the time that the loan ended."""
 
 
+class _Outage(NamedTuple):
+    """The first and the latest failure of a transaction to begin, in the time of `monotonic_s`."""
+
+    first_s: float
+    last_s: float
+    why: str
+
+
 class Pool:
     """Makes connections on demand: at most ``database.pool`` for threads, and as many for an event loop."""
 
@@ -76,6 +86,27 @@ class Pool:
         self._idle: list[Loan] = []
         """The loans that have ended and whose connections are still open, oldest first."""
         self._is_watched = self._closed = False
+        self._outage: _Outage | None = None
+        """None once a transaction has begun. It is replaced as a whole, because threads share it."""
+
+    def note_begin(self) -> None:
+        self._outage = None
+
+    def note_failure_to_begin(self, why: str) -> None:
+        outage = self._current_outage()
+        now_s = monotonic_s()
+        self._outage = _Outage(now_s if outage is None else outage.first_s, now_s, why)
+
+    def _current_outage(self) -> _Outage | None:
+        """An outage is over if no transaction has tried to begin for a while: those that waited may have been cancelled."""
+        outage = self._outage
+        return outage if outage and monotonic_s() - outage.last_s < STALLED_S + self.database.deadline_s else None
+
+    @property
+    def stalled(self) -> str:
+        """Why no transaction can begin; empty if that is not so."""
+        outage = self._current_outage()
+        return f"its transaction steps cannot begin: {outage.why}" if outage and outage.last_s - outage.first_s >= STALLED_S else ""
 
     def _check(self) -> None:
         with schema.connected(self.database) as connection:

@@ -46,7 +46,7 @@ from durable.journal import forks, keys
 from durable.journal.entries import OPEN, Attempt, Envelope, Failure, Row, StatusRow, WorkflowMetadata
 from durable.ports import Entropy
 from durable.postgres import searches, surveys
-from durable.postgres.columns import LOAD, TAILS
+from durable.postgres.columns import IS_UNANSWERED, LOAD, TAILS
 from durable.postgres.encryption import PROOFS
 from durable.postgres.followed_rows import FollowedRows
 from durable.postgres.id_reservations import Reservations, token_of
@@ -56,7 +56,7 @@ from durable.postgres.query_batching import AT_ONCE_MAX, PAUSE_MAX_S, PAUSE_MIN_
 from durable.postgres.reconnecting import ReconnectingConnection
 from durable.postgres.request_queue import Asking, QueuedRequest, value_of
 from durable.postgres.row_cache import RowCache
-from durable.postgres.schema import name_of
+from durable.postgres.schema import STORED_VERSION, name_of
 from durable.postgres.snapshot_reads import Reading
 from durable.postgres.submit_checks import ANNOUNCED_S, WorkersCache
 from durable.runtime import inspection, streams, time_index, watchers
@@ -76,12 +76,15 @@ VERDICT_S = 5.0
 PURGED_AT_ONCE = 8
 """How many partitions are purged at a time."""
 
-_ENDED = """
-    select asked from unnest(%s::text[]) as asked where not coalesce(
-        (select true from durable.executions where workflow_id = asked and status in ('PENDING', 'RUNNING', 'WAITING', 'PAUSED')),
-        (select true from durable.requests where workflow_id = asked and workflow is not null and answer is null limit 1),
-        false)"""
-_QUEUED = "select workflow_id from durable.requests where workflow_id = any(%s::text[]) and answer is null"
+_ENDED = f"""
+    select asked from unnest(%s::text[]) as asked
+    where (select status in ('PENDING', 'RUNNING', 'WAITING', 'PAUSED')
+           from durable.executions where workflow_id = asked) is not true
+      and (select true from durable.requests
+           where workflow_id = asked and workflow is not null and {IS_UNANSWERED} limit 1) is null"""
+_QUEUED = f"""
+    select asked from unnest(%s::text[]) as asked
+    where (select true from durable.requests where workflow_id = asked and {IS_UNANSWERED} limit 1)"""
 _PATCHES = """
     select workflow_id, array_agg(name) from durable.executions join durable.journal using (workflow_id, incarnation, run)
     where workflow_id = any(%s::text[]) and operation = 'PATCH' group by 1"""
@@ -147,7 +150,7 @@ class PostgresDesk:
         """The schema may have been upgraded since this process last looked."""
         database = self._connection.database
         async with self._patiently():
-            [(version,)] = await self._connection.run("select version from durable.durable_version")
+            [(version,)] = await self._connection.run(f"select {STORED_VERSION}")
         database.schema_version = max(database.schema_version, version)
         return await self._change(request if database.excludes_earlier_releases else downgrades.downgraded(request))
 
@@ -258,7 +261,7 @@ class PostgresDesk:
     async def _is_indexed(self) -> bool:
         """Wait for `_own_writes`, and look at the schema's version, which an upgrade or a restore may have changed."""
         await self._own_writes()
-        [(version, proofs)] = await self._connection.run(f"select version, ({PROOFS}) from durable.durable_version")
+        [(version, proofs)] = await self._connection.run(f"select {STORED_VERSION}, ({PROOFS})")
         if proofs and not self._cipher.is_on:  # it has been encrypted since, and the rows of its labels are gone
             self._cipher.fit(proofs, name_of(self._connection.database))
         self._connection.database.schema_version = version
@@ -549,8 +552,9 @@ class PostgresDesk:
             if request_id is None:
                 raise Unreachable(silence) from None
             raise OutcomeUnknown(
-                f"{silence}: the database is away, no worker is running, or an open transaction has submitted this id. The "
-                f"request may still take effect. It is safe to repeat with the same id, {request_id!r}.",
+                f"{silence}: the database is away, no worker is running, or an open transaction has submitted this id. Or "
+                "its submit still waits for a worker that is at max_pending. The request may still take effect. It is safe to "
+                f"repeat with the same id, {request_id!r}.",
                 request_id,
             ) from None
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Iterable
 
 from durable.errors import StoreError
 from durable.postgres import schema
@@ -22,6 +23,8 @@ NEARLY_FULL = "(nearly full)"
 STOPPING = "(stopping)"
 """A worker that has begun to close announces this, and the others divide its share among them."""
 NOTICES = frozenset({NEARLY_FULL, STOPPING})
+STALLED = "(stalled) "
+"""A worker that cannot work announces this, followed by the reason."""
 
 _MISSING = """
     select string_agg(privilege || ' on ' || relname, ', ')
@@ -51,6 +54,15 @@ async def check_privileges(connection: ReconnectingConnection) -> None:
         )
 
 
+async def check_rows(connection: ReconnectingConnection, version: int) -> None:
+    """Raise `StoreError` if the schema has lost its partitions. Orders run without the totals, so those get only a warning."""
+    what = schema.name_of(connection.database)
+    if await connection.run(schema.lacks_rows("partitions")) == [(True,)]:
+        raise schema.emptied_error(what)
+    if version >= 3 and await connection.run(schema.lacks_rows("totals")) == [(True,)]:
+        log.warning("%s has lost its counts of executions, as after TRUNCATE. Run `durable migrate URL`.", what)
+
+
 async def refresh_keys(connection: ReconnectingConnection) -> None:
     """Follow a change of the schema's keys, and bring in the first key again if a restore has lost it. Raises `StoreError` if this
     process must not write."""
@@ -59,6 +71,16 @@ async def refresh_keys(connection: ReconnectingConnection) -> None:
     database.cipher.fit(proofs, schema.name_of(database))
     if database.cipher.is_unproven:
         await asyncio.to_thread(schema.check_keys, database)
+
+
+def workflows_among(announced: Iterable[str]) -> set[str]:
+    """Return the names in an announcement, without its notices."""
+    return {name for name in announced if name not in NOTICES and not name.startswith(STALLED)}
+
+
+def stall_among(announced: Iterable[str]) -> str:
+    """Return the reason for which a worker has announced that it is stalled, or ""."""
+    return next((name.removeprefix(STALLED) for name in announced if name.startswith(STALLED)), "")
 
 
 def own_workflows() -> set[str]:
@@ -74,7 +96,7 @@ async def check_workflows(connection: ReconnectingConnection, session: int, *, w
     """Raise `StoreError` if a live worker has entirely different workflows. A smaller difference may be a deploy under way."""
     own = own_workflows()
     for name, announced in await connection.run(_OTHERS, [session]):
-        workflows = set(announced) - NOTICES
+        workflows = workflows_among(announced)
         if own and workflows and own.isdisjoint(workflows):
             raise StoreError(
                 f"the worker {name!r} of {connection.database} has none of this process's workflows, and each would get "

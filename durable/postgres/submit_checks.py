@@ -11,10 +11,9 @@ In every case of doubt the submit is accepted, and waits in its table. Version 1
 
 from __future__ import annotations
 
-import asyncio
 import json
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from durable.client.requests import Submit
@@ -23,7 +22,7 @@ from durable.postgres.columns import text
 from durable.postgres.log import PostgresLog
 from durable.postgres.query_batching import BackgroundTasks, Gathering
 from durable.postgres.reconnecting import ReconnectingConnection
-from durable.postgres.startup_checks import NEARLY_FULL, NOTICES, STOPPING, announce_workflows, own_workflows
+from durable.postgres.startup_checks import NEARLY_FULL, STALLED, STOPPING, announce_workflows, own_workflows, workflows_among
 from durable.postgres.worker_session import BEAT_S
 from durable.runtime.engine import Engine
 from durable.world import monotonic_s
@@ -52,7 +51,7 @@ class Workers(NamedTuple):
     def of(cls, rows: Sequence[Sequence[Any]]) -> Workers:
         """Read the result of `WORKERS`."""
         workers = [(set(json.loads(names or "null") or ()), json.loads(owned or "[]")) for names, owned in rows]
-        workflows = [names - NOTICES for names, _ in workers]
+        workflows = [workflows_among(names) for names, _ in workers]
         nearly_full = frozenset(each for names, owned in workers if NEARLY_FULL in names for each in owned)
         return cls(frozenset[str]().union(*workflows) if workflows and all(workflows) else None, nearly_full)
 
@@ -92,20 +91,21 @@ class WorkersCache:
 
 
 class Announcer:
-    """Keeps a worker's announcement current."""
+    """Keeps a worker's announcement current. It uses the connection of the session, which works for as long as the lease lasts.
 
-    def __init__(self, connection: ReconnectingConnection, durable_log: PostgresLog, engine: Engine) -> None:
+    ``why_stalled()`` returns the reason for which the worker cannot work, or "".
+    """
+
+    def __init__(
+        self, connection: ReconnectingConnection, durable_log: PostgresLog, engine: Engine, why_stalled: Callable[[], str]
+    ) -> None:
+        self._why_stalled = why_stalled
         self.is_stopping = False
         self._connection = connection
         self._log = durable_log
         self._engine = engine
         self._last: tuple[int, set[str]] | None = None
         """The session and the names that were announced last."""
-
-    async def keep(self) -> None:
-        while True:
-            await asyncio.sleep(BEAT_S)
-            await self.update()
 
     async def update(self) -> None:
         session = self._log.session
@@ -114,6 +114,8 @@ class Announcer:
             names.add(NEARLY_FULL)
         if self.is_stopping:
             names.add(STOPPING)
+        if reason := self._why_stalled():
+            names.add(STALLED + text(reason))
         if session is not None and (session, names) != self._last:
             if await self._connection.run("select 1 from durable.durable_version where version >= 2"):
                 await announce_workflows(self._connection, session, names)

@@ -1,7 +1,8 @@
 """The limits, the workers and the scheduled runs of a database, for `durable.postgres.sql_desk`.
 
 Limits are read from their tickets, so no worker need be running. Workers are asked through the table of requests, because their
-routed calls are only in memory. A worker that does not answer is described from its row.
+routed calls are only in memory. A worker that does not answer is described from its row. Silence does not count as a stall,
+because a busy worker is silent too: a stalled worker says so in its row.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ import json
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from durable.client.limits import LimitReport
 from durable.client.past_runs import LABEL_PATTERN, PastRuns
 from durable.client.requests import RunsOfSchedule, WorkersAtWork
@@ -18,7 +21,7 @@ from durable.client.workers import WorkerInfo, WorkerReport, combined
 from durable.errors import DurableError
 from durable.postgres.columns import text
 from durable.postgres.reconnecting import ReconnectingConnection
-from durable.postgres.startup_checks import NOTICES
+from durable.postgres.startup_checks import stall_among, workflows_among
 
 ANSWER_S = 3.0
 """How long a worker may take to answer."""
@@ -58,14 +61,17 @@ async def past_runs(connection: ReconnectingConnection, request: RunsOfSchedule)
 async def workers(connection: ReconnectingConnection, ask: Callable[[WorkersAtWork, int], Awaitable[WorkerReport]]) -> WorkerReport:
     """``ask(request, partition)`` asks the owner of a partition."""
 
-    async def report_of(name: str, announced: str | None, partitions: list[int]) -> WorkerReport:
+    async def report_of(name: str, announced_json: str | None, partitions: list[int]) -> WorkerReport:
+        announced = json.loads(announced_json or "null") or ()
+        stalled = stall_among(announced)
         if partitions:
             with suppress(DurableError, TimeoutError):
                 async with asyncio.timeout(ANSWER_S):
                     report = await ask(WorkersAtWork(None), partitions[0])
                 if any(text(each.name) == name and each.partitions for each in report.workers):  # the partition may have moved
-                    return report
-        workflows = sorted(set(json.loads(announced or "null") or ()) - NOTICES)
-        return WorkerReport([WorkerInfo(name, len(partitions), {each: [] for each in workflows}, has_answered=False)])
+                    infos = [replace(each, stalled=stalled) if each.partitions else each for each in report.workers]
+                    return replace(report, workers=infos)
+        workflows = {each: list[int]() for each in sorted(workflows_among(announced))}
+        return WorkerReport([WorkerInfo(name, len(partitions), workflows, has_answered=False, stalled=stalled)])
 
     return combined(await asyncio.gather(*(report_of(*row) for row in await connection.run(_WORKERS))))

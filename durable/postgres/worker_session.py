@@ -16,34 +16,44 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
 
 from durable.errors import ClusterError
 from durable.journal import keys
-from durable.ports import Entropy
+from durable.ports import Clock, Entropy
 from durable.postgres.columns import text
 from durable.postgres.database import VERSION
 from durable.postgres.log import FENCED, PostgresLog
 from durable.postgres.poolers import keeps_sessions
 from durable.postgres.query_batching import Backoff
 from durable.postgres.reconnecting import ReconnectingConnection, StatementRefused
-from durable.postgres.schema import SESSION_BITS, check_version
-from durable.postgres.startup_checks import STOPPING, announce_workflows, check_privileges, check_workflows, refresh_keys
+from durable.postgres.schema import SESSION_BITS, STORED_VERSION, check_version
+from durable.postgres.startup_checks import (
+    STOPPING,
+    announce_workflows,
+    check_privileges,
+    check_rows,
+    check_workflows,
+    refresh_keys,
+)
 from durable.world import monotonic_s
 
 log = logging.getLogger("durable")
 BEAT_S = 0.25
 GRACE_S = 0.5
 """How long a live worker has to reconnect and take its lock again."""
+SKEW_MAX_S = 5.0
+"""A clock that is further off is named in the log."""
+SKEW_REMINDER_S = 600.0
 
 REGISTER = """
     with worker as (insert into durable.workers (session, name, lease) values (%s, %s, %s) on conflict do nothing returning session)
     insert into durable.logs select session from worker"""
-_RENEW = """
-    with schema as (select version from durable.durable_version),
+_RENEW = f"""
+    with schema as (select {STORED_VERSION} as version),
     renewed as (update durable.workers set renewed_at = clock_timestamp() where session = %s)
-    select version from schema"""
+    select version, extract(epoch from clock_timestamp())::float from schema"""
 """It names the tables in the order in which an upgrade locks them."""
 _SURVEY = f"""
     select session, to_json(renewed_at), (select count(*) from durable.partitions p where p.session = w.session),
@@ -56,7 +66,9 @@ _SURVEY = f"""
 class Session:
     """Keeps a worker registered. It has a connection of its own, so that no long statement delays a renewal."""
 
-    def __init__(self, connection: ReconnectingConnection, durable_log: PostgresLog, name: str, entropy: Entropy) -> None:
+    def __init__(
+        self, connection: ReconnectingConnection, durable_log: PostgresLog, name: str, entropy: Entropy, clock: Clock
+    ) -> None:
         self.fair = 0
         """How many partitions this worker should own. The shares of all workers add up to all partitions."""
         self.owned = 0
@@ -69,6 +81,9 @@ class Session:
         self._log = durable_log
         self._name = name
         self._entropy = entropy
+        self._clock = clock
+        self._skew_reminder_s = 0.0
+        """When the log may next name a wrong clock."""
         self._lease_s = connection.database.lease_s
         self._locked_on = 0
         """The value of `ReconnectingConnection.connections` when the lock was taken."""
@@ -87,6 +102,7 @@ class Session:
         if (version := await self._version()) < VERSION:
             what = "the schema of %s has version %d. Run `durable migrate URL` once no earlier release of durable uses it."
             log.warning(what, self._connection.database, version)
+        await check_rows(self._connection, version)
         if version >= 2:
             await check_workflows(self._connection, self.number, warn=False)  # before the others begin to make room
         await self.beat()
@@ -94,14 +110,15 @@ class Session:
             await check_workflows(self._connection, self.number, warn=True)  # another worker may have started at the same time
 
     async def _version(self) -> int:
-        [(version,)] = await self._connection.run("select version from durable.durable_version")
+        [(version,)] = await self._connection.run(f"select {STORED_VERSION}")
         check_version(version, f"the schema of {self._connection.database}")
         return int(version)
 
-    async def keep(self, bells: Mapping[str, asyncio.Event]) -> None:
-        """Beat until the connection is closed, and pass on notifications in between."""
+    async def keep(self, bells: Mapping[str, asyncio.Event], announce: Callable[[], Awaitable[None]]) -> None:
+        """Beat and announce until the connection is closed, and pass on notifications in between."""
         while True:
             await self._connection.listen(BEAT_S, bells)
+            await announce()
             await self.beat()
 
     async def beat(self) -> None:
@@ -111,8 +128,10 @@ class Session:
             await self._lock()
         # Without the lock, only frequent renewals show that this worker is alive.
         if not self._locked_on or monotonic_s() - self._renewed_s > self._lease_s / 4:
-            [(self._connection.database.schema_version,)] = await self._connection.run(_RENEW, [self.number])
+            sent_s = monotonic_s()
+            [(self._connection.database.schema_version, server_s)] = await self._connection.run(_RENEW, [self.number])
             self._renewed_s = monotonic_s()
+            self._compare_clocks(server_s, self._renewed_s - sent_s)
             self._log.confirm(0)  # a failover may have lost its last commits, which a quiet worker would never notice
         elif not self._connection.database.excludes_earlier_releases:  # new runs wait for the upgrade to get the newest encoding
             self._connection.database.schema_version = await self._version()
@@ -126,6 +145,16 @@ class Session:
             self.beaten.set()
         else:
             self._log.end(self.number, ClusterError("it was silent for too long, and another worker declared it dead"))
+
+    def _compare_clocks(self, server_s: float, took_s: float) -> None:
+        """Warn if the two clocks differ by more than the duration of the statement can explain."""
+        ahead_s = self._clock.now_ms() / 1000 - server_s
+        if abs(ahead_s) > SKEW_MAX_S + took_s and monotonic_s() >= self._skew_reminder_s:
+            self._skew_reminder_s = monotonic_s() + SKEW_REMINDER_S
+            log.warning(
+                "the clock of worker %r is %.0f s %s that of %s, and timers go by the worker's. Synchronise the clocks, and "
+                "restart the worker.", self._name, abs(ahead_s), "ahead of" if ahead_s > 0 else "behind", self._connection.database,
+            )  # fmt: skip
 
     def ended(self, why: ClusterError) -> None:
         """A new session repeats the functions that were under way. So it must wait if the database may refuse it the same way."""
