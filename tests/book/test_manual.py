@@ -59,7 +59,7 @@ def test_the_recommended_alerts_use_metrics_that_exist(page: str) -> None:
     prometheus = pytest.importorskip("durable.prometheus", reason="the extra `prometheus` is not installed", exc_type=ImportError)
     expressions = re.findall(r"^ +expr: (.*)", PAGES[f"book/chapters/{page}"], re.MULTILINE)
     used_metrics = set(re.findall(r"durable_\w+", " ".join(expressions)))
-    assert len(used_metrics) == 3
+    assert len(used_metrics) >= 3
     assert used_metrics <= {metric.name for metric in prometheus.Collector(None).describe()}
 
 

@@ -7,9 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
+import shlex
 import shutil
 import subprocess
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,13 +23,15 @@ from support.postgres_servers import USER, Server, programs, require
 import durable
 
 require(None if shutil.which("openssl") else "openssl is not installed")
-import psycopg
 from support import postgres_app as app
 
 from durable import postgres
 from durable.postgres import schema
 
-GRANTS = "grant usage on schema durable to shop; grant select, insert, update, delete on all tables in schema durable to shop"
+CHAPTERS = Path(__file__).parents[2] / "book/chapters"
+[GRANTS] = re.findall(r"```sql\n(grant .*?)```", (CHAPTERS / "postgres-in-production.md").read_text("utf8"), re.DOTALL)
+[RECIPE] = re.findall(r"```sh\n(pg_dump .*?)```", (CHAPTERS / "backups.md").read_text("utf8"), re.DOTALL)
+DATABASES = {"shop": "postgres", "restored": "copy"}
 
 
 def with_tls(server: Server) -> str:
@@ -46,27 +51,35 @@ def with_tls(server: Server) -> str:
 
 @pytest.mark.slow
 @asynchronous
-async def test_a_dump_taken_beside_workers_is_restored_and_continues(server: Callable[..., Server], monkeypatch: Any) -> None:
+async def test_a_dump_taken_beside_workers_is_restored_and_continues(
+    server: Callable[..., Server], monkeypatch: Any, tmp_path: Path
+) -> None:
     port = free_port()
     own = server("listen_addresses=127.0.0.1", port=port)
     url = with_tls(own)
-    dump = own.folder / "shop.dump"
-    copy = own.url.replace("/postgres?", "/copy?")
+    dump, *restore = [shlex.split(line) for line in RECIPE.splitlines()]
+
+    async def run(command: list[str]) -> None:
+        program, *arguments = command
+        arguments = [
+            re.sub(r"postgresql://app@db/(\w+)", lambda found: url.format(DATABASES[found[1]]), each) for each in arguments
+        ]
+        await asyncio.to_thread(subprocess.check_call, [f"{programs()}/{program}", *arguments], cwd=tmp_path)
+
     with monkeypatch.context() as earlier:
         earlier.setattr(schema, "VERSION", 2)
         postgres.migrate(own.url)
-    own.connection.execute(GRANTS)
+    own.connection.execute(GRANTS.replace("to app", "to shop"))
     async with durable.open(url.format("postgres")) as worker:
         await (await worker.submit(app.pg_steps, 3, "done", labels={"customer": "ada"}))
         waiting = await worker.submit(app.pg_collects, workflow_id="waits")
         await asyncio.to_thread(postgres.migrate, own.url)
         await waiting.send("mail", 1)
-        await asyncio.to_thread(subprocess.check_call, [f"{programs()}/pg_dump", "-Fc", "--schema=durable", "-f", dump, own.url])
+        await run(dump)
         await waiting.send("mail", "after the dump")
-    own.connection.execute("create database copy")
-    await asyncio.to_thread(subprocess.check_call, [f"{programs()}/pg_restore", "--single-transaction", "-d", copy, dump])
-    with psycopg.connect(copy) as restored:
-        restored.execute("delete from durable.workers")
+    own.connection.execute("create database copy owner shop")
+    for command in restore:
+        await run(command)
     async with durable.open(url.format("copy")) as worker:
         await worker.handle("waits").send("mail", "end")
         assert await worker.handle("waits") == [1]
