@@ -296,7 +296,7 @@ class Client:
         - The store remembers a purged id for a week. After that, the warning rests on a guess: it also covers a time that was only
           missed, if that precedes every completed execution that is kept, and it overlooks what an earlier backfill has run.
         - Three or more runs that `trigger` has started for other times can look like those of another ``cron``.
-        - There is no warning while an owner of an earlier release takes part, except on PostgreSQL.
+        - A folder's host or a cluster's node of an earlier release cannot answer the check, so the log gets no warning.
         """
         from durable.client import scheduling
 
@@ -469,7 +469,7 @@ class Client:
 
         - A queued execution may still start if another finishes by itself meanwhile.
         - ``since`` and ``until`` refer to the submit. To select the days of a backfill, give a part of their ids as ``text``.
-        - Children and scheduled runs have no labels. A detached child goes on unless it matches too.
+        - Children and scheduled runs have no labels. A detached child keeps running unless it matches too.
         - If only a child matches, its parent gets `WorkflowCancelled` from it.
         - On PostgreSQL without a worker, each id is refused with `OutcomeUnknown`, and is cancelled when a worker starts.
         """

@@ -35,7 +35,7 @@ class OutlivedParent(WorkflowError):
 
 
 class _Parent(NamedTuple):
-    """What a parent's journal says of its children. Each address is that of an entry which has started a child."""
+    """A parent's status, and its detached children. Each child is named by the address of the entry that started it."""
 
     status: Status | None = None
     """None if it was purged, or cannot be read."""

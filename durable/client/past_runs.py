@@ -1,4 +1,4 @@
-"""What a store knows of the past runs of a schedule."""
+"""The ids of a schedule's past runs, from which a backfill tells whether it repeats work."""
 
 from __future__ import annotations
 

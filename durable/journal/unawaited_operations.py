@@ -29,7 +29,7 @@ def timeout_timers(journal: Sequence[JournalEntry]) -> dict[int, JournalEntry]:
 
 
 def detached_child_id(entry: JournalEntry) -> str | None:
-    """Return the id of the child that an entry has started with ``detached=True``. Such a child goes on without being awaited."""
+    """Return the id of the child that an entry has started with ``detached=True``. Such a child runs even if nobody awaits it."""
     if entry.entry_type is not EntryType.CHILD:
         return None
     child_id, _input, is_detached, *_ = msgspec.json.decode(entry.input_json, type=list[msgspec.Raw])
