@@ -42,11 +42,11 @@ async def limited(ctx: Context) -> None:
 
 
 @durable.workflow("many-family")
-async def family(ctx: Context, is_parent: bool) -> None:
-    if not is_parent:
+async def family(ctx: Context, generations_below: int) -> None:
+    if not generations_below:
         return await ctx.receive("never")
     try:
-        await ctx.start(family, False)
+        await ctx.start(family, generations_below - 1)
     except durable.WorkflowError:
         await ctx.call(charge, "another supplier")
 
@@ -111,10 +111,11 @@ def test_a_cancel_of_many_starts_no_queued_execution(store):
 
 
 def test_a_cancel_of_many_reaches_each_parent_before_its_child(store):
-    store.client.submit_many(family, {f"family-{number}": True for number in range(20)})
-    wait_for_count(store, family, "WAITING", 40)
-    assert len(store.client.cancel(workflow=family.name)) == 40
-    wait_for_count(store, family, "CANCELLED", 40)
+    """There are three generations, and more parents than one batch of requests holds."""
+    store.client.submit_many(family, {f"family-{number}": 2 for number in range(150)})
+    wait_for_count(store, family, "WAITING", 450)
+    assert len(store.client.cancel(workflow=family.name)) == 450
+    wait_for_count(store, family, "CANCELLED", 450)
     assert CHARGED == []
 
 

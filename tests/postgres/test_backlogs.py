@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+from types import SimpleNamespace
 
 import pytest
 from support.memory_nodes import asynchronous, until
@@ -253,10 +254,19 @@ async def nothing() -> None:
 
 
 @asynchronous
-async def test_a_message_passes_a_backlog_although_there_is_a_little_room_at_every_look():
+async def test_a_message_passes_a_backlog_although_there_is_a_little_room_at_every_look(monkeypatch):
     db = new_schema()
+    keep = request_queue.Serving.keep
+
+    def keep_with_room(serving):
+        """Short jobs end between two looks, so the look always finds a free place, and most of its page is put off."""
+        shared = {name: getattr(serving._engine, name) for name in ("config", "ownerships", "clock")}
+        serving._engine = SimpleNamespace(closed=False, pending_count=lambda: 2, **shared)
+        return keep(serving)
+
+    monkeypatch.setattr(request_queue.Serving, "keep", keep_with_room)
     async with durable.open(db.url, NodeConfig(max_pending=3, park_after=0, drain=0)) as worker:
         handle = await worker.submit(counter, workflow_id="counter")
-        queue(db, [*submits(1_500, "quick", quick), SendMessage("counter", "stop", b"1", "stop")])
+        queue(db, [*submits(600, "quick", quick), SendMessage("counter", "stop", b"1", "stop")])
         await handle
-        assert db.one("select count(*) from durable.requests") > 1_200
+        assert db.one("select count(*) from durable.requests") > 200  # the message is not yet in the first page
