@@ -188,6 +188,8 @@ def test_a_reader_edits_runs_stops_and_resets_a_cell(browser: Any, course: Cours
         cell.get_by_role("button", name="Reset").click()
         assert cell.locator("textarea").input_value() == given
         assert built.is_visible()
+        page.keyboard.press("Control+z")
+        assert cell.locator("textarea").input_value() == "is_prime(97)"
 
 
 def test_a_reader_moves_the_slider(browser: Any, course: Course) -> None:

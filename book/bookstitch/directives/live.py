@@ -13,6 +13,7 @@
 takes the class `TwoShops` of `shops.py` in the folder `bookstitch_live` (see `stage`), does `k` after 1.45 s, lets time pass until
 7.9 s, and puts the picture into the page. So the page tells its story without scripts, and in print. The button loads Python into
 the page (see `bundle`); nothing is loaded until it is pressed. With `:paused:`, time then waits for the reader.
+An action ends a pause, unless it belongs to a part of the picture (`data-do`) and has no button that looks like "danger".
 
     Compare {play}`killed while they wait <two-shops?do=2600k&at=4000>`.
 

@@ -5,6 +5,7 @@ const here = new URL("./", import.meta.url);
 const plain = self.fetch.bind(self);
 const PACKED = /\.(wasm|zip)$/;                         // stored gzipped as .bin, so that no host has to compress it
 const REPEATABLE = ["open", "check", "judge"];          // these requests may be carried out again, once a missing package is loaded
+const LINE_AFTER_FRAMES = /^ {2}File ".*\n(?: .*\n)*(.*)/gm;   // in a Python traceback, the last such line names the error
 let got = 0, all = 0, edition = "";
 let catalog = {};                                       // the book's translations, as in live.js
 const translate = (message, values) => (catalog[message] ?? message).replace(/\{(\w+)\}/g, (whole, name) => values[name] ?? whole);
@@ -68,7 +69,7 @@ onmessage = async ({ data }) => {
     const answer = await ready.catch((error) => { ready = undefined; throw error; });   // the next press tries again
     postMessage({ id, ok: JSON.parse(await answer(told)), edition });
   } catch (error) {
-    const text = String(error.message || error).trim();  // in a Python traceback, only the line that names the error matters
-    postMessage({ id, error: text.match(/^[\w.]+(Error|Exception|Exit)\b.*$/gm)?.pop() ?? text });
+    const text = String(error.message || error).trim();
+    postMessage({ id, error: [...text.matchAll(LINE_AFTER_FRAMES)].pop()?.[1] ?? text });
   }
 };
