@@ -34,7 +34,9 @@ def played(trail: str) -> tuple[ByHand, int]:
 def check(code: ModuleType) -> str:
     given = moment(code.link, "by-hand")
     if not given.get("do"):
-        raise Wrong("This link holds no step. Be the network in the figure, press “Link” there, and paste the address here.")
+        raise Wrong(
+            "This link holds no step. Be the network in the figure, press “Link”, and paste the address between the quotes."
+        )
     try:
         figure, steps = played(given["do"])
     except ValueError as error:

@@ -17,14 +17,14 @@ LATER_MS = 100_000  # by then, a node that nobody hears has been buried
 def check(code: ModuleType) -> str:
     given = moment(code.link, "dead-or-slow")
     if not given.get("do"):
-        raise Wrong("This link holds no cut. Cut a path in the figure, press “Link” there, and paste the address here.")
+        raise Wrong("This link holds no cut. Cut a path in the figure, press “Link”, and paste the address between the quotes.")
     try:
         played = Stage("who_is_there.WhoIsThere", int(given.get("seed", 1)), given["do"])
         pressed = [what for _, what in parse_trail(given["do"])]
     except ValueError as error:
         raise Wrong(f"The figure cannot play this link: {error}") from error
     if pressed not in (["w"], ["w", "w"], ["s"], ["s", "s"]):
-        raise Wrong("This link holds more than one cut, or a pause. Begin the figure again, cut once, and mend what you have cut.")
+        raise Wrong(f"This link holds more than one cut, or pauses {VICTIM}. Press “Reset”, cut once, and mend what you have cut.")
     played.play(played.now_ms + LATER_MS)
     believed: dict[MemberStatus, float] = {}  # since when somebody has believed it of node-3
     for belief in played.figure.nodes.swarm.beliefs:  # type: ignore[attr-defined]

@@ -14,7 +14,9 @@ END_MS = 40_000
 def check(code: ModuleType) -> str:
     given = moment(code.link, "two-shops")
     if not given.get("do"):
-        raise Wrong("This link holds no kill. Kill the machine in the figure, press “Link” there, and paste the address here.")
+        raise Wrong(
+            "This link holds no kill. Kill the machine in the figure, press “Link”, and paste the address between the quotes."
+        )
     try:
         played = Stage("two_shops.TwoShops", int(given.get("seed", 1)), given["do"], END_MS)
     except ValueError as error:
