@@ -7,6 +7,8 @@ NoFsync   a disk is believed before it has written (R1, R4)
 OneDisk   an entry counts as committed when one disk has it (R4)
 OwnLog    a new owner keeps its own log (R2)
 ========  =====================================================
+
+A reader is slower than a recorded trail, so the goods take longer here, and the right candidate wins every election.
 """
 
 from __future__ import annotations
@@ -14,22 +16,41 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from itertools import takewhile
+from typing import Any
 
 from bookstitch.stage import Goal
 from cluster import Cluster
 from five_nodes import FiveNodes
+from orders import charge, process, ship
 
+import durable
 from durable.cluster.replication import Replication
+from durable.cluster.replication.election import Election
 from durable.cluster.replication.replica import Replica
 from durable.cluster.stale_disk import Stamps
 from durable.errors import StoreError
 from durable.sim.experiments.broken_replicas import CommitsAlone, KeepsOwnLog
+
+SLOW_GOODS_S = 30.0  # the customer stops asking when her order is done, and then nobody can make her pay twice
+
+
+@durable.workflow("live-slow-order")
+async def slow_order(ctx: durable.Context, order: str) -> None:
+    await ctx.call(charge, order)
+    await ctx.sleep(SLOW_GOODS_S)
+    await ctx.call(ship, order)
+
+
+class SlowCluster(Cluster):
+    workflow = slow_order
 
 
 class Case(FiveNodes):
     """Nodes that are made, and run, with another class of replicas. The other figures of a page have the right one."""
 
     replica: type[Replica] = Replica
+    again = " again"
 
     def __init__(self, seed: int) -> None:
         with self._broken():
@@ -60,11 +81,13 @@ class Case(FiveNodes):
             Goal("money", "Make a customer pay twice for one order.", bool(self.victims()), "Which rule would have prevented it?")
         ]
 
-    def said(self) -> str:
+    def told_situation(self) -> str:
         if victims := self.victims():
             return f"The customer of {victims[0]} has paid twice. The order was accepted, forgotten, and accepted again."
+        if self.cluster.orders[self.order]:
+            return f"{self.order} is done, and its customer will not ask again. Press Reset for another try."
         owners = [name for _, name in self.cluster.owners(self.order)]
-        return f"Owner of {self.order}: {' and '.join(owners) or 'nobody'}. So far, no customer has paid twice."
+        return f"Owner of {self.order}: {' and '.join(owners) or 'nobody'}. Nobody has paid twice."
 
 
 class HastySyncer:
@@ -81,7 +104,7 @@ class HastySyncer:
         """There is nothing to end."""
 
 
-class ClusterWithoutFsync(Cluster):
+class ClusterWithoutFsync(SlowCluster):
     def syncer(self) -> HastySyncer:
         return HastySyncer()
 
@@ -101,8 +124,27 @@ class NoFsync(Case):
 
 
 class OneDisk(Case):
+    world = SlowCluster
     replica = CommitsAlone
 
 
+class OrderlyElection(Election):
+    """A node waits while one that is before it in the ring is well. Otherwise the reader's timing would pick the winner."""
+
+    def start_pre_vote(self) -> None:
+        nodes_ahead = takewhile(lambda node: node != self.replica.shared.me, self.replica.ring_order)
+        if all(process().world.state(node) for node in nodes_ahead):
+            super().start_pre_vote()
+
+
+class KeepsOwnLogInTurn(KeepsOwnLog):
+    __slots__ = ()
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.election = OrderlyElection(self)
+
+
 class OwnLog(Case):
-    replica = KeepsOwnLog
+    world = SlowCluster
+    replica = KeepsOwnLogInTurn

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from bookstitch.markup import Markup
 from bookstitch.stage import LOOK_MS, Button, Figure, Goal
 from cluster import NAMES, Cluster, Decisions
@@ -14,6 +16,7 @@ CALM_S = 12.0  # after the last order and the last fault, there is nothing more 
 
 class FiveNodes(Figure):
     world = Cluster
+    again = " again, with the same key"  # how a step that is repeated is told
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -158,6 +161,10 @@ class FiveNodes(Figure):
     # The line under the picture: about the order that the reader looks at
 
     def said(self) -> str:
+        """“Next event” stops when these words change, so they name whatever the lanes show."""
+        return " ".join([self.told_situation(), *self._told_steps()])
+
+    def told_situation(self) -> str:
         cluster = self.cluster
         order = self.order
         if cluster.orders[order]:
@@ -196,12 +203,23 @@ class FiveNodes(Figure):
         last = bodies[-1]
         if last.ended and last.step == "ship":
             return f"{owner} has finished {self.order}, and its customer does not know yet."
-        asks = "asks the bank for the money" if last.step == "charge" else "asks the carrier to come"
-        does = "waits for the goods" if last.ended else asks
-        does += " again, with the same key" * (not last.ended and last.step in [body.step for body in bodies[:-1]])
         is_heir = any(body.node != owner for body in bodies)
         took = f"has taken over {self.order}, in epoch {epoch}" if is_heir else f"runs {self.order}"
-        return f"{owner} {took}. It {does}."
+        return f"{owner} {took}." + " It waits for the goods." * bool(last.ended)
+
+    def _told_steps(self) -> Iterator[str]:
+        """A sentence for each step that is under way on a node that is awake."""
+        bodies = self.cluster.bank.bodies(self.order)
+        for _, name in self.cluster.owners(self.order):
+            body = self.cluster.step_under_way(self.order, name)
+            if body is None or self.cluster.state(name) == "paused":
+                continue
+            service, wish = ("the bank", "for the money") if body.step == "charge" else ("the carrier", "to come")
+            if body.did is not None:
+                yield f"{name} waits for {service}’s answer."
+            else:
+                is_repeat = any(earlier.step == body.step and earlier.began < body.began for earlier in bodies)
+                yield f"{name} asks {service} {wish}{self.again * is_repeat}."
 
     def _told_bystanders(self, owner: str) -> str:
         """What the order has to do with nodes that are not well."""

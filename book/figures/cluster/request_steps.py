@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
+from bookstitch.markup import Markup
 from recording import Recording, Said
-from sequence_chart import Arrow, Chip, SequenceChart
+from sequence_chart import STYLE, Arrow, Chip, SequenceChart
 from shop import ORDER, PARTITION, order, paid_order, warehouse
 
 from durable.client.requests import Metadata, Post, SendMessage, Submit
@@ -11,7 +14,7 @@ from durable.cluster.replication.messages import Append
 from durable.errors import NotOwner
 from durable.journal import keys
 from durable.net.rpc.wire import Response, error_of
-from durable.notebook import Figure
+from durable.notebook import Figure, steps
 
 CLIENT = "client"
 N1 = "node-1"
@@ -163,33 +166,41 @@ def _ask_twice(chart: SequenceChart, workflow_id: str | None, heading: str) -> N
 # --- a message between workflows
 
 
+def outbox(run: Recording, name: str) -> list[int]:
+    """The numbers of the order's envelopes in a node's replica."""
+    return [envelope.number for _, envelope in run.storages[name].outbox(PARTITION)]
+
+
+def received(run: Recording, name: str, receiver: str) -> list[int]:
+    """The last number from each sender, in a node's replica of the receiver."""
+    last_number = keys.of(keys.partition_of(receiver), keys.SENDER, receiver)
+    return [run.storages[name].last_from_sender(key) for key, _ in run.storages[name].scan(last_number)]
+
+
+def warehouse_on_node_3(run: Recording) -> str:
+    return next(name for number in range(100) if run.node(N3).owner(name := f"warehouse-{number}") == N3)
+
+
 def envelope() -> Figure:
-    def outbox(name: str) -> list[int]:
-        return [envelope.number for _, envelope in run.storages[name].outbox(PARTITION)]
-
-    def received() -> list[int]:
-        last_number = keys.of(keys.partition_of(receiver), keys.SENDER, receiver)
-        return [run.storages[N3].last_from_sender(key) for key, _ in run.storages[N3].scan(last_number)]
-
     chart = SequenceChart({N1: "runs the order", N2: "keeps a replica", N3: "the warehouse"})
     with Recording(3, workflows=True) as run:
-        receiver = next(name for number in range(100) if run.node(N3).owner(name := f"warehouse-{number}") == N3)
+        receiver = warehouse_on_node_3(run)
         stock = run.call(N3, run.node(N3).submit(warehouse, workflow_id=receiver))
         run.spawn(N1, run.node(N1).submit(paid_order, receiver, workflow_id=ORDER))
-        run.until(lambda: outbox(N1) == [1])
+        run.until(lambda: outbox(run, N1) == [1])
         assert run.node(N2).copy(ORDER).last >= run.node(N1).copy(ORDER).last
         chart.note({N1: Chip("outbox: envelope 1", "doubt"), N2: Chip("a copy of the outbox")})
         chart.caption("The order puts the message into its outbox, as envelope 1. Like every write, that is copied to node-2.")
         posted = run.sends(N1, Post, N3)
         chart.send(posted.arrow("Envelope 1: pack it."))
         chart.caption("Once that is committed, node-1 sends the envelope, and keeps a copy.")
-        run.until(lambda: received() == [1])
+        run.until(lambda: received(run, N3, receiver) == [1])
         chart.note({N3: Chip("one parcel; notes number 1", "good")})
         chart.caption("Node-3 records the message and the envelope's number in one atomic write.")
         run.crash(N1)
         chart.stop(N1, "dies")
         chart.caption("Node-1 dies before any answer reaches it.")
-        run.until(lambda: PARTITION in run.node(N2).owned() and outbox(N2) == [1])
+        run.until(lambda: PARTITION in run.node(N2).owned() and outbox(run, N2) == [1])
         chart.note({N2: Chip("takes over, finds envelope 1", "doubt")})
         chart.caption("Node-2 takes over, and finds the envelope in its replica, but can't know whether it arrived.")
         again = run.sends(N2, Post, N3)
@@ -199,9 +210,98 @@ def envelope() -> Figure:
         chart.note({N3: Chip("knows number 1: still one parcel", "good")})
         chart.send(run.sends(N3, Response, N2).arrow("I have it."))
         chart.caption("Node-3 has already recorded envelope 1, so it answers, but packs nothing more.")
-        run.until(lambda: not outbox(N2))
+        run.until(lambda: not outbox(run, N2))
         run.call(N3, stock.send("pack", "closing time"))
         assert run.call(N3, stock.result()) == [ORDER]
         chart.note({N2: Chip("empty outbox", "none")})
         chart.caption("Node-2 deletes the envelope, which was sent twice and took effect once.")
     return chart.figure("The sender's node dies. How many parcels are packed?")
+
+
+SENDER = "the order"
+RECEIVER = "the warehouse"
+COMMITS_ENVELOPE = Chip("commits envelope 1")
+COMMITS_MESSAGE = Chip("commits it, with number 1")
+PACK_IT = Arrow(SENDER, RECEIVER, "Envelope 1: pack it.")
+
+
+def four_kills() -> Figure:
+    frames = [_one_kill(story) for story in (_sender_before, _sender_after, _receiver_before, _receiver_after)]
+    return steps(frames, "Move the kill. Is it always one parcel?", STYLE)
+
+
+def _one_kill(story: Callable[[Recording, SequenceChart, str], str]) -> tuple[Markup, str]:
+    """Record an order on node-1 that sends to a warehouse on node-3. The story kills one of them, and returns its caption."""
+    chart = SequenceChart({SENDER: "sends", RECEIVER: "receives"})
+    with Recording(3, workflows=True) as run:
+        receiver = warehouse_on_node_3(run)
+        stock = run.call(N2, run.node(N2).submit(warehouse, workflow_id=receiver))
+        run.spawn(N1, run.node(N1).submit(paid_order, receiver, workflow_id=ORDER))
+        caption = story(run, chart, receiver)
+        run.until(lambda: received(run, N2, receiver) == [1] and not outbox(run, N2))
+        run.call(N2, stock.send("pack", "closing time"))
+        assert run.call(N2, stock.result()) == [ORDER]
+    chart.send(Arrow(RECEIVER, SENDER, "I have it."))
+    chart.note({RECEIVER: Chip("one parcel", "good")})
+    chart.caption(caption)
+    return chart.whole()
+
+
+def _sender_before(run: Recording, chart: SequenceChart, _receiver: str) -> str:
+    run.until(lambda: run.node(N2).copy(ORDER).last)
+    run.crash(N1, power=True)
+    chart.stop(SENDER, "its owner dies")
+    run.run(1.0)
+    assert not outbox(run, N2)
+    assert not any(isinstance(said.message, Post) for said in run.said)
+    chart.resume(SENDER, Chip("new owner: no envelope", "doubt"))
+    run.sends(N2, Post, N3)
+    chart.note({SENDER: COMMITS_ENVELOPE})
+    chart.send(PACK_IT)
+    chart.note({RECEIVER: COMMITS_MESSAGE})
+    return "The sender dies before its commit. Nothing has left, so the new owner sends the message for the first time."
+
+
+def _sender_after(run: Recording, chart: SequenceChart, receiver: str) -> str:
+    run.sends(N1, Post, N3)
+    chart.note({SENDER: COMMITS_ENVELOPE})
+    chart.send(PACK_IT)
+    run.crash(N1, power=True)
+    chart.stop(SENDER, "its owner dies")
+    run.until(lambda: received(run, N3, receiver) == [1])
+    chart.note({RECEIVER: COMMITS_MESSAGE})
+    run.sends(N2, Post, N3)
+    chart.resume(SENDER, Chip("new owner: finds envelope 1", "doubt"))
+    chart.send(PACK_IT)
+    return "The sender dies after its commit. The new owner sends the envelope again, and the receiver knows its number."
+
+
+def _receiver_before(run: Recording, chart: SequenceChart, receiver: str) -> str:
+    run.sends(N1, Post, N3)
+    chart.note({SENDER: COMMITS_ENVELOPE})
+    chart.send(PACK_IT)
+    run.crash(N3, power=True)
+    chart.stop(RECEIVER, "its owner dies")
+    run.run(1.0)
+    assert not received(run, N1, receiver) + received(run, N2, receiver)
+    assert outbox(run, N1) == [1]
+    chart.resume(RECEIVER, Chip("new owner: knows nothing", "doubt"))
+    chart.send(PACK_IT)
+    chart.note({RECEIVER: COMMITS_MESSAGE})
+    return "The receiver dies before its commit. It hasn't answered, so the courier tries again, with the new owner."
+
+
+def _receiver_after(run: Recording, chart: SequenceChart, receiver: str) -> str:
+    run.sends(N1, Post, N3)
+    chart.note({SENDER: COMMITS_ENVELOPE})
+    chart.send(PACK_IT)
+    run.cut(N3, N1)  # so that its answer is lost
+    run.until(lambda: received(run, N2, receiver) == [1])
+    chart.note({RECEIVER: COMMITS_MESSAGE})
+    run.crash(N3, power=True)
+    chart.stop(RECEIVER, "its owner dies")
+    run.run(1.0)
+    assert outbox(run, N1) == [1]
+    chart.resume(RECEIVER, Chip("new owner: knows number 1", "doubt"))
+    chart.send(PACK_IT)
+    return "The receiver dies after its commit. The courier tries again, and the new owner recognises the repeat."

@@ -90,6 +90,10 @@ class SequenceChart:
         frames = [(self._picture(index), caption) for index, (_, caption) in enumerate(self._steps)]
         return steps(frames, title, STYLE, opens_at=-1)
 
+    def whole(self) -> tuple[Markup, str]:
+        """Return the last frame, for a figure that compares several stories."""
+        return self._picture(len(self._steps) - 1), self._steps[-1][1]
+
     def _add_row(self, *cells: Markup) -> None:
         lines = [tag("i", style=f"--at:{column}") for column, name in enumerate(self._roles) if name not in self._stopped]
         self._new_rows.append(tag("div", *lines, *cells, class_="seq-row"))
