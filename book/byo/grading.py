@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import redirect_stderr, redirect_stdout, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
+from unittest import mock
 
 from byo.stages import CLUSTER, ENGINE, STAGES, progress
 from byo.timeline import clipped, printable
@@ -28,10 +29,11 @@ MAGIC = re.compile(r"\s*%%check +(\S+) *(?=\r?\n)")
 NOTE_CHARS_MAX = 140  # in the table
 SUFFIXES = (".py", ".ipynb")
 NOT_WORK = {"__pycache__", "__MACOSX", "byo", "venv"}  # the download for students has the checker in it
+ENVIRONMENT_FOLDERS = {"bin", "include", "lib", "lib64", "scripts", "share"}
 
 
 class Note(NamedTuple):
-    """Why a part got no further."""
+    """Why a part got no further, or what was passed over."""
 
     whole: str  # for the CSV file
     brief: str = ""  # for the table, if the whole is a long story
@@ -57,11 +59,16 @@ def is_work(name: str) -> bool:
     return not name.startswith(".") and name not in NOT_WORK
 
 
+def is_installed(name: str, files_beside: list[str]) -> bool:
+    """Whether a folder is part of a virtual environment. A student's own files may lie beside it."""
+    return "pyvenv.cfg" in files_beside and name.lower() in ENVIRONMENT_FOLDERS
+
+
 def files_of(submission: Path) -> Iterator[Path]:
     if not submission.is_dir():
         yield submission
     for folder, inner, names in os.walk(submission):
-        inner[:] = sorted(filter(is_work, inner))
+        inner[:] = sorted(name for name in inner if is_work(name) and not is_installed(name, names))
         yield from (Path(folder, name) for name in sorted(names) if is_work(name) and name.lower().endswith(SUFFIXES))
 
 
@@ -81,24 +88,46 @@ def programs(path: Path) -> Iterator[tuple[str, str]]:
             yield magic[1], cell[magic.end() :]
 
 
+def plain(text: str) -> str:
+    """Return a program without the differences that saving it makes."""
+    return "\n".join(text.strip().splitlines())
+
+
+def work_in(path: Path, notes: list[Note]) -> dict[str, str]:
+    """Return the programs of a file that are not untouched starting files. As in a notebook itself, its last cell counts."""
+    work: dict[str, str] = {}
+    for name, text in programs(path):
+        if plain(text) == plain(starter(name)):
+            continue
+        note = Note(f"An earlier version of {name} in {path.name} was passed over.")
+        if plain(work.get(name, text)) != plain(text) and note not in notes:
+            notes.append(note)
+        work[name] = text
+    return work
+
+
 def sources_of(submission: Path, notes: list[Note]) -> dict[str, str]:
-    """Return a submission's engine and cluster. An untouched starting file does not count, nor do two rival versions."""
+    """Return a submission's engine and cluster. A file with the part's own name wins, and other rivals cancel each other out."""
     versions: dict[str, dict[str, tuple[Path, str]]] = {ENGINE: {}, CLUSTER: {}}
-    for path in files_of(submission):
+    for path in sorted(files_of(submission), key=lambda path: path.name.lower() not in versions):  # a copy must not hide it
         try:
-            for name, text in programs(path):
-                if (plain := "\n".join(text.strip().splitlines())) != starter(name).strip():
-                    versions[name].setdefault(plain, (path, text))
+            for name, text in work_in(path, notes).items():
+                versions[name].setdefault(plain(text), (path, text))
         except Unreadable as error:
             notes.append(Note(f"{str(error).replace(str(path), path.name)}."))
+
+    def listed(rivals: Iterable[tuple[Path, str]]) -> str:
+        return ", ".join(path.relative_to(submission.parent).as_posix() for path, _ in rivals)
+
     sources = {}
     for name, found in versions.items():
         chosen = [each for each in found.values() if each[0].name.lower() == name] or list(found.values())
         if len(chosen) == 1:
             sources[name] = chosen[0][1]
+            if others := [each for each in found.values() if each not in chosen]:
+                notes.append(Note(f"Another version of {name} was passed over: {listed(others)}."))
         elif chosen:
-            where = ", ".join(path.relative_to(submission.parent).as_posix() for path, _ in chosen)
-            notes.append(Note(f"There are {len(chosen)} versions of {name}, and none was graded: {where}."))
+            notes.append(Note(f"There are {len(found)} versions of {name}, and none was graded: {listed(found.values())}."))
     return sources
 
 
@@ -121,7 +150,8 @@ def verdicts(part: str, sources: dict[str, str], limit_s: float) -> Iterator[tup
     context = multiprocessing.get_context("spawn")
     receiver, sender = context.Pipe(duplex=False)
     process = context.Process(target=report, args=(part, sources, sender), daemon=True)
-    process.start()
+    with mock.patch.dict(os.environ, PYTHONHASHSEED="0"):  # or a set of names would have another order at every grading
+        process.start()
     sender.close()
     deadline = time.monotonic() + limit_s
     try:

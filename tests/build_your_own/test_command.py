@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import json
 import os
+import re
 import subprocess
 import sys
 import zipfile
@@ -130,6 +131,15 @@ def test_a_folder_of_submissions_becomes_a_table(tmp_path: Path) -> None:
         "loop/engine.py": "while True: pass",
         "two/a.py": solution(1),
         "two/b.py": solution(2),
+        "moved/engine.py": solution(1),
+        "moved/a copy.py": solution(1),
+        "moved/engine (1).py": solution(2),
+        "cells.ipynb": json.dumps(
+            {"cells": [{"cell_type": "code", "source": f"%%check engine.py\n{solution(n)}"} for n in (3, 2)]}
+        ),
+        "environment/pyvenv.cfg": "",
+        "environment/mine.py": solution(2),
+        "environment/lib/site-packages/engine.py": "def run(): pass",
         "late.zip": "",
         "__MACOSX/._engine.py": "",
     }
@@ -143,7 +153,10 @@ def test_a_folder_of_submissions_becomes_a_table(tmp_path: Path) -> None:
         rows = {row["submission"]: row for row in csv.DictReader(file)}
     expected = {
         "'=1+1, 李 (2).py": ("1", "paid twice"),
-        "all": ("13", ""),
+        "all": ("13", "passed over: all/engine copy.py"),
+        "cells.ipynb": ("2", "An earlier version of engine.py in cells.ipynb was passed over"),
+        "environment": ("2", "Stage 3"),
+        "moved": ("1", "passed over: moved/engine (1).py."),
         "broken.ipynb": ("0", "broken.ipynb is not a notebook"),
         "loop": ("0", "never leaves the loop"),
         "notebook": ("2", "Stage 3"),
@@ -153,6 +166,13 @@ def test_a_folder_of_submissions_becomes_a_table(tmp_path: Path) -> None:
     }
     assert {name: row["total"] for name, row in rows.items()} == {name: total for name, (total, _) in expected.items()}
     assert [name for name, (_, words) in expected.items() if words not in rows[name]["notes"]] == []
+
+
+def test_a_verdict_that_depends_on_the_order_of_a_set_is_the_same_at_every_grading(tmp_path: Path) -> None:
+    hand_in(tmp_path, {f"{name}/engine.py": "raise ValueError(''.join(set('abcdefghijklmnop')))" for name in "ab"})
+    said = python(tmp_path, "byo", "grade", ".")[1]
+    first, second = re.findall(r"ValueError: (\w{16})", said)
+    assert first == second
 
 
 def test_submission_that_hangs_is_stopped_by_the_time_limit(tmp_path: Path) -> None:
