@@ -44,7 +44,7 @@ def explore(program: Program, scenario: Scenario) -> int:
             clue = " On the way, you appended after a damaged write without cutting all of it off." * world.state.glued
             end = Event(world.state.now - START, "wrong", f"process {world.number} {first_sentence(world.verdict)}")
             raise Failed(f"{story.words} {who} {world.verdict}{clue}", Timeline([*story.events, *world.events, end]))
-        if story.kills < scenario.kills:
+        if story.kills < (1 if scenario.brief else scenario.kills):
             for sequel in sequels(story, world, known):
                 heapq.heappush(queue, (sequel.kills, sequel.length, next(tickets), sequel))
     return next(tickets)
@@ -77,10 +77,10 @@ def deploy(witness: Witness, update: Update, results: list[object]) -> None:
     """Run new code. The engine may refuse it once the old code has reached the change, and must once that has taken effect."""
     world = witness.world
     may_refuse = update.changed in world.state.reached
-    if world.has_done(update.changed):
+    if world.has_done(update.changed) or update.changed in dict(world.state.told):
         world.forbidden = f"though the old code has done {update.changed} at this point. `run` should have raised `RuntimeError`."
     ending = witness.run(update.workflow)
-    if isinstance(ending.error, RuntimeError) and may_refuse and not world.verdict:
+    if isinstance(ending.error, update.refusal) and may_refuse and not world.verdict:
         world.note("note", "you refused the new code, and the old code is put back")
         world.forbidden = ""
         ending = witness.run(world.scenario.workflow)
@@ -94,7 +94,10 @@ def deploy(witness: Witness, update: Update, results: list[object]) -> None:
 def sequels(story: Story, world: World, known: set[State]) -> Iterator[Story]:
     """Yield a story for each way in which this process could have died, unless it leads to a state that is ``known``."""
     scenario = story.scenario
-    for at, moment in enumerate(world.moments):
+    moments = list(enumerate(world.moments))
+    if scenario.brief:
+        moments = [(at, moment) for at, moment in moments if moment.is_call][-1:]
+    for at, moment in moments:
         for (verb, damage, left), downtime in product(deaths(moment.state, scenario), scenario.downtimes):
             state = left.copy(now=left.now + downtime)
             if state in known:
@@ -113,16 +116,28 @@ def deaths(state: State, scenario: Scenario) -> Iterator[tuple[str, str, State]]
     """Yield the ways in which a process can end here: what happens, what that does to the disk, and the state afterwards."""
     yield "is killed", "", state
     if scenario.power_cuts and state.synced < len(state.disk):
-        disk = state.disk
         start = max(state.last_write, state.synced)
-        half = (start + len(disk)) // 2
-        digit = next((at for at in reversed(range(start, len(disk))) if disk[at : at + 1].isdigit()), half)  # JSON stays JSON
-        for damage, left in (
-            ("All that was not synced is gone.", disk[: state.synced]),
-            ("Only half of the last write is on the disk.", disk[:half]),
-            ("The last write lacks its last byte.", disk[:-1]),
-            ("The last write has a hole full of zeros.", disk[:half] + bytes(len(disk[half:-1])) + disk[-1:]),
-            ("One byte of the last write is wrong.", disk[:digit] + bytes([disk[digit] ^ 1]) + disk[digit + 1 :]),
-        ):
+        damages = usual_damages if scenario.power_cuts == "usual" else rare_damages
+        remains = [("All that was not synced is gone.", state.disk[: state.synced])]
+        remains += [(damage, state.disk[:start] + write) for damage, write in damages(state.disk[start:])]
+        for damage, left in remains:
             torn = start if len(left) > start else None
             yield "loses power", f" {damage}", state.copy(disk=left, synced=len(left), last_write=len(left), torn=torn)
+
+
+def usual_damages(write: bytes) -> Iterator[tuple[str, bytes]]:
+    """Yield what a power cut may do to a write, and what is left of it."""
+    half = len(write) // 2
+    digit = next((at for at in reversed(range(len(write))) if write[at : at + 1].isdigit()), half)  # JSON stays JSON
+    yield "Only half of the last write is on the disk.", write[:half]
+    yield "The last write lacks its last byte.", write[:-1]
+    yield "The last write has a hole full of zeros.", write[:half] + bytes(len(write[half:-1])) + write[-1:]
+    yield "One byte of the last write is wrong.", write[:digit] + bytes(byte ^ 1 for byte in write[digit:][:1]) + write[digit + 1 :]
+
+
+def rare_damages(write: bytes) -> Iterator[tuple[str, bytes]]:
+    """These hit the ends of a record, where its length, its checksum or its newline is."""
+    yield "Only two bytes of the last write are on the disk.", write[:2]
+    yield "The last write is all zeros.", bytes(len(write))
+    yield "The first byte of the last write is wrong, and not even text.", b"\xff" + write[1:]
+    yield "The last byte of the last write is wrong.", write[:-1] + b"?"

@@ -198,7 +198,7 @@ def play(engine: Program, cluster: Cluster) -> Owner:
 def search(engine: Program, cluster: Program) -> Passed:
     """Play the order undisturbed, and then with its owner killed, or cut off for a while, at moments all along the way."""
     moments = play(engine, Cluster(cluster, "", 0)).moments
-    calls = [at for at, moment in enumerate(moments, 1) if moment.before.startswith("you asked for")]
+    calls = [at for at, moment in enumerate(moments, 1) if moment.is_call]
     runs = [Cluster(cluster, "die", at) for at in (*calls, *(at for at in range(1, len(moments), STRIDE) if at not in calls))]
     runs += [Cluster(cluster, "alone", at) for at in calls]
     for run in runs:

@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from operator import methodcaller
 from types import SimpleNamespace
 from typing import Any, NamedTuple, NoReturn
 
@@ -18,6 +19,7 @@ from byo.timeline import Event, Failed, Kind, Outage, Packet, Passed, Timeline, 
 FLOOD = 50  # packets a tick, on average
 HELD_TICKS = 3  # a "late" fault holds up what is sent in its first ticks
 FOR_EVER = 10_000  # ticks
+END_CHARS = 50
 FAULTS = {
     "cut": "the link between {0} and {1} is cut",
     "slow": "the link between {0} and {1} is slow",
@@ -92,11 +94,11 @@ class Network(Run):
 
     # --- the reader's code
 
-    def guarded(self, name: str, act: Callable[[], Any]) -> Any:
+    def guarded(self, name: str, act: Callable[..., Any], *args: object) -> Any:
         self.acting = name
         self.turns = 0
         try:
-            result = act()
+            result = act(*args)
         except KeyboardInterrupt:
             raise
         except BaseException as error:
@@ -106,7 +108,7 @@ class Network(Run):
         return result
 
     def tell(self, name: str, part: str, method: str, *args: object) -> Any:
-        return self.guarded(name, lambda: getattr(self.parts[name, part], method)(*args))
+        return self.guarded(name, methodcaller(method, *args), self.parts[name, part])
 
     def install(self, name: str, part: str, group: Sequence[str], **methods: Callable[..., None]) -> None:
         """Make an object of the reader's class ``part`` on a node. It can talk to its like on the other nodes of ``group``."""
@@ -135,20 +137,23 @@ class Network(Run):
         """Return when a packet that is sent now arrives, or None if it is lost."""
         due = self.now + 1
         for fault in self.active:
-            dice = zlib.crc32(f"{self.seed} {self.now} {sender} {to}".encode())  # the same when another fault is left out
             on_link = fault.who in (sender + to, to + sender)
             match fault.kind:
                 case "cut" if on_link:
                     return None
                 case "alone" if fault.who in (sender, to):
                     return None
-                case "lossy" if dice % 10 == 0:
+                case "lossy" if self.dice(sender, to) % 10 == 0:
                     return None
                 case "slow" if on_link:
-                    due = self.now + 1 + dice % 8
+                    due = self.now + 1 + self.dice(sender, to) % 8
                 case "late" if fault.who == sender + to and self.now < fault.start + HELD_TICKS:
                     due = fault.end
         return due
+
+    def dice(self, sender: str, to: str) -> int:
+        """Return a random number for a packet. It stays the same when another fault is left out."""
+        return zlib.crc32(f"{self.seed} {self.now} {sender} {to}".encode())
 
     # --- time
 
@@ -161,6 +166,7 @@ class Network(Run):
 
     def step(self) -> None:
         """Play one tick: the faults strike, the packets arrive, and each node's `tick` is called."""
+        self.prints = 0
         self.active = [fault for fault in self.faults if fault.start <= self.now < fault.end]
         self.paused = {fault.who for fault in self.active if fault.kind == "pause"}
         for fault in self.faults:
@@ -180,6 +186,9 @@ class Network(Run):
     def strike(self, fault: Fault) -> None:
         self.acting = fault.who if len(fault.who) == 1 else ""
         words = FAULTS[fault.kind].format(*fault.who) + f", until tick {fault.end}" * (0 < fault.end < FOR_EVER)
+        if fault.kind == "restart":
+            saved = json.loads(self.disks.get((fault.who, "Replica"), "null"))
+            words += f", and loads `{ends(repr(saved))}`"
         self.note("start" if fault.kind == "take" else "fault", words)
         if fault.kind == "die":
             self.parts = {key: part for key, part in self.parts.items() if key[0] != fault.who}
@@ -189,6 +198,12 @@ class Network(Run):
     def story(self) -> str:
         struck = [str(fault) for fault in self.faults if fault.start <= self.now]
         return " ".join([*(struck or ["Nothing goes wrong with the network."]), self.verdict])
+
+
+def ends(text: str) -> str:
+    """Shorten a node's state in the middle, since its epochs may stand before its log or after it."""
+    text = text.replace("`", "'")
+    return text if len(text) <= 2 * END_CHARS else f"{text[:END_CHARS]} ... {text[-END_CHARS:]}"
 
 
 def random_fault(dice: random.Random, kind: str, names: str, longest: int, healed: int = FOR_EVER) -> Fault:

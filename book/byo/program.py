@@ -5,13 +5,16 @@ from __future__ import annotations
 import ast
 import builtins
 import hashlib
+import io
 import random
 import sys
 import traceback
 import uuid
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sized
+from contextlib import redirect_stderr, redirect_stdout
 from functools import partial
+from itertools import count
 from types import ModuleType, SimpleNamespace
 from typing import Any, NoReturn
 
@@ -19,7 +22,7 @@ from byo.timeline import Failed, Kind, clipped
 
 MODULE = "your_program"
 TURNS_MAX = 200_000  # of all loops together, in one process of part I or in one call to a node
-PRINTS_MAX = 300  # in one run
+PRINTS_MAX = 300  # in one process of part I, or in one tick of part II
 
 
 def importable() -> set[str]:
@@ -35,6 +38,8 @@ def importable() -> set[str]:
 MODULES = importable()
 OPENERS = {"io": ("open", "open_code", "FileIO"), "codecs": ("open",)}
 """The names in those modules that would open a real file."""
+PRINTERS = {"pprint": ("pprint", "pp"), "traceback": ("print_exc", "print_exception", "print_stack", "print_tb")}
+"""Those that would write to the real terminal, which a page does not show."""
 
 
 class Stop(BaseException):
@@ -172,6 +177,8 @@ class Guards:
         self.run.fail(
             f"uses `{module}`. Keep everything in one file, and use only modules that compute, such as `json` and `zlib`: "
             "time, files and the network come from the checker."
+            + " To see what happens, use `print`."
+            * (module in ("logging", "sys"))
         )
 
     def import_copy(self, name: str, _globals: Any = None, _locals: Any = None, names: Any = (), level: int = 0) -> object:
@@ -184,13 +191,24 @@ class Guards:
         if real not in self.copies:
             copy = self.copies[real] = ModuleType(real.__name__)
             vars(copy).update(vars(real) | dict.fromkeys(OPENERS.get(real.__name__, ()), self.open))
+            vars(copy).update({each: partial(self.captured, vars(real)[each]) for each in PRINTERS.get(real.__name__, ())})
             if real is random:
-                dice = random.Random(self.seed)
-                vars(copy).update({each: getattr(dice, each) for each in random.__all__ if hasattr(dice, each)})
+                vars(copy).update(self.dice())
             elif real is uuid:
                 bits = random.Random(f"uuid {self.seed}").getrandbits
                 vars(copy)["uuid4"] = lambda: uuid.UUID(int=bits(128), version=4)
         return self.copies[real]
+
+    def dice(self) -> dict[str, object]:
+        """Return the names of `random`, such that a generator without a seed of its own is the same at every check."""
+        seeds = (f"{self.seed}{' +' * number}" for number in count())
+
+        class Random(random.Random):
+            def seed(self, a: Any = None, version: int = 2) -> None:
+                super().seed(next(seeds) if a is None else a, version)
+
+        dice = Random()
+        return {each: getattr(dice, each) for each in random.__all__ if hasattr(dice, each)} | {"Random": Random}
 
     def salted_hash(self, value: object) -> int:
         """Python hashes strings and bytes differently in each process, and with them the tuples that hold any."""
@@ -200,7 +218,18 @@ class Guards:
             return int.from_bytes(hashlib.sha256(f"{self.seed} {value!r}".encode()).digest()[:8], signed=True)
         return hash(value)
 
-    def print(self, *values: object, sep: str | None = None, **_: object) -> None:
+    def captured(self, printer: Callable[..., None], /, *args: object, **options: object) -> None:
+        with redirect_stdout(io.StringIO()) as text, redirect_stderr(text):
+            printer(*args, **options)
+        for line in text.getvalue().splitlines():
+            self.print(line)
+
+    def print(self, *values: object, sep: str | None = None, end: str | None = None, file: object = None, **_: object) -> None:
+        if isinstance(file, io.TextIOBase):  # such as a `StringIO`, in which a record is put together
+            print(*values, sep=sep, end=end, file=file)
+            return
         self.run.prints += 1
         if self.run.prints <= PRINTS_MAX:
             self.run.note("note", "you print: " + clipped((" " if sep is None else sep).join(map(str, values)), 500))
+        elif self.run.prints == PRINTS_MAX + 1:
+            self.run.note("note", f"you print: (more than {PRINTS_MAX} lines at once, and the rest is left out)")

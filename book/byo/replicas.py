@@ -14,6 +14,7 @@ HEALED = 70  # from this tick on, a majority is up and connected
 RETRY = 12  # ticks until a node is told again to take over
 LAST_VALUE = HEALED + 3 * RETRY
 RANDOM_PLOTS = 20
+STORMS = (3, 23, 30, 34)  # seeds whose plots catch mistakes that all other plots miss
 FIRST = Fault("take", "a", 0)
 
 
@@ -97,10 +98,19 @@ class Replicas(Replicated):
         for name in list(self.owners):
             if (self.now < HEALED and self.now % 5 == 0) or (self.now == LAST_VALUE and name == self.heir):
                 self.append(name, f"{name}{self.now}")
-        if self.now == self.ticks - 1 and (last := f"{self.heir}{LAST_VALUE}") not in self.done:
-            self.acting = self.heir
-            what = f"called `{last}` done" if last in self.given else f"said `ready` by tick {LAST_VALUE}"
-            self.fail(f"has not {what}, though a majority has been up and connected since tick {HEALED}.")
+        self.acting = self.heir
+        if self.now == LAST_VALUE - 1 and not self.rivals:  # before the last value can carry a lost one along
+            for value in self.given:
+                if value.startswith(self.heir) and value not in self.done:
+                    self.overdue(f"called `{value}` done")
+        last = f"{self.heir}{LAST_VALUE}"
+        if last in self.done:
+            self.ticks = self.now
+        elif self.now == self.ticks - 1:
+            self.overdue(f"called `{last}` done" if last in self.given else f"said `ready` by tick {LAST_VALUE}")
+
+    def overdue(self, what: str) -> None:
+        self.fail(f"has not {what}, though a majority has been up and connected since tick {HEALED}.")
 
 
 def network_faults(dice: random.Random) -> list[Fault]:
@@ -122,6 +132,11 @@ def dead_owner_plots() -> Iterator[Plot]:
     # The owner's own disk is the only replica within reach.
     plan = [FIRST, Fault("restart", "a", 25), Fault("take", "c", 25)]
     yield Plot(plan, [Fault("cut", "ac", 4, 25), Fault("alone", "b", 25, FOR_EVER)])
+    # The packets with the last value are lost, or the answers to them, and no later value makes the owner send again.
+    for start in range(HEALED - 5, HEALED - 2):
+        yield Plot(handover("b", 16), [Fault("cut", "bc", start, HEALED)])
+    # The answer about one value comes when the owner has been given the next.
+    yield Plot(handover("b", 16), [Fault("cut", "ac", 4, 16), Fault("late", "ba", 6, 12), Fault("cut", "ab", 9, 16)])
 
 
 def live_owner_plots(random_plots: int = RANDOM_PLOTS) -> Iterator[Plot]:
@@ -144,6 +159,33 @@ def live_owner_plots(random_plots: int = RANDOM_PLOTS) -> Iterator[Plot]:
         faults = [*network_faults(dice), random_fault(dice, "restart", "abc", 0)]
         rivals = zip((dice.choice("bc"), dice.choice("abc")), dice.sample(range(8, 60), 2), strict=True)
         yield Plot(takes((dice.choice("abc"), HEALED)), [*faults, *(Fault("take", name, tick) for name, tick in rivals)])
+    # An old owner has the longest log, and its values sort after those of its successor.
+    yield Plot(takes(("c", 12), ("a", 50), ("b", HEALED)), [Fault("alone", "c", 18, HEALED), Fault("alone", "a", 65, FOR_EVER)])
+    # An old owner makes a promise and restarts. Its log is still from the old epoch.
+    faults = [Fault("cut", "ab", 6, HEALED), Fault("cut", "ac", 6, 56), Fault("cut", "ac", 57, HEALED), Fault("restart", "a", 60)]
+    yield Plot(takes(("b", 30), ("c", 56), ("b", HEALED)), [*faults, Fault("alone", "c", 68, FOR_EVER)])
+    # A candidate has missed many epochs, and only a refusal can tell it so.
+    missed = [Fault("take", "b", tick) for tick in range(10, 60, 5)]
+    yield Plot(takes(("c", HEALED)), [Fault("alone", "c", 5, HEALED), *missed, Fault("alone", "b", 65, FOR_EVER)])
+    yield from map(storm, STORMS)
+
+
+def storm(seed: int) -> Plot:
+    """Return a plot with many takeovers, and with restarts and held-up packets in the middle of them."""
+    dice = random.Random(seed)
+    faults = []
+    for _ in range(dice.randint(4, 10)):
+        kind = dice.choice(["cut", "cut", "alone", "late", "late", "slow"])
+        start = dice.randrange(0, 62)
+        who = "".join(dice.sample("abc", 1 if kind == "alone" else 2))
+        faults.append(Fault(kind, who, start, min(HEALED, start + dice.randint(4, 30))))
+    for _ in range(dice.randint(3, 9)):
+        tick = dice.randrange(3, 66)
+        faults.append(Fault("take", dice.choice("abc"), tick))
+        if dice.random() < 0.6:
+            faults.append(Fault("restart", dice.choice("abc"), tick + dice.randint(1, 4)))
+    heir, absent = dice.sample("abc", 2)
+    return Plot([FIRST, Fault("take", heir, HEALED)], [*faults, Fault("alone", absent, HEALED - 2, FOR_EVER)])
 
 
 def search(stage: int, program: Program) -> Passed:

@@ -10,10 +10,12 @@ from byo.timeline import Failed, Kind, Passed
 
 KEYS = [f"order-{n}" for n in range(1000)]
 NODES = [f"node-{n}" for n in range(1, 6)]
+ALIKE = ["node-1", "node-11", "node-12", "node-2", "node-21"]  # "node-1" + "10" is "node-11" + "0"
 # the fewest and the most keys that a node may own
 SHARE_MIN = 100
 SHARE_MAX = 300
 PRINTS_SHOWN = 5
+BUSY = 3  # the process of this number has made another ring too, and has asked about each key before
 
 
 class Lookups(Run):
@@ -25,7 +27,9 @@ class Lookups(Run):
         self.printed: list[str] = []
 
     def note(self, kind: Kind, words: str) -> None:
-        self.printed = [*self.printed, words][-PRINTS_SHOWN:]
+        self.printed.append(words)
+        if len(self.printed) > PRINTS_SHOWN + 1:
+            self.printed[:2] = ["earlier prints are left out"]
 
     def owners(self, nodes: Sequence[str], n: int, keys: Sequence[str], process: int = 1) -> dict[str, list[str]]:
         self.rings = self.rings + 1
@@ -34,8 +38,13 @@ class Lookups(Run):
         found = {}
         try:
             ring = self.program.instance("Ring", str(process), self, list(nodes))
+            if process == BUSY:
+                type(ring)(["node-8", "node-9"])
+                for key in keys:
+                    self.turns = 0
+                    ring.owners(key, 1)
             for key in keys:
-                self.turns = 0
+                self.turns = self.prints = 0
                 asked = f"`owners({key!r}, {n})`"
                 owners = ring.owners(key, n)
                 if not isinstance(owners, list | tuple) or any(owner not in nodes for owner in owners):
@@ -53,42 +62,52 @@ class Lookups(Run):
 def search(program: Program) -> Passed:
     lookups = Lookups(program)
     try:
-        before = lookups.owners(NODES, 3, KEYS)
-        for rule in (agree, join, leave, share):
-            rule(lookups, before)
+        for nodes in (NODES, ALIKE):
+            before = lookups.owners(nodes, 3, KEYS)
+            for rule in (agree, join, leave, share):
+                rule(lookups, nodes, before)
+        for prefix in ("db", "host-", "10.0.0."):  # a ring with few points may be even by luck
+            nodes = [f"{prefix}{n}" for n in range(5)]
+            share(lookups, nodes, lookups.owners(nodes, 1, KEYS))
+        lookups.owners(NODES, 5, KEYS[:20])
         lookups.owners(NODES[:2], 3, KEYS[:20])
     except Failed as failed:
         raise Failed(failed.story + "".join(f" ({words})" for words in lookups.printed)) from None
     return Passed(lookups.rings)
 
 
-def agree(lookups: Lookups, before: dict[str, list[str]]) -> None:
-    for process, nodes, who in ((2, NODES, "Another process"), (1, NODES[::-1], "One that lists the nodes in another order")):
-        for key, found in lookups.owners(nodes, 3, KEYS[:50], process).items():
+def agree(lookups: Lookups, nodes: list[str], before: dict[str, list[str]]) -> None:
+    for process, listed, who in (
+        (2, nodes, "Another process"),
+        (1, nodes[::-1], "One that lists the nodes in another order"),
+        (BUSY, nodes, "One that has made a second ring, and has asked for one owner before,"),
+    ):
+        for key, found in lookups.owners(listed, 3, KEYS[:100], process).items():
             if found != before[key]:
                 raise Failed(f"One process gives `{key}` to `{before[key]}`. {who} gives it to `{found}`.")
 
 
-def join(lookups: Lookups, before: dict[str, list[str]]) -> None:
-    after = lookups.owners([*NODES, "node-6"], 1, KEYS)
-    if moved := [key for key in KEYS if after[key][0] not in (before[key][0], "node-6")]:
+def join(lookups: Lookups, nodes: list[str], before: dict[str, list[str]]) -> None:
+    newcomer = "node-6" if nodes is NODES else "node-10"  # it sorts last, or in the middle
+    after = lookups.owners([*nodes, newcomer], 1, KEYS)
+    if moved := [key for key in KEYS if after[key][0] not in (before[key][0], newcomer)]:
         key = moved[0]
         raise Failed(
-            f"`node-6` joins five others, and {len(moved)} of {len(KEYS)} orders move from one old node to another: `{key}` goes "
-            f"from `{before[key][0]}` to `{after[key][0]}`. Only the newcomer should gain any."
+            f"`{newcomer}` joins five others, and {len(moved)} of {len(KEYS)} orders move from one old node to another: "
+            f"`{key}` goes from `{before[key][0]}` to `{after[key][0]}`. Only the newcomer should gain any."
         )
 
 
-def leave(lookups: Lookups, before: dict[str, list[str]]) -> None:
-    for key, found in lookups.owners(NODES[1:], 2, KEYS[:200]).items():
-        if found != [node for node in before[key] if node != NODES[0]][:2]:
+def leave(lookups: Lookups, nodes: list[str], before: dict[str, list[str]]) -> None:
+    for key, found in lookups.owners(nodes[1:], 2, KEYS[:200]).items():
+        if found != [node for node in before[key] if node != nodes[0]][:2]:
             raise Failed(f"`{key}` belongs to `{before[key]}`. `node-1` leaves, and it goes to `{found}`, not to the next in line.")
 
 
-def share(_lookups: Lookups, before: dict[str, list[str]]) -> None:
+def share(_lookups: Lookups, nodes: list[str], before: dict[str, list[str]]) -> None:
     shares = Counter(found[0] for found in before.values())
-    most = max(NODES, key=shares.__getitem__)
-    least = min(NODES, key=shares.__getitem__)
+    most = max(nodes, key=shares.__getitem__)
+    least = min(nodes, key=shares.__getitem__)
     if shares[most] > SHARE_MAX or shares[least] < SHARE_MIN:
         raise Failed(
             f"Of {len(KEYS)} orders, `{most}` gets {shares[most]} and `{least}` gets {shares[least]}. "

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import json
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 if TYPE_CHECKING:
@@ -11,6 +14,19 @@ if TYPE_CHECKING:
 
 Workflow = Callable[["Witness"], Awaitable[object]]
 Mood = Literal["works", "declines", "down", "mute"]  # of the bank; a mute one takes the money, and its answer gets lost
+
+
+class Json(str):
+    """Stands for a list or a dict among a request's arguments, since requests are kept in sets."""
+
+    __slots__ = ()
+    __repr__ = str.__str__
+
+
+def frozen(args: Sequence[object]) -> tuple[object, ...]:
+    return tuple(
+        Json(json.dumps(arg, sort_keys=True, default=repr)) if isinstance(arg, list | tuple | dict) else arg for arg in args
+    )
 
 
 class Request(NamedTuple):
@@ -39,6 +55,7 @@ class Update(NamedTuple):
     workflow: Workflow
     changed: Request  # the old code's first request that the new code does not make
     agreed: int  # the number of requests before that one
+    refusal: type[Exception] = RuntimeError
 
 
 @dataclass(frozen=True, eq=False)
@@ -49,21 +66,22 @@ class Scenario:
     mail: tuple[Message, ...] = ()
     downtimes: tuple[int, ...] = (0,)  # the seconds between a kill and the next process; each is tried
     kills: int = 2  # in one story, at most; a torn record that is left in place does harm only in a third process
+    brief: bool = False  # whether the only kill is the one after the last call, which keeps the check quick
     keys: bool = True  # whether wrong or missing keys count as a fault
-    power_cuts: bool = False
+    power_cuts: Literal["", "usual", "rare"] = ""  # the kinds of damage that are tried
     neighbour: str = ""  # another order, which has run the same workflow with the same bank
     update: Update | None = None
 
     def mood(self, request: Request, attempts: int) -> Mood:
         return self.bank[attempts] if request.name == "charge" and attempts < len(self.bank) else "works"
 
-    def message_for(self, receive: Request) -> Message:
-        """Return the message that a `receive` should get."""
+    def messages(self, topic: str) -> list[Message]:
+        """Return the messages of a topic without their repeats, oldest first."""
         distinct: dict[str, Message] = {}
         for message in self.mail:
-            if message.topic == receive.args[0]:
+            if message.topic == topic:
                 distinct.setdefault(message.id, message)
-        return list(distinct.values())[receive.nth]
+        return list(distinct.values())
 
 
 async def order(ctx: Witness) -> object:
@@ -71,6 +89,22 @@ async def order(ctx: Witness) -> object:
     item = await ctx.call("reserve", "lamp")
     await ctx.call("email", "thank you")  # its answer is None
     return [deposit, await ctx.call("charge", 42), await ctx.call("ship", item)]
+
+
+ODD_TEXT = 'Zoë\'s "lamp", 3|4: a\\b\t\r\n\u2028 '
+ODD_VALUES = (0, "", [], {}, True, 0.1, "42", "null", ODD_TEXT, [1, [2, None]], {"error": "none", "value": [2**53 + 1]})
+
+
+async def browser(ctx: Witness) -> object:
+    await ctx.call("echo")
+    for value in ODD_VALUES:
+        if isinstance(answer := await ctx.call("echo", value, "again"), list):
+            answer.append("a list that the workflow was given is its own")
+    return await ctx.call("ship", "a lamp")
+
+
+async def greeting(ctx: Witness) -> object:
+    return await ctx.call("echo", "Grüße, Zoë")
 
 
 async def instalments(ctx: Witness) -> object:
@@ -93,17 +127,39 @@ async def careful(ctx: Witness) -> object:
     return await ctx.call("ship", "a lamp")
 
 
+async def persistent(ctx: Witness) -> object:
+    for _ in range(3):
+        with suppress(ValueError, ConnectionError):
+            await ctx.call("charge", 42)
+    return await ctx.call("ship", "a lamp")
+
+
+async def one_charge(ctx: Witness) -> object:
+    with suppress(ConnectionError):
+        await ctx.call("charge", 42)
+    return "over"
+
+
 def version(name: str, *steps: Request) -> Workflow:
     async def workflow(ctx: Witness) -> object:
-        await ctx.call("reserve", "lamp")
-        try:
-            for step in steps:
-                await ctx.call(step.name, *step.args)
-        except Exception:  # an engine that complains to the workflow is not heard
-            await ctx.call("email", "sorry")
+        for step in steps:
+            try:
+                await ctx.make(step)
+            except ValueError:  # the card was declined
+                pass
+            except Exception as error:
+                ctx.world.fail(f"lets the workflow catch `{type(error).__name__}`. That error is for whoever called `run`.")
         return name
 
     return workflow
+
+
+def changed(about: str, words: str, old: Sequence[Request], new: Sequence[Request], **options: Any) -> Scenario:
+    """Return a scenario in which code that makes the ``old`` requests is replaced by code that makes the ``new`` ones."""
+    agreed = next(at for at in range(len(old)) if old[at : at + 1] != new[at : at + 1])
+    return Scenario(
+        about, version("old", *old), kills=1, update=Update(words, version("new", *new), old[agreed], agreed), **options
+    )
 
 
 async def patient(ctx: Witness) -> object:
@@ -118,6 +174,12 @@ async def nap(ctx: Witness) -> object:
     return await ctx.call("ship", "a lamp")
 
 
+async def snooze(ctx: Witness) -> object:
+    for seconds in (0, 0.5, 60, 60):
+        await ctx.sleep(seconds)
+    return await ctx.call("ship", "a lamp")
+
+
 async def savings(ctx: Witness) -> object:
     deposits = [await ctx.receive("deposit") for _ in range(3)]
     return await ctx.call("charge", sum(deposits))
@@ -126,6 +188,13 @@ async def savings(ctx: Witness) -> object:
 async def busy(ctx: Witness) -> object:
     await ctx.sleep(60)
     return [await ctx.receive("size"), await ctx.receive("colour")]
+
+
+async def backlog(ctx: Witness) -> object:
+    await ctx.sleep(60)
+    for _ in range(4):
+        await ctx.receive("deposit")
+    return await ctx.call("ship", "a lamp")
 
 
 async def couriers(ctx: Witness) -> object:
@@ -170,18 +239,50 @@ async def alarms(ctx: Witness) -> object:
     return results
 
 
-CHARGE = Request("charge", (42,))
-SHIP = Request("ship", ("a lamp",))
-UPDATES = (
-    Update("charges 45", version("new", Request("charge", (45,)), SHIP), CHARGE, 1),
-    Update("refunds where the old one charged", version("new", Request("refund", (42,)), SHIP), CHARGE, 1),
-    Update("ends without shipping", version("new", CHARGE), SHIP, 2),
-)
+def branches(name: str, *stages: Sequence[Sequence[Request]]) -> Workflow:
+    """Return a workflow that runs one `gather` for each stage, and ships. A stage has a list of requests for each branch."""
+
+    async def workflow(ctx: Witness) -> object:
+        for stage in stages:
+            results = await ctx.gather(*(partial(version(str(at), *steps), ctx) for at, steps in enumerate(stage)))
+            if results != (expected := [str(at) for at in range(len(stage))]):
+                ctx.world.fail(f"answers `gather` with `{results!r}`. It should be `{expected}`.")
+        await ctx.call("ship", "a lamp")
+        return name
+
+    return workflow
+
+
+def request(name: str, *args: object) -> Request:
+    return Request(name, args)
+
+
+RESERVE = request("reserve", "lamp")
+CHARGE = request("charge", 42)
+SHIP = request("ship", "a lamp")
+DOZE = request("sleep", 60)
+DEPOSIT = request("receive", "deposit")
+PAYMENT = (Message(10, "m1", "deposit", 42),)
 
 INSTALMENTS = Scenario("An order pays two instalments of 42.", instalments, neighbour="order-6")
 DECLINED = Scenario("The bank declines a card, but would accept it later.", careful, bank=("declines",))
-OLD = version("old", CHARGE, SHIP)
-CHANGED = [Scenario("An order reserves, charges 42 and ships.", OLD, kills=1, update=update) for update in UPDATES]
+PLAIN = partial(changed, "An order reserves, charges 42 and ships.", old=[RESERVE, CHARGE, SHIP])
+PRICED = partial(changed, "An order charges 42 in euros, and ships.", old=[request("charge", 42, "EUR"), SHIP], brief=True)
+SLEEPY = partial(changed, "An order sleeps for 60 s and ships.", old=[DOZE, SHIP], brief=True)
+PREPAID = partial(changed, "An order waits for a deposit and ships.", old=[DEPOSIT, SHIP], mail=PAYMENT, brief=True)
+CHANGED = [
+    PLAIN("charges 45", new=[RESERVE, request("charge", 45), SHIP]),
+    PLAIN("refunds where the old one charged", new=[RESERVE, request("refund", 42), SHIP]),
+    PLAIN("ends without shipping", new=[RESERVE, CHARGE]),
+    PLAIN("ships before it charges", new=[RESERVE, SHIP, CHARGE], brief=True),
+    PLAIN("does nothing at all", new=[], brief=True),
+    PLAIN("charges 45, where 42 was declined", new=[RESERVE, request("charge", 45), SHIP], bank=("declines",), brief=True),
+    PRICED("charges dollars", new=[request("charge", 42, "USD"), SHIP]),
+    PRICED("names no currency", new=[CHARGE, SHIP]),
+    PRICED("adds a third argument", new=[request("charge", 42, "EUR", "by card"), SHIP]),
+    PRICED("swaps the arguments", new=[request("charge", "EUR", 42), SHIP]),
+    PRICED("gives the amount as a string", new=[request("charge", "42", "EUR"), SHIP]),
+]
 DEPOSITS = Scenario(
     "Three deposits come in, and `m1` is sent twice.",
     savings,
@@ -195,17 +296,33 @@ DEPOSITS = Scenario(
 NAP = Scenario("An order sleeps for 600 s and ships.", nap, downtimes=(180,))
 
 SCENARIOS = {
-    1: [Scenario("An order charges 42, reserves a lamp, sends an email, charges 42 more and ships.", order, keys=False)],
-    2: [INSTALMENTS, Scenario("Two orders each pay twelve times.", subscription, kills=0, neighbour="order-71")],
+    1: [
+        Scenario("An order charges 42, reserves a lamp, sends an email, charges 42 more and ships.", order, keys=False),
+        Scenario("An order has a dozen JSON values echoed, changes the lists, and ships.", browser, keys=False, brief=True),
+    ],
+    2: [
+        INSTALMENTS,
+        Scenario("Two orders each pay twelve times.", subscription, downtimes=(60,), brief=True, neighbour="order-71"),
+    ],
     3: [
         DECLINED,
         Scenario("The bank takes 42, but its answer gets lost.", careful, bank=("mute", "down")),
         Scenario("The bank is down all day.", careful, bank=("down",) * 9),
+        Scenario(
+            "An order charges three times. Each charge is declined at its second attempt.",
+            persistent,
+            ("down", "declines"),
+            brief=True,
+        ),
+        Scenario("An order charges three times, and the bank is down all day.", persistent, ("down",) * 9, brief=True),
     ],
     4: CHANGED,
     5: [
         NAP,
         Scenario("An order sleeps for 600 s, sends an email, sleeps for 60 s and ships.", patient, downtimes=(180, 3600), kills=1),
+        Scenario("An order sleeps for 0 s, 0.5 s, 60 s and 60 s, and a message comes meanwhile.", snooze, mail=PAYMENT, brief=True),
+        SLEEPY("sleeps for 5 s", new=[request("sleep", 5), SHIP]),
+        SLEEPY("does not sleep", new=[SHIP]),
     ],
     6: [
         DEPOSITS,
@@ -214,8 +331,28 @@ SCENARIOS = {
             busy,
             mail=(Message(10, "m1", "colour", "red"), Message(20, "m2", "size", "XL")),
         ),
+        Scenario(
+            "The deposits `m9`, `m10` and `m4` come while the order sleeps, and `m1` comes later. Two of them are sent twice.",
+            backlog,
+            brief=True,
+            mail=(
+                Message(0, "m9", "deposit", 10),
+                Message(20, "m10", "deposit", None),
+                Message(25, "m9", "deposit", 10),
+                Message(30, "m4", "deposit", 0),
+                Message(70, "m5", "deposit slip", "for another order"),
+                Message(80, "m10", "deposit", None),
+                Message(90, "m1", "deposit", ODD_TEXT),
+            ),
+        ),
+        PREPAID("waits for a refund", new=[request("receive", "refund"), SHIP]),
+        PREPAID("does not wait", new=[SHIP]),
     ],
-    7: [replace(each, power_cuts=True) for each in (INSTALMENTS, replace(DECLINED, kills=1), CHANGED[0], DEPOSITS, NAP)],
+    7: [
+        *(replace(each, power_cuts="usual") for each in (INSTALMENTS, replace(DECLINED, kills=1), CHANGED[0], DEPOSITS, NAP)),
+        Scenario("The bank is down all day.", one_charge, ("down",) * 9, kills=1, power_cuts="rare"),
+        Scenario("An order has a greeting echoed that is not ASCII.", greeting, power_cuts="rare"),
+    ],
     8: [
         Scenario(
             "Two branches wait for offers from the couriers Snail and Hare. The first to answer is booked.",
@@ -231,5 +368,31 @@ SCENARIOS = {
             mail=(Message(90, "m1", "deposit", 42),),
         ),
         Scenario("One branch sleeps for 600 s. Another gathers a sleep of 10 s, and a `gather()` of no branches.", alarms, kills=1),
+        Scenario(
+            "One branch charges, is declined and sends an email. Another reserves a lamp.",
+            branches("shipped", [[CHARGE, request("email", "sorry")], [RESERVE]]),
+            bank=("down", "declines"),
+            kills=1,
+        ),
+        Scenario(
+            "Two branches each wait for a deposit. A third sleeps twice, and a fourth does nothing. Then two more sleep for 60 s.",
+            branches("shipped", [[DEPOSIT], [DEPOSIT, RESERVE], [request("sleep", 15)] * 2, []], [[DOZE], [DOZE]], [[CHARGE]]),
+            mail=(*PAYMENT, Message(20, "m2", "deposit", 7)),
+            brief=True,
+        ),
+        Scenario(
+            "One branch sleeps, and another waits for a deposit.",
+            branches("old", [[DOZE], [DEPOSIT]]),
+            mail=PAYMENT,
+            brief=True,
+            # Any error will do, because the book's solution in 0.11.0 raises `KeyError`, and readers have built on it.
+            update=Update("lacks the second branch", branches("new", [[DOZE]]), DEPOSIT, 0, Exception),
+        ),
+        Scenario(
+            "One branch sleeps, and another charges 42.",
+            branches("old", [[DOZE], [CHARGE]]),
+            brief=True,
+            update=Update("charges 45", branches("new", [[DOZE], [request("charge", 45)]]), CHARGE, 0),
+        ),
     ],
 }

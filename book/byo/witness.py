@@ -14,8 +14,8 @@ from types import CoroutineType, GeneratorType
 from typing import Any, NamedTuple
 
 from byo.program import Program
-from byo.scenarios import Request, Workflow
-from byo.world import ATTEMPTS, Answer, World
+from byo.scenarios import Message, Request, Workflow, frozen
+from byo.world import ATTEMPTS, DEEDS, Answer, World
 
 TOLERANCE_S = 1e-6
 
@@ -78,7 +78,7 @@ class Witness:
             wanted = f"The workflow returned `{self.results[-1]!r}`." if self.results else "The workflow has not finished."
             world.fail(f"returns `{ending.result!r}` from `run`. {wanted}")
         requests = [request for request, _ in (*world.state.told, *world.heard)]
-        received = {world.scenario.message_for(request).id for request in requests if request.name == "receive"}
+        received = {world.scenario.messages(*request.args)[request.nth].id for request in requests if request.name == "receive"}
         for id, _, _ in world.inbox():
             if id in received:
                 which = "the repeat of " * any(message.id == id for message in world.state.acked)
@@ -89,13 +89,19 @@ class Witness:
     # --- the context, as the workflows use it
 
     async def call(self, name: str, *args: object) -> Any:
-        return await self.ask(Request(name, args), "call", name, *args)
+        return await self.ask(Request(name, frozen(args)), "call", name, *args)
 
     async def sleep(self, seconds: float) -> None:
         await self.ask(Request("sleep", (seconds,)), "sleep", seconds)
 
     async def receive(self, topic: str) -> Any:
         return await self.ask(Request("receive", (topic,)), "receive", topic)
+
+    async def make(self, request: Request) -> None:
+        if request.name in DEEDS:
+            await self.call(request.name, *request.args)
+        else:
+            await getattr(self, request.name)(*request.args)
 
     async def gather(self, *branches: Callable[[], Awaitable[object]]) -> Any:
         async def counted(branch: Callable[[], Awaitable[object]]) -> object:
@@ -149,6 +155,7 @@ class Witness:
         state = self.world.state
         at = len(self.world.heard)
         del world.waiting[request]
+        message = world.next_message(*request.args) if request.name == "receive" else None
         world.heard.append((request, answer))
         if world.forbidden and world.scenario.update and at >= world.scenario.update.agreed:
             world.fail(f"answers {request} with {answer}, {world.forbidden}")
@@ -160,10 +167,10 @@ class Witness:
         if request.name == "sleep":
             self.woke(request)
         elif request.name == "receive":
-            self.received(request, answer)
+            self.received(request, answer, message)
         elif (request, answer) not in state.answers:
             world.fail(f"answers {request} with {answer}, and the world has never said that to this request.")
-        elif answer.error is ConnectionError and (attempts := state.answers.count((request, answer))) < ATTEMPTS:
+        elif answer.error is ConnectionError and (attempts := world.attempts(request)) < ATTEMPTS:
             world.fail(f"gives up on {request} after {attempts} of {ATTEMPTS} attempts.")
 
     def woke(self, sleep: Request) -> None:
@@ -176,12 +183,12 @@ class Witness:
         if late > TOLERANCE_S:
             world.fail(f"ends {sleep} {late:g} s late. The time counts from when the sleep first began.")
 
-    def received(self, receive: Request, answer: Answer) -> None:
+    def received(self, receive: Request, answer: Answer, message: Message | None) -> None:
         world = self.world
-        message = world.scenario.message_for(receive)
-        arrived = message in world.arrived()
-        if answer.text != json.dumps(message.body) or not arrived:
+        if message not in world.arrived():
+            message = None
+        if message is None or answer.text != json.dumps(message.body):
             again = any(request.name == "receive" and old == answer for request, old in world.heard[:-1])
             how = "a message is delivered twice" if again else "a message is lost, or given to the wrong `receive`"
-            right = f"get `{message.body!r}`, the body of `{message.id}`" if arrived else "wait for the next message"
+            right = f"get `{message.body!r}`, the body of `{message.id}`" if message else "wait for the next message"
             world.fail(f"answers {receive} with {answer}. It should {right}: {how}.")

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 from byo.program import Run
-from byo.scenarios import Message, Request, Scenario
+from byo.scenarios import Json, Message, Request, Scenario, frozen
 from byo.timeline import Event, Kind, clipped
 
 START = 1_000_000  # the clock's first reading: not 0, so that a duration does not pass for a time
@@ -28,6 +28,7 @@ DEEDS = {  # what a call does, and what it means if that happens twice
     "ship": ("the warehouse shipped {}", "shipped twice"),
     "email": ("the email '{}' went out", "sent twice"),
     "book": ("the courier {} was booked", "booked twice"),
+    "echo": ("the echo came back", "echoed twice"),  # with its first argument
 }
 
 
@@ -69,7 +70,9 @@ class State:
     acked: frozenset[Message] = frozenset()
 
     def copy(self, **changes: Any) -> State:
-        return State(**vars(self) | changes)
+        copy = object.__new__(State)  # a check makes thousands of copies, and this is much quicker than `replace`
+        copy.__dict__ = vars(self) | changes
+        return copy
 
 
 class Moment(NamedTuple):
@@ -79,6 +82,10 @@ class Moment(NamedTuple):
     after: str  # the event in words, to follow "after"
     before: str  # and to follow "before"
     events: int  # the length of the timeline, up to and including it
+
+    @property
+    def is_call(self) -> bool:
+        return self.before.startswith("you asked for")
 
 
 class World(Run):
@@ -158,7 +165,7 @@ class World(Run):
         request = self.awaited(name, args)
         if key is not None and not isinstance(key, str):
             self.fail(f"uses `{key!r}` as a key. A key is a string.")
-        attempts = sum(each == request for each, _ in self.state.answers)
+        attempts = self.attempts(request)
         told = dict(self.state.told).get(request)
         if request in self.refused:
             self.fail(f"asks for {request} again after a `ValueError`. That is a refusal: only a `ConnectionError` is retried.")
@@ -178,11 +185,15 @@ class World(Run):
             raise answer.error(answer.text)
         return json.loads(answer.text)
 
+    def attempts(self, request: Request) -> int:
+        """Count them in all processes together."""
+        return sum(each == request for each, _ in self.state.answers)
+
     def awaited(self, name: str, args: Sequence[object]) -> Request:
         """Return the workflow's request that a call is made for."""
         if not isinstance(args, list | tuple):
             self.fail(f"gives `world.call` `{args!r}` as `args`. It takes all the arguments in one list or tuple.")
-        asked = Request(name, tuple(args))
+        asked = Request(name, frozen(args))
         if self.forbidden:
             self.fail(f"goes on to ask for {asked}, {self.forbidden}")
         request = next((each for each in self.waiting if each[:2] == asked[:2] and name in DEEDS), None)
@@ -190,12 +201,12 @@ class World(Run):
 
     def attempt(self, request: Request, key: str | None, attempts: int) -> tuple[Answer, str]:
         """Return the answer to one attempt, and what happened."""
-        silence = Answer("no answer", ConnectionError)
+        silence = Answer(f"no answer: attempt {attempts + 1}", ConnectionError)
         match self.scenario.mood(request, attempts):
             case "down":
                 return silence, "the bank could not be reached"
             case "declines":
-                return Answer("card declined", ValueError), "the bank declined the card"
+                return Answer("card declined" + ": 'no funds', it says" * bool(attempts), ValueError), "the bank declined the card"
             case "mute":
                 return silence, f"{self.perform(request, key)[1]}, but the line went dead"
         return self.perform(request, key)
@@ -215,6 +226,8 @@ class World(Run):
                 self.fail(f"asks for {request} again, {'with a different key' if key else 'without a key'}: {twice}.")
         serial = 1 + sum(deed.order == self.order for deed in self.state.deeds)
         answer = Answer(json.dumps({"reserve": f"item-{serial}", "charge": {"receipt": serial}, "ship": "sent"}.get(request.name)))
+        if request.name == "echo" and request.args:
+            answer = Answer(str(request.args[0]) if isinstance(request.args[0], Json) else json.dumps(request.args[0]))
         self.state.deeds += (Deed(self.order, request, key, answer),)
         return answer, words
 
@@ -225,6 +238,11 @@ class World(Run):
 
     def arrived(self) -> list[Message]:
         return [message for message in self.scenario.mail if START + message.time <= self.state.now]
+
+    def next_message(self, topic: str) -> Message | None:
+        """Return the message that the workflow should get next, in whichever branch."""
+        received = sum(request[:2] == ("receive", (topic,)) for request, _ in self.heard)
+        return next(iter(self.scenario.messages(topic)[received:]), None)
 
     def inbox(self) -> list[tuple[str, str, object]]:
         return [(message.id, message.topic, message.body) for message in self.arrived() if message not in self.state.acked]
@@ -266,9 +284,11 @@ class World(Run):
         self.happened("mail" if news else "note", f"{news} arrived" if news else "the wait ended", "the wait was over")
 
     def may_wait(self) -> None:
-        """An engine may not wait while it owes the workflow a message."""
+        """An engine may not wait while it owes the workflow a call or a message."""
         for request in self.waiting:
-            if request.name == "receive" and (message := self.scenario.message_for(request)) in self.arrived():
+            if request.name in DEEDS:
+                self.fail(f"begins to wait, while {request} is unanswered. A call is made at once, and so is each further attempt.")
+            if request.name == "receive" and (message := self.next_message(*request.args)) and message in self.arrived():
                 if any(id == message.id for id, _, _ in self.inbox()):
                     self.fail(f"begins to wait, while `{message.id}` is in the inbox and {request} is waiting for it.")
                 self.fail(

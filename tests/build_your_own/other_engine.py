@@ -22,7 +22,7 @@ def run(world, name, workflow):
     while at + 20 <= len(data):
         size, digest = struct.unpack_from("<I16s", data, at)
         body = data[at + 20 : at + 20 + size]
-        if hashlib.md5(body).digest() != digest:
+        if len(body) != size or hashlib.md5(body).digest() != digest:
             break
         log.append(pickle.loads(body))
         at += 20 + size

@@ -5,14 +5,16 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
-from byo import STAGES, Verdict, judge, network, replicas, workspace
+from byo import STAGES, Verdict, crashes, detector, judge, network, replicas, workspace
 from byo.grading import NOTE_CHARS_MAX
-from byo.program import Program
+from byo.program import Program, Run
+from byo.scenarios import SCENARIOS, Message, Scenario
 from byo.timeline import Failed
 from mistakes import MISTAKES, edited, solution
 
@@ -60,11 +62,105 @@ def test_checker_accepts_an_alternative_design(stage: int) -> None:
     assert verdict.passed, verdict
 
 
+RELEASED = {  # what the solutions of 0.11.0 lack; readers have that code in their browsers
+    "        self.collect()  # a repeat may have come since the last `receive`\n": "",
+    'if answer["step"] not in self.waiting:': "if False:",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stage", [6, 7, 8])
+def test_a_released_solution_keeps_its_stage(stage: int) -> None:
+    verdict = verdict_on(stage, edited(solution(stage), dict(list(RELEASED.items())[: 2 if stage == 8 else 1])))
+    assert verdict.passed, verdict
+
+
+@pytest.mark.parametrize("stage", [6, 7, 8])
+def test_a_solution_acknowledges_a_repeat_that_comes_during_a_later_sleep(stage: int) -> None:
+    async def cooling_off(ctx):
+        await ctx.receive("address")
+        await ctx.sleep(600)
+
+    mail = (Message(0, "m1", "address", "home"), Message(10, "m1", "address", "home"))
+    assert crashes.explore(Program("engine.py", solution(stage)), Scenario("", cooling_off, mail=mail)) > 1
+
+
+def test_the_solution_raises_runtime_error_for_an_answer_that_no_branch_waits_for() -> None:
+    [lenient] = [each for each in SCENARIOS[8] if each.update and each.update.refusal is Exception]
+    strict = replace(lenient, update=lenient.update._replace(refusal=RuntimeError))
+    assert crashes.explore(Program("engine.py", solution(8)), strict) > 1
+
+
+@pytest.mark.parametrize(("period", "is_right"), [(4, True), (2, False)])
+def test_a_detector_may_send_its_packets_in_bursts(period: int, is_right: bool) -> None:
+    source = f"""
+class Detector:
+    def __init__(self, net): self.net, self.now = net, 0
+    def alive(self): return {{self.net.me, *self.net.peers}}
+    def receive(self, sender, message): pass
+    def tick(self):
+        for peer in self.net.peers * (self.now % {period} == 0): self.net.send(peer, "alive")
+        self.now += 1
+"""
+    run = detector.Detectors(Program("cluster.py", source), [], 0)
+    run.play()
+    assert ("packets a tick" not in run.verdict) is is_right
+
+
+def test_prints_reach_the_story_at_the_tick_that_fails() -> None:
+    talkative = edited(solution(10), {"PATIENCE = 36": "PATIENCE = 999", "self.ticks += 1": "print(self.ticks); self.ticks += 1"})
+    verdict = verdict_on(10, talkative)
+    assert "At tick 91" in verdict.said
+    assert "e prints: 91" in verdict.text()
+
+
+@pytest.mark.parametrize(
+    ("lines", "words"),
+    [
+        ("for n in range(999): print(n)", "more than 300 lines at once"),
+        ("import pprint\npprint.pp({'b': 1})", "you print: {'b': 1}"),
+        ("import traceback\ntry: 1 / 0\nexcept Exception: traceback.print_exc()", "you print: ZeroDivisionError"),
+        ("import io\nprint('a', 1, sep='-', file=(line := io.StringIO()))\nprint([line.getvalue()])", "you print: ['a-1"),
+        ("import io, pprint\npprint.pprint(1, line := io.StringIO())\nprint([line.getvalue()])", "you print: ['1"),
+        ("import logging\nlogging.warning('here')", "use `print`"),
+    ],
+    ids=["too many", "pprint", "traceback", "print to a stream", "pprint to a stream", "logging"],
+)
+def test_what_a_reader_prints_is_in_the_story_or_said_to_be_missing(
+    lines: str, words: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    assert words in " ".join(verdict_on(1, lines).text().split())
+    assert capfd.readouterr() == ("", "")
+
+
+def test_the_story_of_a_ring_has_its_last_prints() -> None:
+    source = edited(
+        solution(9), {"owners = []": "owners = []; print(key)", "return owners": "return owners[: n - (key == 'order-777')]"}
+    )
+    said = verdict_on(9, source).said
+    assert "(earlier prints are left out)" in said
+    assert said.endswith("(you print: order-777)")
+
+
+def test_a_generator_without_a_seed_is_the_same_at_every_check() -> None:
+    program = Program("engine.py", "import random\nrandom.seed()\nnumbers = [random.random(), random.Random().random()]")
+    first, again, other = (program.load(seed, Run()).numbers for seed in "aab")
+    assert first == again
+    assert len({*first, *other}) == 4
+
+
+@pytest.mark.slow
+def test_a_restart_shows_what_the_node_loads() -> None:
+    stage, _, edits = MISTAKES["the promise is saved late"]
+    assert re.search(r"restarts, and loads `\[\[.*\], \[\d, '\w?'\], ", verdict_on(stage, edited(solution(stage), edits)).text())
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("source", [BOOK["cluster.py"], OTHER["cluster.py"]], ids=["book", "other"])
 def test_correct_replicas_survive_more_fault_scenarios_than_the_checker_runs(source: str) -> None:
     replicated = partial(replicas.Replicas, Program("cluster.py", source), rivals=True)
     assert network.explore(replicated, replicas.live_owner_plots(150)).runs > 150
+    assert network.explore(replicated, map(replicas.storm, range(100))).runs == 100
 
 
 @pytest.mark.slow
