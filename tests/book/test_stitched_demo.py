@@ -20,6 +20,5 @@ def test_marker_becomes_its_demo_with_the_output_and_the_figure_of_a_run(book: B
     demo = BeautifulSoup(book.html(), "html.parser").find(id="demo-9")
     assert demo is not None
     assert demo.find_previous("p").get_text() == "Before the demo."
-    assert "paid at attempt 3" in demo.select(".output.stream")[-1].get_text()  # by the worker that followed the killed one
-    assert demo.select('.cell_output svg[aria-label="delays between attempts"]')
-    assert demo.select('.cell_output img[src^="data:image/png"]')  # Matplotlib's chart
+    assert "[0.2, 0.4, 0.8, 0.8, 0.8]" in demo.select(".output.stream")[0].get_text()
+    assert demo.select('.cell_output .steps svg[aria-label^="Requests over time"]')  # Matplotlib's chart

@@ -46,6 +46,7 @@ EXERCISES = {
     ),
     "8 always hangs": ({" and current_call().attempt == 1": ""}, "FunctionTimeout"),
     "9 more attempts": ({"max_attempts=6": "max_attempts=12"}, "`jitter=0`, 60 of 60"),
+    "9 longer waits": ({"max_delay=0.8": "max_delay=60"}, "attempt 5: waits 3.2 s"),
     "10 no heartbeats": ({"saved = call.last_heartbeat or 0": "saved = 0"}, "Done twice: 1 to 8."),
     "10 a heartbeat for each picture": ({"per_heartbeat = 3": "per_heartbeat = 1"}, "Done twice: 5"),
     "10 never continues as new": ({"per_run = 3": "per_run = 8"}, "answered from the journal: 1 to 7"),
