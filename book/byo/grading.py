@@ -28,8 +28,7 @@ SIGNS = {ENGINE: re.compile(r"^def run\b", re.MULTILINE), CLUSTER: re.compile(r"
 MAGIC = re.compile(r"\s*%%check +(\S+) *(?=\r?\n)")
 NOTE_CHARS_MAX = 140  # in the table
 SUFFIXES = (".py", ".ipynb")
-NOT_WORK = {"__pycache__", "__MACOSX", "byo", "venv"}  # the download for students has the checker in it
-ENVIRONMENT_FOLDERS = {"bin", "include", "lib", "lib64", "scripts", "share"}
+NOT_WORK = {"__pycache__", "__MACOSX", "byo", "venv", "site-packages"}  # the download for students has the checker in it
 
 
 class Note(NamedTuple):
@@ -59,16 +58,11 @@ def is_work(name: str) -> bool:
     return not name.startswith(".") and name not in NOT_WORK
 
 
-def is_installed(name: str, files_beside: list[str]) -> bool:
-    """Whether a folder is part of a virtual environment. A student's own files may lie beside it."""
-    return "pyvenv.cfg" in files_beside and name.lower() in ENVIRONMENT_FOLDERS
-
-
 def files_of(submission: Path) -> Iterator[Path]:
     if not submission.is_dir():
         yield submission
     for folder, inner, names in os.walk(submission):
-        inner[:] = sorted(name for name in inner if is_work(name) and not is_installed(name, names))
+        inner[:] = sorted(filter(is_work, inner))
         yield from (Path(folder, name) for name in sorted(names) if is_work(name) and name.lower().endswith(SUFFIXES))
 
 

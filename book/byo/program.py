@@ -207,6 +207,9 @@ class Guards:
             def seed(self, a: Any = None, version: int = 2) -> None:
                 super().seed(next(seeds) if a is None else a, version)
 
+            def __reduce__(self) -> tuple[Any, ...]:  # `pickle` could not find this class by its name
+                return random.Random, (), self.getstate()
+
         dice = Random()
         return {each: getattr(dice, each) for each in random.__all__ if hasattr(dice, each)} | {"Random": Random}
 

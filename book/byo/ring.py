@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
 from collections.abc import Sequence
 
-from byo.program import Program, Run
+from byo.program import MODULE, Program, Run
 from byo.timeline import Failed, Kind, Passed
 
 KEYS = [f"order-{n}" for n in range(1000)]
@@ -39,7 +40,7 @@ class Lookups(Run):
         try:
             ring = self.program.instance("Ring", str(process), self, list(nodes))
             if process == BUSY:
-                type(ring)(["node-8", "node-9"])
+                sys.modules[MODULE].Ring(["node-8", "node-9"])
                 for key in keys:
                     self.turns = 0
                     ring.owners(key, 1)

@@ -92,7 +92,19 @@ async def order(ctx: Witness) -> object:
 
 
 ODD_TEXT = 'Zoë\'s "lamp", 3|4: a\\b\t\r\n\u2028 '
-ODD_VALUES = (0, "", [], {}, True, 0.1, "42", "null", ODD_TEXT, [1, [2, None]], {"error": "none", "value": [2**53 + 1]})
+ODD_VALUES: list[object] = [
+    0,
+    "",
+    [],
+    {},
+    True,
+    0.1,
+    "42",
+    "null",
+    ODD_TEXT,
+    [1, [2, None]],
+    {"error": "none", "value": [2**53 + 1]},
+]
 
 
 async def browser(ctx: Witness) -> object:
@@ -148,7 +160,10 @@ def version(name: str, *steps: Request) -> Workflow:
             except ValueError:  # the card was declined
                 pass
             except Exception as error:
-                ctx.world.fail(f"lets the workflow catch `{type(error).__name__}`. That error is for whoever called `run`.")
+                if not ctx.world.forbidden:
+                    raise
+                caught = f"`{type(error).__name__}`{ctx.program.origin(error)}"
+                ctx.world.fail(f"lets the workflow catch {caught}. An error about changed code is for whoever called `run`.")
         return name
 
     return workflow
@@ -277,7 +292,7 @@ CHANGED = [
     PLAIN("ships before it charges", new=[RESERVE, SHIP, CHARGE], brief=True),
     PLAIN("does nothing at all", new=[], brief=True),
     PLAIN("charges 45, where 42 was declined", new=[RESERVE, request("charge", 45), SHIP], bank=("declines",), brief=True),
-    PRICED("charges dollars", new=[request("charge", 42, "USD"), SHIP]),
+    PRICED("charges dollars", new=[request("charge", 42, "USD"), SHIP], brief=False),
     PRICED("names no currency", new=[CHARGE, SHIP]),
     PRICED("adds a third argument", new=[request("charge", 42, "EUR", "by card"), SHIP]),
     PRICED("swaps the arguments", new=[request("charge", "EUR", 42), SHIP]),

@@ -124,6 +124,9 @@ MISTAKES = {
     "arguments are compared as text": Mistake(4, "as a string", {
         COMPARE: '[*map(str, recorded[0]["request"])] != [*map(str, request)]'}),
     "step 0 is not compared": Mistake(4, "dollars", {COMPARE: f"step and {COMPARE}"}),
+    "the first request is recorded late": Mistake(4, "dollars", {
+        INTENT: f"step and {INTENT}",
+        '        if "error" in record:': f'        step or recorded or {INTENT}\n        if "error" in record:'}),
     "a refused call may change": Mistake(4, "declined", {
         COMPARE: f'{COMPARE} and not self.journal.find(step=step, error="ValueError")'}),
     "only the name is compared": Mistake(4, "charge(45)", {
@@ -203,7 +206,6 @@ MISTAKES = {
         "news <= self.view[node]": "news < self.view[node] or node == self.net.me and not news[1]"}),
     "pings everybody at every tick": Mistake(10, "packets a tick", {"        self.ticks += 1": PING_ALL}),
     "sends a set": Mistake(10, "not JSON serializable", {'"view": self.view': '"view": self.alive()'}),
-    "a node leaves itself out": Mistake(10, "leaves itself out", {"if state != DEAD}": "if state != DEAD} - {self.net.me}"}),
     "missed pings are never forgiven": Mistake(10, "is alive", {
         "self.learn(self.target, [incarnation, SUSPECT])": THREE_STRIKES,
         "self.target = None  #": "self.misses = {}\n        self.target = None  #"}),

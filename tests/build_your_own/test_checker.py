@@ -107,6 +107,12 @@ class Detector:
     assert ("packets a tick" not in run.verdict) is is_right
 
 
+@pytest.mark.slow
+def test_a_detector_may_leave_itself_out_of_the_living() -> None:
+    verdict = verdict_on(10, edited(solution(10), {"if state != DEAD}": "if state != DEAD} - {self.net.me}"}))
+    assert verdict.passed, verdict
+
+
 def test_prints_reach_the_story_at_the_tick_that_fails() -> None:
     talkative = edited(solution(10), {"PATIENCE = 36": "PATIENCE = 999", "self.ticks += 1": "print(self.ticks); self.ticks += 1"})
     verdict = verdict_on(10, talkative)
@@ -229,8 +235,9 @@ def test_a_broken_file_gets_a_verdict(stage: int, source: str, words: str, capfd
         "import sys\nif __name__ == '__main__': sys.exit()",
         "import csv, io\nassert next(csv.reader(io.StringIO('a,b'))) == ['a', 'b']",
         "import decimal, fractions, statistics\nassert statistics.mean([decimal.Decimal(1)]) == fractions.Fraction(1)",
+        "import pickle, random\nassert pickle.loads(pickle.dumps(random.Random(1))).random() == random.Random(1).random()",
     ],
-    ids=["unused", "used elsewhere", "text", "numbers"],
+    ids=["unused", "used elsewhere", "text", "numbers", "dice"],
 )
 def test_an_import_that_reaches_nothing_outside_costs_no_stage(lines: str) -> None:
     verdict = verdict_on(1, f"{solution(1)}\n{lines}\n")

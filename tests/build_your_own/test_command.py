@@ -138,7 +138,7 @@ def test_a_folder_of_submissions_becomes_a_table(tmp_path: Path) -> None:
             {"cells": [{"cell_type": "code", "source": f"%%check engine.py\n{solution(n)}"} for n in (3, 2)]}
         ),
         "environment/pyvenv.cfg": "",
-        "environment/mine.py": solution(2),
+        "environment/lib/mine.py": solution(2),
         "environment/lib/site-packages/engine.py": "def run(): pass",
         "late.zip": "",
         "__MACOSX/._engine.py": "",
