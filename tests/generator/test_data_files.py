@@ -171,6 +171,20 @@ def test_jupyterlite_folds_what_the_page_hides(cell: dict[str, Any], folded: dic
     assert node.metadata.get("jupyter") == folded
 
 
+@pytest.mark.parametrize("has_widget", [True, False])
+def test_jupyterlite_says_where_the_widgets_of_a_recorded_notebook_are(
+    settings: Settings, has_widget: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    result = result_of(settings, code("1"))
+    result.demo.content["metadata"].update(needs_processes=True, language_info={"name": "python"})
+    executed = nbformat.from_dict(result.demo.content)
+    data = {jupyterlite.WIDGET_VIEW: {"model_id": "a"}} if has_widget else {"text/plain": "1"}
+    executed.cells[0].outputs = [nbformat.v4.new_output("display_data", data)]
+    monkeypatch.setattr(jupyterlite, "public_notebook", lambda *_: executed)
+    banner = jupyterlite.for_the_browser(settings, result).cells[0].source
+    assert ("only on the book's page" in banner) is has_widget
+
+
 def test_only_the_files_that_code_mentions_are_published(settings: Settings) -> None:
     used = {"kit/__init__.py": "from . import inner", "kit/inner.py": "open('./a.csv')", "a.csv": "", "tables/b.csv": ""}
     for name, text in (used | {"kit/unused.py": "", "key.txt": "", "exam/paper.tex": "", "exam/key.py": "open('key.txt')"}).items():
