@@ -19,6 +19,7 @@ from contextlib import contextmanager
 from itertools import takewhile
 from typing import Any
 
+from bookstitch.markup import Markup
 from bookstitch.stage import Goal
 from cluster import Cluster
 from five_nodes import FiveNodes
@@ -55,6 +56,7 @@ class Case(FiveNodes):
     def __init__(self, seed: int) -> None:
         with self._broken():
             super().__init__(seed)
+        self.drawing.history.shown_max_s = 2 * SLOW_GOODS_S  # so that both charges stay in the picture
 
     def advance(self, to_ms: int) -> None:
         with self._broken():
@@ -87,7 +89,12 @@ class Case(FiveNodes):
         if self.cluster.orders[self.order]:
             return f"{self.order} is done, and its customer will not ask again. Press Reset for another try."
         owners = [name for _, name in self.cluster.owners(self.order)]
-        return f"Owner of {self.order}: {' and '.join(owners) or 'nobody'}. Nobody has paid twice."
+        charged = "has charged once" if self.cluster.bank.paid(self.order) else "has not charged yet"
+        return f"Owner of {self.order}: {' and '.join(owners) or 'nobody'}. The bank {charged}."
+
+    def picture(self) -> Markup:
+        """Without the ring, the caption and the buttons fit on one screen."""
+        return self.drawing.without_ring(self.order, self.chosen)
 
 
 class HastySyncer:

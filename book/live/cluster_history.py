@@ -12,13 +12,14 @@ from cluster import NAMES, Cluster
 from durable.cluster.routing.partitions import partition_of
 
 SHOWN_MIN_S = 5.5
-SHOWN_MAX_S = 15.0  # older events leave the picture
 
 Changes = list[tuple[float, str]]
 """When each state began, and its words. An empty state is not drawn."""
 
 
 class History:
+    shown_max_s = 15.0  # older events leave the picture
+
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.zero_s = cluster.now
@@ -47,15 +48,19 @@ class History:
             track = tag("div", *self._bars(self.roles[order, name], "five-role"), *self._bars(self.steps[order, name], "five-step"))
             lanes.append(tag("div", label, track, class_="five-lane" + " five-chosen" * (name == chosen), data_do=f"s{name[-1]}"))
         bank = tag("div", tag("b", "the bank"), tag("div", *self._charges(order)), class_="five-lane")
-        seconds = range(0, int(self.cluster.now - self.zero_s + SHOWN_MIN_S), 2)
+        seconds = range(0, int(self.cluster.now - self.zero_s + SHOWN_MIN_S), 2 if self._span_s() <= 15 else 10)
         shares = {second: self._share(self.zero_s + second) for second in seconds}
         ticks = (tag("span", f"{second} s", style=f"left:{share:.1%}") for second, share in shares.items() if 0 <= share < 0.95)
         return tag("div", *lanes, bank, tag("div", *ticks, class_="five-axis"), class_="five-history")
 
+    def _span_s(self) -> float:
+        """How many seconds the lanes show."""
+        return min(max(self.cluster.now - self.zero_s, SHOWN_MIN_S), self.shown_max_s)
+
     def _share(self, at_s: float) -> float:
         """Where a moment lies on a lane, from 0 to 1. It is negative for a moment that has left the picture."""
-        start_s = max(self.zero_s, self.cluster.now - SHOWN_MAX_S)
-        return (at_s - start_s) / max(self.cluster.now - start_s, SHOWN_MIN_S)
+        start_s = max(self.zero_s, self.cluster.now - self.shown_max_s)
+        return (at_s - start_s) / self._span_s()
 
     def _bars(self, changes: Changes, look: str) -> Iterator[Markup]:
         for (start_s, words), (end_s, _) in pairwise([*changes, (self.cluster.now, "")]):
