@@ -1,0 +1,231 @@
+"""A limit on an agent holds, or the log says that it doesn't; and the manual's recipes for agents pay once."""
+
+from __future__ import annotations
+
+import asyncio
+import runpy
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from support.memory_nodes import in_virtual_time
+
+pytest.importorskip("pydantic_ai", reason="agents need Pydantic AI (durable-book[pydantic-ai])")
+
+from pydantic_ai import Agent
+from pydantic_ai.concurrency import AbstractConcurrencyLimiter, ConcurrencyLimit, ConcurrencyLimiter
+from pydantic_ai.exceptions import ModelRateLimitError, UserError
+from pydantic_ai.models.test import TestModel
+
+import durable
+from durable.pydantic_ai import Durability
+from durable.testing import Send, crash_everywhere
+
+pytestmark = pytest.mark.usefixtures("own_registrations")
+
+OFFICE = Path(__file__).parents[3] / "book/examples/manual/office.py"
+
+
+class Browser:
+    """A tool that takes a minute, and notes how many use it at once."""
+
+    def __init__(self):
+        self.users = self.users_max = 0
+
+    async def search(self) -> str:
+        self.users += 1
+        self.users_max = max(self.users_max, self.users)
+        await asyncio.sleep(60)
+        self.users -= 1
+        return "found"
+
+    def agent(self, name="reader", **limits):
+        return Agent(TestModel(), name=name, tools=[self.search], capabilities=[Durability()], **limits)
+
+
+def asking(*agents):
+    @durable.workflow
+    async def research(ctx: durable.Context) -> int:
+        answers = await asyncio.gather(*(agent.run("Why?") for agent in agents))
+        await ctx.sleep(3600)  # it is replayed afterwards
+        return len(answers)
+
+    return research
+
+
+@pytest.mark.parametrize("setting", ["max_concurrency", "max_tool_concurrency"])
+@in_virtual_time
+async def test_a_limiter_strands_no_execution_and_the_log_names_it_once(setting, caplog):
+    research = asking(Browser().agent(**{setting: ConcurrencyLimiter(2)}))
+    async with durable.open("memory:") as runtime:
+        handles = [await runtime.submit(research) for _ in range(6)]
+        assert [await handle.result(7200) for handle in handles] == [1] * 6
+    [line] = caplog.messages
+    assert line.startswith(f"{setting} of the agent 'reader' counts in each execution separately")
+
+
+@in_virtual_time
+async def test_a_limiter_that_two_agents_share_holds_within_one_execution():
+    browser = Browser()
+    limiter = ConcurrencyLimiter(1)
+    research = asking(*(browser.agent(name, max_concurrency=limiter) for name in ("a", "b", "c")))
+    async with durable.open("memory:") as runtime:
+        assert await (await runtime.submit(research)) == 3
+    assert browser.users_max == 1
+
+
+@in_virtual_time
+async def test_a_limiter_still_holds_outside_of_workflows(caplog):
+    browser = Browser()
+    agent = browser.agent(max_concurrency=2)
+    await asyncio.gather(*(agent.run("Why?") for _ in range(5)))
+    assert browser.users_max == 2
+    assert caplog.messages == []
+
+
+@in_virtual_time
+async def test_a_journal_that_was_recorded_under_the_shared_limiter_replays(monkeypatch):
+    research = asking(*[Browser().agent(max_concurrency=1)] * 3)
+    async with durable.open("memory:") as runtime:
+        with monkeypatch.context() as as_released:
+            as_released.delattr(Agent, "_concurrency_limiter")
+            handle = await runtime.submit(research)
+            await asyncio.sleep(600)
+        assert await handle.result(7200) == 3
+
+
+@in_virtual_time
+async def test_a_full_queue_is_refused_within_one_execution():
+    research = asking(*[Browser().agent(max_concurrency=ConcurrencyLimit(1, max_queued=1))] * 3)
+    async with durable.open("memory:") as runtime:
+        with pytest.raises(durable.WorkflowFailed, match="exceeds max_queued"):
+            await (await runtime.submit(research))
+
+
+@in_virtual_time
+async def test_a_nested_run_gets_pydantic_ais_error_instead_of_waiting():
+    agent = Browser().agent(max_concurrency=1)
+
+    @durable.workflow
+    async def nested(ctx: durable.Context) -> None:
+        async with agent.iter("Why?"):
+            await agent.run("And why that?")
+
+    async with durable.open("memory:") as runtime:
+        with pytest.raises(durable.WorkflowFailed, match="already holds a slot"):
+            await (await runtime.submit(nested))
+
+
+@in_virtual_time
+async def test_a_limiter_of_ones_own_is_used_as_it_is_with_a_warning(caplog):
+    class Counting(AbstractConcurrencyLimiter):
+        runs = 0
+
+        async def acquire(self, source):
+            self.runs += 1
+
+        def release(self):
+            pass
+
+    research = asking(Browser().agent(max_concurrency=(limiter := Counting())))
+    async with durable.open("memory:") as runtime:
+        await (await runtime.submit(research))
+    assert limiter.runs
+    assert "of your own class" in caplog.text
+
+
+@in_virtual_time
+async def test_a_limited_method_that_a_tool_calls_directly_is_named_once(caplog):
+    class Bank:
+        @durable.function("send-money", limit=durable.Limit(per_minute=1))
+        async def send_money(self) -> str:
+            return "paid"
+
+    async def pay() -> str:
+        return await Bank().send_money()
+
+    await pay()  # as in a test of the function
+    assert caplog.messages == []
+    research = asking(*[Agent(TestModel(), name="clerk", tools=[pay], capabilities=[Durability()])] * 3)
+    async with durable.open("memory:") as runtime:
+        await (await runtime.submit(research))
+    [line] = caplog.messages
+    assert line.startswith("send-money(…) was called directly")
+
+
+@pytest.mark.parametrize("way", ["tools", "tool_plain"])
+def test_a_function_that_is_given_as_a_tool_is_refused_with_the_remedy(way):
+    @durable.function
+    async def pay(invoice: str) -> str:
+        return "paid"
+
+    with pytest.raises(UserError, match=r"cannot be a tool.*run\.deps\.call\(pay"):
+        Agent(TestModel(), tools=[pay]) if way == "tools" else Agent(TestModel()).tool_plain(pay)
+
+
+@in_virtual_time
+async def test_a_plain_tool_runs_in_virtual_time():
+    def look_up() -> str:
+        time.sleep(0.05)
+        return durable.current_call().workflow_id
+
+    agent = Agent(TestModel(), name="helper", tools=[look_up], capabilities=[Durability()])
+
+    @durable.workflow
+    async def answer(ctx: durable.Context) -> str:
+        return (await agent.run("Where is it?")).output
+
+    async with durable.open("memory:") as runtime:
+        assert "question-7" in await (await runtime.submit(answer, workflow_id="question-7")).result(1)
+
+
+@pytest.fixture
+def office():
+    """The page's program, with a bank that notes each key and the time of its first use."""
+    program = SimpleNamespace(**runpy.run_path(str(OFFICE), run_name="office"), payments={})
+
+    async def send_money(invoice):
+        program.payments.setdefault(durable.current_call().idempotency_key, asyncio.get_running_loop().time())
+        return "paid"
+
+    program.send_money.body = send_money
+    return program
+
+
+@pytest.mark.parametrize("is_approved", [True, False])
+def test_the_recipes_pay_once_or_not_at_all_wherever_the_process_crashes(office, is_approved):
+    payment_counts = []
+
+    def reset():
+        payment_counts.append(len(office.payments))
+        office.payments.clear()
+        office.refusals[:] = [ModelRateLimitError("pretend", "429")] * 2
+
+    crash_everywhere(office.settle, "Pay", sends=[Send("approve-7", is_approved, after=86_400)], reset=reset).check()
+    assert len(payment_counts) > 20
+    assert {*payment_counts[1:], len(office.payments)} == {int(is_approved)}
+
+
+@in_virtual_time
+async def test_the_recipes_limit_the_agents_and_the_payments(office):
+    async with durable.open("memory:") as runtime:
+        handles = [await runtime.submit(office.settle, "Pay") for _ in range(8)]
+        await asyncio.sleep(60)
+        assert len(await runtime.list(status=durable.Status.PENDING)) == 3
+        await asyncio.gather(*(handle.send("approve-7", True) for handle in handles))
+        assert [await handle for handle in handles] == ["paid"] * 8
+    times = sorted(office.payments.values())
+    assert all(later - earlier >= 0.999 for earlier, later in zip(times, times[2:], strict=False))
+
+
+@in_virtual_time
+async def test_an_agent_that_has_run_out_of_attempts_is_retried_without_paying_again(office):
+    office.refusals[:] = [ModelRateLimitError("pretend", "429")] * 5
+    async with durable.open("memory:") as runtime:
+        handle = await runtime.submit(office.settle, "Pay", send=("approve-7", True))
+        with pytest.raises(durable.WorkflowFailed, match="429"):
+            await handle
+        await handle.retry()
+        assert await handle == "paid"
+    assert len(office.payments) == 1
