@@ -8,6 +8,9 @@ from pathlib import Path
 
 import pytest
 
+import durable
+import durable.testing
+
 pytestmark = pytest.mark.slow
 distributed = pytest.importorskip("distributed")
 
@@ -53,3 +56,16 @@ def test_equal_calls_are_separate_experiments(tmp_path):
     with distributed.LocalCluster(n_workers=1, processes=False, **options) as cluster:
         output = subprocess.check_output([sys.executable, "-c", program, cluster.scheduler_address], cwd=tmp_path, text=True)
     assert len({line.split()[1] for line in output.splitlines()}) == len(SEEDS)
+
+
+@pytest.mark.usefixtures("own_registrations")
+def test_the_recipe_runs_on_dask_in_virtual_time():
+    program = runpy.run_path(str(SWEEP), run_name="__sweep__")
+
+    async def main():
+        async with durable.open("memory:") as runtime:
+            return await (await runtime.submit(program["trial"], 1)).result(60)
+
+    with distributed.Client(n_workers=1, host="127.0.0.1", dashboard_address="127.0.0.1:0") as dask:
+        program["estimate"].body.__globals__["pool"] = dask.get_executor(pure=False)
+        assert durable.testing.run(main()) == program["simulate"](1)
