@@ -220,6 +220,17 @@ def wait_for_body(url: str, expected: str) -> None:
     until(lambda: get(url, len(expected))[1] == expected, lambda: get(url, len(expected)))
 
 
+def test_the_events_tell_the_browser_of_a_restart(shop: Path) -> None:
+    pytest.importorskip("fastapi")
+    (shop / "app.py").write_text(FASTAPI_APP, "utf8")
+    first_attempt_fails = '.emit("charging")\n    assert durable.current_call().attempt > 1'
+    (shop / "orders.py").write_text(ORDERS.replace('.emit("charging")', first_attempt_fails), "utf8")
+    expected = 'id: 1\ndata: "charging"\n\nevent: restart\ndata: 0\n\nid: 2\ndata: "charging"'
+    with serving(shop, "-m", "uvicorn", "app:app", "--port", str(free_port()), "--timeout-graceful-shutdown", "1") as address:
+        post(f"{address}/orders/order-7")
+        assert get(f"{address}/orders/order-7/events", len(expected)) == (200, expected)
+
+
 def get(url: str, length: int | None = None, headers: dict[str, str] | None = None) -> tuple[int, str]:
     """Return the status and the body, or its first ``length`` bytes: a stream has no end."""
     try:
