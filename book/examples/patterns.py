@@ -130,6 +130,23 @@ async def broadcast(ctx: Context, news: tuple[list[str], str]) -> list[str]:
     return [recipient for recipient, answer in zip(recipients, answers, strict=True) if isinstance(answer, durable.MailRefused)]
 
 
+@durable.workflow
+async def welcome(ctx: Context, user: str) -> str:
+    return f"welcomed {user}"
+
+
+@durable.workflow
+async def free_month(ctx: Context, user: str) -> str:
+    await ctx.sleep(30 * 86_400)
+    return f"asked {user} to pay"
+
+
+@durable.workflow
+async def signed_up(ctx: Context, user: str) -> None:
+    for reaction in (welcome, free_month):
+        ctx.start(reaction, user, detached=True)
+
+
 if __name__ == "__main__":
     with durable.open("memory:") as runtime:
         print("a parcel that never arrives is", runtime.submit(track_for, 0.3).result())

@@ -18,7 +18,7 @@ import pytest
 from support.memory_nodes import in_virtual_time, open_node
 
 import durable
-from durable.testing import run
+from durable.testing import crash_everywhere, run
 
 EXAMPLES = Path(__file__).parents[2] / "book/examples"
 LATER = datetime(2040, 1, 1, tzinfo=UTC)
@@ -81,6 +81,23 @@ async def test_broken_photo_fails_the_execution_and_stops_the_others(patterns, n
             await (await node.submit(getattr(patterns, name), ["broken", "cat", "cat", "cat"]))
         await asyncio.sleep(100)
     assert patterns.resized == []
+
+
+def test_an_event_starts_each_reaction_once_wherever_the_process_crashes(patterns):
+    @durable.workflow
+    async def outlives_the_reactions(ctx: durable.Context) -> None:
+        await ctx.start(patterns.signed_up, "ada")
+        await ctx.sleep(31 * 86_400)
+
+    crash_everywhere(outlives_the_reactions).check()
+
+
+@in_virtual_time
+async def test_an_event_that_comes_twice_starts_each_reaction_once(patterns):
+    async with await open_node() as node:
+        for _ in range(2):
+            await (await node.submit(patterns.signed_up, "ada", workflow_id="event-1"))
+        assert sorted(each.workflow for each in await node.list()) == ["free_month", "signed_up", "welcome"]
 
 
 @in_virtual_time

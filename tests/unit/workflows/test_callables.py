@@ -255,7 +255,7 @@ async def test_a_workflow_may_be_a_partial_or_decorated() -> None:
     async with await open_node() as runtime:
         assert await (await runtime.submit(in_euro, Order(7))).result(timeout=5) == "7 EUR"
         assert await (await runtime.submit(wrapped, Order(7))).result(timeout=5) == "7 seen"
-        with pytest.raises(TypeError, match="a workflow is an `async def`"):
+        with pytest.raises(TypeError, match=r"a workflow is an `async def`.*`await` each step"):
             workflow(seen)
 
 
