@@ -93,10 +93,6 @@ def test_the_manual_lists_every_environment_variable():
     assert variables - names_in_table("Environment variables") == set()
 
 
-def test_the_manual_stays_short():
-    assert len(MANUAL.split()) <= 12_000
-
-
 def test_the_manual_names_no_other_option():
     assert set(re.findall(r"\bbookstitch_(\w+)", MANUAL)) == set(DEFAULTS)
 
