@@ -117,7 +117,7 @@ def test_the_manuals_term_publishes_each_secret_only_while_it_is_released(course
 
     # Keep a custom domain
     course.write("CNAME", "waves.example.org")
-    course.paste_options("term", "CNAME")
+    course.paste_options("publishing", "CNAME")
     build_and_expect("week", "first", "work")
 
     # Start next year
