@@ -20,9 +20,11 @@ def short(name: str) -> str:
     return Path(name).name
 
 
-@pytest.mark.parametrize("name", [name for name in TASKS if "{code-cell}" not in PAGES[name]], ids=short)
+@pytest.mark.parametrize(
+    "name", [name for name in TASKS if "{code-cell}" not in PAGES[name] and short(name) != "limits"], ids=short
+)
 def test_a_page_has_a_whole_program_and_runs_it(name: str) -> None:
-    """A notebook is left out, since it is its own program."""
+    """A notebook is left out, since it is its own program, and so is the list of a cluster's limits."""
     text = PAGES[name]
     assert "```{whole}" in text
     assert "```{terminal}" in text or "```console" in text
