@@ -41,7 +41,7 @@ def add_ui(commands: Any, store: argparse.ArgumentParser) -> None:
         "Listens on 127.0.0.1, and prints an address with a new token; DURABLE_UI_TOKEN sets a lasting one. "
         "DURABLE_METRICS_TOKEN sets a token that can only read /metrics. Runs no workflows."
     )
-    page = commands.add_parser("ui", parents=[store], help="serve a web page that shows and steers executions", description=text)
+    page = commands.add_parser("ui", parents=[store], help="serve a web UI that shows and steers executions", description=text)
     page.add_argument("where", metavar="STORE", nargs="?", help="the same as --store")
     page.add_argument("--port", type=port_of, default=0, help="the port to listen on (default: a free one)")
     page.set_defaults(command=_ui)

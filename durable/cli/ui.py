@@ -1,4 +1,4 @@
-"""``durable ui``: serve the web page on this machine, for a folder, a cluster or a database.
+"""``durable ui``: serve the web UI on this machine, for a folder, a cluster or a database.
 
 It listens on loopback only, and checks ``Host``, so that a foreign name which resolves to 127.0.0.1 gets no answer.
 """

@@ -56,7 +56,7 @@ async def cancel_all(client: Client, matches: Matches) -> Cancelled:
 
     async def cancel(workflow_id: str) -> None:
         if matches.by_id[workflow_id].workflow == SCHEDULE_WORKFLOW:
-            raise WorkflowError("it is a schedule. To end it, cancel it by its id.")
+            raise WorkflowError("this execution is a schedule. To end it, cancel it by its id.")
         await client.handle(workflow_id).cancel()
 
     cancelled = Cancelled()

@@ -75,7 +75,7 @@ class BulkRetry:
 
     async def _retry(self, workflow_id: str) -> None:
         if self._is_ended_schedule(workflow_id):
-            raise WorkflowError("it is a schedule that was ended. Declare it, or retry it by its id.")
+            raise WorkflowError("this execution is a schedule that was ended. Declare it, or retry it by its id.")
         await self._client.handle(workflow_id).retry(from_start=self._from_start)
 
     def _rank(self, workflow_id: str) -> int:
@@ -113,19 +113,19 @@ class BulkRetry:
         if address in parent.outlived_by:
             if self._from_start and (ancestor_id := await self._matching_ancestor(parent_id)):
                 raise WorkflowError(
-                    f"it is detached, and {ancestor_id!r} may start its work anew. If that does not happen, {_BY_ID}"
+                    f"this child is detached, and {ancestor_id!r} may start its work anew. If that does not happen, {_BY_ID}"
                 )
             if self._detached:
                 return True
             if not parent_matches:  # a retried parent hears of the failure, so the option would come too late
                 raise OutlivedParent(
-                    f"it is detached, and has outlived its parent {parent_id!r}. Unless that parent has done the work in another "
-                    "way, retry with detached=True, or --detached."
+                    f"this child is detached, and has outlived its parent {parent_id!r}. Unless that parent has done the work in "
+                    "another way, retry with detached=True, or --detached."
                 )
         if address in parent.passed_over and not (parent_matches and self._from_start):
             raise WorkflowError(
-                f"it is detached, so a retry of its parent {parent_id!r} leaves it out. Unless that parent has done the work in "
-                f"another way, {_BY_ID}"
+                f"this child is detached, so a retry of its parent {parent_id!r} leaves it out. Unless that parent has done the "
+                f"work in another way, {_BY_ID}"
             )
         if parent_matches:
             return False
@@ -134,7 +134,7 @@ class BulkRetry:
             advice = f"Retry the parent, or {_BY_ID}"
         elif parent.status is None:
             advice = f"That parent was purged, or cannot be read. If the work is still to be done, {_BY_ID}"
-        raise WorkflowError(f"its parent {parent_id!r} may have dealt with the failure. {advice}")
+        raise WorkflowError(f"this child's parent {parent_id!r} may have dealt with the failure. {advice}")
 
     async def _matching_ancestor(self, parent_id: str) -> str | None:
         """Return the nearest execution, from this parent upwards, that matches too."""

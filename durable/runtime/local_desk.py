@@ -132,7 +132,7 @@ class LocalDesk:
         except ClusterError as error:
             advice = "" if request_id is None else f" Ask again with the same id, {request_id!r}: it is recognised."
             raise OutcomeUnknown(
-                f"it was written, and then this node lost the partition: it may take effect, or not. Nothing that was "
+                f"the request was written, and then this node lost the partition: it may take effect, or not. Nothing that was "
                 f"acknowledged is lost.{advice} ({error})",
                 request_id,
             ) from error

@@ -34,11 +34,11 @@ class Guard:
 
     def __init__(self, app: ASGIApp, allow: Allow | None, token: str | None, metrics_token: str | None = None) -> None:
         if (allow is None) == (token is None) or not (allow is None or callable(allow)):
-            raise TypeError("say who may see the page: give either allow=, a function of the request, or token=")
+            raise TypeError("say who may see the web UI: give either allow=, a function of the request, or token=")
         if not all(each is None or re.fullmatch(r"[!-~]{16,}", each) for each in (token, metrics_token)):
             raise ValueError("a token takes 16 or more ASCII characters without spaces; secrets.token_urlsafe() makes one")
         if metrics_token is not None and metrics_token == token:
-            raise ValueError("the token for metrics must differ from the page's, or it could press the page's buttons")
+            raise ValueError("the token for metrics must differ from the web UI's, or it could press the web UI's buttons")
         self._app = app
         self._allow = allow
         self._token = token
@@ -125,7 +125,7 @@ def _host_and_port(authority: str, default_port: str) -> tuple[str, int] | None:
 
 
 def _why_not_from_here(request: Request) -> str:
-    refusal = "This request did not come from the page itself. Nothing was done."
+    refusal = "This request did not come from the web UI itself. Nothing was done."
     if "sec-fetch-site" in request.headers:
         return refusal
     return (

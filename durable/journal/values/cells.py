@@ -44,7 +44,8 @@ def write_cell(value: Any, location: str) -> Any:
     if registered_types.hook_of(value_class) is not None:  # such as an embedding; its own hook writes it
         return value
     raise TypeError(
-        f"{location} holds a {value_class.__qualname__}, which would not come back there; convert it to text or numbers"
+        f"{location} holds a {value_class.__qualname__}, which cannot be recorded there without losing its type; "
+        "convert it to text or numbers"
     )
 
 

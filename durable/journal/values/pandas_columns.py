@@ -51,7 +51,9 @@ def write_scalar(value: Any, location: str) -> dict[str, Any] | None:
         return None
     one_row_series = pd.Series([value])
     if one_row_series.dtype == object:
-        raise TypeError(f"{location} holds {value!r}, which would not come back there; convert it to text or numbers")
+        raise TypeError(
+            f"{location} holds {value!r}, which cannot be recorded there without losing its type; convert it to text or numbers"
+        )
     return {_COLUMN_KEYS_BY_CLASS[type(value)]: write_column(one_row_series, location)}
 
 

@@ -55,7 +55,7 @@ class Peers:
         dialling = self._dial(to)
         await asyncio.wait([dialling])  # raises only if the caller is cancelled, whatever happens to the dial
         if dialling.cancelled():
-            raise Unreachable(f"{to} is not called any more: this node closes")
+            raise Unreachable(f"this node is closing, and sends no more requests to {to}")
         return dialling.result()
 
     def open_link(self, to: NodeAddress) -> Link | None:

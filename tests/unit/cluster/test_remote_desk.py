@@ -319,7 +319,7 @@ async def test_an_owner_whose_address_is_unknown_ends_as_no_quorum() -> None:
     async with rpc_nodes(ScriptedDesk(lambda *_: None)) as (caller,):
         with pytest.raises(NoQuorum) as caught:
             await submits(remote(caller, {"node-1": None}, rpc_timeout_s=0.1))
-    assert "where node-1 listens is not known" in str(caught.value.__cause__)
+    assert "the address of node-1 is not known" in str(caught.value.__cause__)
 
 
 @pytest.mark.parametrize("request_id", ["id-1", None], ids=["a write", "a read"])

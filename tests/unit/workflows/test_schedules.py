@@ -207,7 +207,7 @@ async def test_a_retry_does_not_revive_an_ended_schedule() -> None:
         schedule("daily", None)
         await node.handle(run := "daily/2025-01-01T06:00+00:00").cancel()
         await asyncio.sleep(1)
-        with pytest.raises(WorkflowError, match="declared as ended"):
+        with pytest.raises(WorkflowError, match="has been ended"):
             await node.handle("schedule:daily").retry()
         REGISTRY.schedules.clear()
         retried = await node.retry(status="CANCELLED")
